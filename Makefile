@@ -12,9 +12,7 @@ MEMBERS ?= 1
 build:
 	@Scripts/setup run
 	@echo "building the release (the first time takes minutes) …"
-	@Scripts/build-release --product etcd
-	@Scripts/build-release --product etcdctl
-	@Scripts/build-release --product etcdutl
+	@Scripts/build-release --target EtcdPrograms
 
 run: build
 	@exec .build/release/etcd $(FLAGS)

@@ -34,6 +34,8 @@ func shippedProgram(_ name: String, _ dependencies: [Target.Dependency], _ libra
 let crypto = Target.Dependency.product(name: "Crypto", package: "swift-crypto")
 let log = Target.Dependency.product(name: "Logging", package: "swift-log")
 let protobuf = Target.Dependency.product(name: "SwiftProtobuf", package: "swift-protobuf")
+let lifecycle = Target.Dependency.product(
+    name: "ServiceLifecycle", package: "swift-service-lifecycle", condition: .when(traits: ["Lifecycle"]))
 let nio: [Target.Dependency] = [
     .product(name: "NIOCore", package: "swift-nio"),
     .product(name: "NIOPosix", package: "swift-nio"),
@@ -71,6 +73,11 @@ let package = Package(
         .library(name: "Bolt", targets: ["Bolt", "CChecksum", "Checksum", "Disk"]),
         .library(name: "MVCC", targets: ["MVCC", "Backend", "Bolt", "CChecksum", "Checksum", "Disk", "WireFormat"]),
         .library(name: "GRPC", targets: ["GRPC", "CNGHTTP2", "CZlib", "Sockets", "TLS"]),
+    ],
+    traits: [
+        .default(enabledTraits: ["Lifecycle"]),
+        // The executables are built without it.
+        .trait(name: "Lifecycle", description: "Etcd and EtcdMember are services of swift-service-lifecycle."),
     ],
     dependencies: [
         .package(url: "https://github.com/apple/swift-configuration", from: "1.4.0"),
@@ -179,7 +186,7 @@ let package = Package(
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"), .product(name: "NIOSSL", package: "swift-nio-ssl"),
                 .product(name: "NIOTLS", package: "swift-nio"), .product(name: "Metrics", package: "swift-metrics"),
-                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
+                lifecycle,
                 .product(name: "Tracing", package: "swift-distributed-tracing"),
             ],
             // An actor's calls come back to it without a detour over other threads.
@@ -244,7 +251,7 @@ let package = Package(
                 "EtcdServiceRecords", "EtcdSockets", "EtcdStoreV2", "EtcdTLS", "EtcdTracing", "EtcdWatch",
                 "EtcdWireFormat",
                 "EtcdWriteAheadLog", crypto, log, protobuf,
-                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
+                lifecycle,
             ] + nio),
         library("EtcdTesting", ["EtcdClient", "EtcdServer", log]),
         library(
@@ -281,6 +288,7 @@ let package = Package(
             ["jemalloc"]),
         shippedProgram("etcdctl", ["EtcdControl"]),
         shippedProgram("etcdutl", ["EtcdUtility"]),
+        library("EtcdPrograms", ["etcd", "etcdctl", "etcdutl"]),
         program("bolt-check", ["EtcdBolt", "EtcdDisk"]),
         program("check-history", ["EtcdDisk", "Linearizability"]),
         program("count-allocations", ["CEtcdAllocations", "EtcdServer"]),

@@ -8,8 +8,13 @@ import EtcdRPCClient
 import Logging
 import NIOCore
 import NIOPosix
-import ServiceLifecycle
 import Synchronization
+
+#if Lifecycle
+    import ServiceLifecycle
+
+    extension EtcdMember: Service {}
+#endif
 
 /// A member of an etcd cluster inside this program.
 ///
@@ -22,7 +27,7 @@ import Synchronization
 ///
 /// Several members can be in one program. None ends the process: one that cannot go on, because its disk fails for example, throws
 /// out of ``run()``.
-public final class EtcdMember: Service {
+public final class EtcdMember: Sendable {
     /// How a member starts. Everything that etcd's flags say can be said here.
     public struct Configuration: Sendable {
         /// The name by which the cluster's members know each other.
@@ -165,11 +170,15 @@ public final class EtcdMember: Service {
         }
         door.open(member.clients)
         let reason = await withTaskCancellationHandler {
-            await withGracefulShutdownHandler {
+            #if Lifecycle
+                await withGracefulShutdownHandler {
+                    await end.wait()
+                } onGracefulShutdown: {
+                    end.signal(nil)
+                }
+            #else
                 await end.wait()
-            } onGracefulShutdown: {
-                end.signal(nil)
-            }
+            #endif
         } onCancel: {
             end.signal(nil)
         }
