@@ -68,6 +68,10 @@ public final class WriteAheadLog: @unchecked Sendable {
     public private(set) var writtenBytes = 0
     /// Where the next record goes in the last segment.
     private var offset: Int
+    /// Up to where the last segment was written with zeros.
+    private var zeroed = 0
+    /// Whether appends are left in the encoder, for the end of their batch.
+    private var isInBatch = false
     private var encoder: RecordEncoder
 
     /// A log that continues at `offset` of the last of `segments`.
@@ -94,17 +98,51 @@ public final class WriteAheadLog: @unchecked Sendable {
     @discardableResult
     public func append(_ entries: [Entry], hardState state: HardState = HardState()) throws(WALError) -> Bool {
         if entries.isEmpty && state.isEmpty { return false }
-        if offset >= options.segmentSize { try cut() }
+        if offset + encoder.count >= options.segmentSize {
+            try flush()
+            try cut()
+        }
         let mustSynchronize = !entries.isEmpty || state.term != hardState.term || state.vote != hardState.vote
         for entry in entries {
             encoder.append(entry)
             if encoder.count >= Self.largestWrite { try flush() }
         }
         if !state.isEmpty { encoder.append(state) }
-        try flush()
+        if !isInBatch { try flush() }
         if let last = entries.last { lastIndex = last.index }
         if !state.isEmpty { hardState = state }
         return mustSynchronize
+    }
+
+    /// Runs `appends`, which says whether a synchronisation follows, and writes all that it appended at once.
+    package func batch(_ appends: () throws -> Bool) throws {
+        let before = writtenBytes
+        isInBatch = true
+        defer { isInBatch = false }
+        let mustSynchronize = try appends()
+        try flush()
+        if mustSynchronize, writtenBytes - before <= Self.smallBatch { try zeroAhead() }
+    }
+
+    /// For larger batches it costs as much to write each block twice as ``zeroAhead()`` saves. Batches grow when a disk is at its
+    /// limit, so that then it is spared the zeros.
+    private static let smallBatch = 64 << 10
+    /// Enough for hundreds of small entries, and two milliseconds of a slow disk.
+    private static let zeros = [UInt8](repeating: 0, count: 256 << 10)
+
+    /// Writes zeros where the next records will go. A file system must record the first write to each reserved block, in its journal,
+    /// and a synchronisation waits for that. This way one does it for many.
+    private func zeroAhead() throws(WALError) {
+        guard options.synchronizes, shortage == nil, offset > zeroed, offset < options.segmentSize else { return }
+        let tail = try usableTail()
+        let start = offset
+        zeroed = min(start + Self.zeros.count, options.segmentSize)
+        let zeros = Self.zeros
+        try decisively { () throws(DiskError) in
+            try zeros.span.extracting(first: zeroed - start).withUnsafeBytes { bytes throws(DiskError) in
+                try tail.write(bytes, at: start)
+            }
+        }
     }
 
     /// A batch beyond this is written in parts, so that the buffer stays bounded.
@@ -184,6 +222,7 @@ public final class WriteAheadLog: @unchecked Sendable {
 
     /// Writes what the encoder holds.
     private func flush() throws(WALError) {
+        guard encoder.count > 0 else { return }
         defer { encoder.clear() }
         let tail = try usableTail()
         let bytes = encoder.bytes
@@ -220,6 +259,7 @@ public final class WriteAheadLog: @unchecked Sendable {
         segments.append(Segment(name: name, path: path, file: next.file))
         encoder.crc = head.crc
         offset = bytes.count
+        zeroed = 0
         writtenBytes += bytes.count
         shortage = next.shortage
         shared.withLock { shared in

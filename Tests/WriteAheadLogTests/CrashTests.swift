@@ -86,6 +86,12 @@ private struct LogUnderTest {
             // The steps counted before the call are those that it makes durable.
             try log.synchronize()
             durable = steps.count
+        case 9..<14:
+            // With zeros behind it, which must never take the place of records.
+            try log.batch {
+                for _ in 0..<Int.random(in: 1...3, using: &random) { try append(to: log) }
+                return true
+            }
         default: try append(to: log)
         }
     }

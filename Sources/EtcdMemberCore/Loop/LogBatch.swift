@@ -20,14 +20,17 @@ public struct LogBatch {
 
     /// Writes `orders` to `log`; the files of leaders' snapshots go to `directory`.
     public init(_ orders: [Order], to log: WriteAheadLog, _ directory: SnapshotDirectory) throws {
-        for order in orders {
-            switch order {
-            case .append(let message):
-                if try log.append(message, snapshots: directory) { mustSynchronize = true }
-                start = max(start, message.snapshot?.metadata.index ?? 0)
-                appended.append(message)
-            case .record(let snapshot): snapshots.append(snapshot)
+        try log.batch {
+            for order in orders {
+                switch order {
+                case .append(let message):
+                    if try log.append(message, snapshots: directory) { mustSynchronize = true }
+                    start = max(start, message.snapshot?.metadata.index ?? 0)
+                    appended.append(message)
+                case .record(let snapshot): snapshots.append(snapshot)
+                }
             }
+            return mustSynchronize
         }
     }
 
