@@ -39,8 +39,8 @@ public final class Applier {
         case failure(EtcdError)
         /// A compaction: `message` is sent once the compacted revisions are gone from the backend.
         case whenCompacted(revision: Int64, message: [UInt8])
-        /// The result of a request of the version-2 API.
-        case storeV2(Result<StoreV2Event, StoreV2Error>)
+        /// The result of a request of the version-2 API. It is large, and every reply would be as large without a box.
+        indirect case storeV2(Result<StoreV2Event, StoreV2Error>)
     }
 
     public let backend: Backend

@@ -44,13 +44,23 @@ public struct Message: Equatable, Sendable {
     public var commit: UInt64
     /// The vote to store, in a message to a member's own storage.
     public var vote: UInt64
-    public var snapshot: Snapshot?
+    public var snapshot: Snapshot? {
+        get { if case .some(let snapshot) = rare { snapshot } else { nil } }
+        set { rare = newValue.map(Rare.some) ?? .none }
+    }
+    private var rare = Rare.none
     public var reject: Bool
     /// How far the rejecting member's log may agree with the sender's.
     public var rejectHint: UInt64
     public var context: [UInt8]
     /// The messages that a member's storage forwards once its work is on disk.
     public var responses: [Message]
+
+    /// Messages are copied often and hardly ever have a snapshot, which would be a third of their size.
+    private enum Rare: Equatable {
+        case none
+        indirect case some(Snapshot)
+    }
 
     /// A message of `type`.
     public init(
@@ -67,11 +77,11 @@ public struct Message: Equatable, Sendable {
         self.entries = entries
         self.commit = commit
         self.vote = vote
-        self.snapshot = snapshot
         self.reject = reject
         self.rejectHint = rejectHint
         self.context = context
         self.responses = responses
+        self.snapshot = snapshot
     }
 }
 
@@ -79,6 +89,9 @@ extension Message: RaftMessageCoding {
     /// Responses travel only inside a member, one deep; a decoder that followed them deeper could be made to recurse
     /// without end.
     private static let deepestResponse = 1
+
+    /// Members of etcd 3.4 expect a snapshot in every message, so an empty one is written when there is none.
+    private static let noSnapshot = Snapshot().encoded()
 
     /// The most entries in one message. Members send 512 KiB of entries at a time, and the smallest entry takes six
     /// bytes. A message of nothing but empty entries would need twenty times its length in memory.
@@ -110,7 +123,8 @@ extension Message: RaftMessageCoding {
                 entries.append(try Entry(decoding: try reader.bytes(tag)))
             case 8: commit = try reader.varint(tag)
             case 9:
-                let value = try Snapshot(decoding: try reader.bytes(tag))
+                let field = try reader.bytes(tag)
+                let value = field.elementsEqual(Self.noSnapshot) ? nil : try Snapshot(decoding: field)
                 snapshot = value == Snapshot() ? nil : value
             case 10: reject = try reader.bool(tag)
             case 11: rejectHint = try reader.varint(tag)
@@ -136,7 +150,7 @@ extension Message: RaftMessageCoding {
 
     public var encodedSize: Int {
         entries.reduce(fieldsSize) { $0 + $1.fieldSize }
-            + (snapshot ?? Snapshot()).fieldSize
+            + (snapshot?.fieldSize ?? WireSize.alwaysBytes(9, Self.noSnapshot.count))
             + WireSize.bytes(12, context.count)
             + WireSize.varint(13, vote)
             + responses.reduce(0) { $0 + $1.fieldSize }
@@ -151,8 +165,7 @@ extension Message: RaftMessageCoding {
         writer.alwaysVarint(6, index)
         for entry in entries { entry.encode(as: 7, into: &writer) }
         writer.alwaysVarint(8, commit)
-        // Members of etcd 3.4 expect a snapshot in every message, so an empty one is written when there is none.
-        (snapshot ?? Snapshot()).encode(as: 9, into: &writer)
+        if let snapshot { snapshot.encode(as: 9, into: &writer) } else { writer.alwaysBytes(9, Self.noSnapshot) }
         writer.alwaysVarint(10, reject ? 1 : 0)
         writer.alwaysVarint(11, rejectHint)
         writer.bytes(12, context)
