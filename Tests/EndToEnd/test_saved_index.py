@@ -1,5 +1,8 @@
 """A member of a large store leaves its key index beside the database for the next start. Nothing depends on it."""
 
+import ctypes
+import mmap
+import os
 from contextlib import closing
 
 import pytest
@@ -7,15 +10,16 @@ import pytest
 from harness import settings
 from harness.api import Client
 from harness.member import Member
+from harness.waiting import wait_until
 
 KEYS = 120_000
 BATCH = 10_000
 
 
-def fill(member: Member, first: int, count: int) -> None:
+def fill(member: Member, first: int, count: int, value: bytes = b"v") -> None:
     with closing(Client(member.endpoint)) as client:
         for start in range(first, first + count, BATCH):
-            puts = [{"request_put": {"key": b"k%08d" % number, "value": b"v"}} for number in range(start, start + BATCH)]
+            puts = [{"request_put": {"key": b"k%08d" % number, "value": value}} for number in range(start, start + BATCH)]
             assert client.call("KV.Txn", success=puts).succeeded
 
 
@@ -63,3 +67,21 @@ def test_an_index_of_an_earlier_state_does_not_count(member, tmp_path):
     assert index.read_bytes() == saved, "other servers leave it alone"
     member.start()
     assert state(member) == after
+
+
+def is_cached(file) -> bool:
+    with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY) as mapping:
+        pages = ctypes.create_string_buffer(len(mapping) // mmap.PAGESIZE)
+        assert ctypes.CDLL(None).mincore(ctypes.byref(ctypes.c_char.from_buffer(mapping)), ctypes.c_size_t(len(mapping)), pages) == 0
+    return all(page & 1 for page in pages.raw)
+
+
+def test_after_a_reboot_the_database_is_read_before_clients_ask_for_it(member):
+    member.start()
+    # So large that the start needs nothing of the file.
+    fill(member, 0, KEYS, value=b"v" * 600)
+    member.stop()
+    with open(member.data_dir / "member/snap/db", "rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        member.start()
+        wait_until(lambda: is_cached(file), "the database to be in the system's cache")

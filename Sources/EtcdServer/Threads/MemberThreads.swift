@@ -15,6 +15,7 @@ final class MemberThreads {
     let backend: BackendThread
     let watch: WatchThread
     private let disk: GradualRemoval
+    private let warming = CacheWarming()
     private var memberThread: ServiceThread?
     private var others: [ServiceThread] = []
 
@@ -57,6 +58,7 @@ final class MemberThreads {
             log.start(opened.log), backend.start(work),
             watch.start(options, progressEvery: configuration.watchProgressMilliseconds),
         ]
+        warming.start(opened.core.applier.backend.path)
         memberThread = member.start(parts)
     }
 
@@ -65,6 +67,7 @@ final class MemberThreads {
     func stop(isLost: Bool = false) {
         member.send(isLost ? .abandon : .stop)
         memberThread?.join()
+        warming.stop()
         watch.send(.stop)
         log.stop()
         backend.stop()
