@@ -312,6 +312,8 @@ public final class MemberCore {
     /// term.
     public var hasAppliedInTerm: Bool { lastAppliedTerm == term }
     public var committedIndex: UInt64 { raft.committedIndex }
+    /// Whether entries are on their way to this member's disk.
+    var isWritingEntries: Bool { raft.basicStatus.lastIndex > log.lastIndex }
     /// Rounds of reads that the leader confirmed late or not at all.
     public var slowReadRounds: UInt64 { reads.slowRounds }
     /// Rounds of reads that failed because the leader was lost.
@@ -404,7 +406,8 @@ public final class MemberCore {
     private func askForReads(now: Int64) {
         reads.noteTime(now, timeout: settings.requestTimeout)
         guard !reads.isEmpty, leader != 0 else { return }
-        for context in reads.contextsToAsk(now: now) {
+        // A leader's Raft lets reads share rounds by itself.
+        for context in reads.contextsToAsk(now: now, oneAtATime: !isLeader) {
             raft.readIndex((0..<8).map { UInt8(truncatingIfNeeded: context >> (56 - 8 * $0)) })
         }
     }
@@ -418,6 +421,7 @@ public final class MemberCore {
         for state in ready.readStates {
             reads.confirm(state.context.reduce(0) { $0 << 8 | UInt64($1) }, index: state.index)
         }
+        if !ready.readStates.isEmpty { askForReads(now: now) }
         var votes: [Message] = []
         for message in ready.messages {
             switch message.to {

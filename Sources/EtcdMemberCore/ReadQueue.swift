@@ -7,6 +7,8 @@
 struct ReadQueue {
     /// An unanswered round is repeated after this many milliseconds, as etcd does.
     private static let retryInterval: Int64 = 500
+    /// New reads wait for the answer to a round that is younger than so many milliseconds. An older one may be lost.
+    private static let sharingPatience: Int64 = 10
 
     /// Reads that share one confirmation, by the owner's tokens.
     private struct Round {
@@ -46,8 +48,8 @@ struct ReadQueue {
     }
 
     /// The contexts to ask the leader about now: one for the reads that came since the last call, and one for each
-    /// round that was left without an answer.
-    mutating func contextsToAsk(now: Int64) -> [UInt64] {
+    /// round that was left without an answer. With `oneAtATime`, reads that come during a round share the one after it.
+    mutating func contextsToAsk(now: Int64, oneAtATime: Bool = false) -> [UInt64] {
         var contexts: [UInt64] = []
         for index in rounds.indices where now >= rounds[index].askAgainAt {
             lastContext &+= 1
@@ -55,7 +57,8 @@ struct ReadQueue {
             rounds[index].askAgainAt = now + Self.retryInterval
             contexts.append(lastContext)
         }
-        if !unasked.isEmpty {
+        let isAsking = rounds.last.map { now + Self.retryInterval - Self.sharingPatience < $0.askAgainAt } ?? false
+        if !unasked.isEmpty, !(oneAtATime && isAsking) {
             lastContext &+= 1
             rounds.append(
                 Round(

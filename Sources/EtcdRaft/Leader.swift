@@ -182,12 +182,20 @@ extension Replica {
         if leadership.reads.count >= settings.maximumPendingReads {
             note(.warning, "\(id.hex) holds \(leadership.reads.count) unanswered reads; dropping read request")
         } else if hasCommittedInTerm {
+            if makesQuorum(with: request.from) { return answer(request, index: log.committed) }
             confirm([request])
         } else {
             // Even a member that decides alone may know a lower commit index than it has acknowledged: the index is
             // stored without a sync, and a restart may find an earlier one.
             leadership.reads.postpone(request)
         }
+    }
+
+    /// Whether this leader and the follower that asks are a quorum, as two of three are. Then no heartbeats are needed: the follower
+    /// takes the answer only if it knows no later term, so neither of the two had voted for another leader when the read arrived.
+    private func makesQuorum(with follower: UInt64) -> Bool {
+        guard follower != 0, follower != id else { return false }
+        return tracker.configuration.voters.voteResult { $0 == id || $0 == follower } == .won
     }
 
     /// Whether an entry of this term is committed, so that the commit index covers all earlier terms.

@@ -34,6 +34,10 @@ public struct MajorityQuorum: Equatable, Sendable, CustomStringConvertible {
         switch ids.count {
         case 0: return .max
         case 1: return acknowledged(ids[0])
+        case 3:
+            // The usual size, for every acknowledgement: the median needs no list.
+            let (first, second) = (acknowledged(ids[0]), acknowledged(ids[1]))
+            return max(min(first, second), min(max(first, second), acknowledged(ids[2])))
         default:
             let sorted = ids.map(acknowledged).sorted()
             return sorted[ids.count - (ids.count / 2 + 1)]

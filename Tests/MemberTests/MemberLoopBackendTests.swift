@@ -24,7 +24,6 @@ import Testing
 
             log
             ----
-            advance: state to the log
             settle: answer put b 1
 
             backend
@@ -32,6 +31,7 @@ import Testing
 
             wait 99
             ----
+            advance: state to the log
 
             wait 1
             ----
@@ -61,7 +61,6 @@ import Testing
 
             log
             ----
-            advance: state to the log
             settle: answer put b 1
 
             put c 1
@@ -69,6 +68,7 @@ import Testing
 
             wait 7000
             ----
+            advance: state to the log
             settle: answer put c 1 (etcdserver: request timed out)
 
             put d 1
@@ -103,7 +103,6 @@ import Testing
 
             log
             ----
-            advance: state to the log
             settle: answer put b 1, answer put c 1, answer put d 1
 
             backend
@@ -112,7 +111,7 @@ import Testing
 
             backend
             ----
-            advance: record of a snapshot to the log
+            advance: state to the log, record of a snapshot to the log
             """)
     }
 

@@ -24,6 +24,37 @@ import Testing
             """)
     }
 
+    /// Puts that come while the log is written go together, and their commit index is stored when no more follow.
+    @Test func putsGatherWhileTheLogIsBusy() throws {
+        try LoopTranscript().check(
+            """
+            put a 1
+            ----
+            advance: put to b, put to c, put to the log
+
+            put b 1
+            ----
+
+            put c 1
+            ----
+
+            log
+            ----
+            advance: put and put to b, put and put to c, put and put to the log
+
+            log
+            b
+            ----
+            advance: commit index to b, commit index to c, commit index to b, commit index to c
+            settle: answer put a 1, answer put b 1, answer put c 1
+            nextCommit: commit
+
+            wait 5
+            ----
+            advance: state to the log
+            """)
+    }
+
     /// The others are a quorum without it.
     @Test func aMemberAppliesOnlyWhatIsOnItsOwnDisk() throws {
         try LoopTranscript().check(
@@ -58,16 +89,16 @@ import Testing
             b
             ----
             advance: put to the log
+            settle: answer read x
 
             c
             b
             ----
             advance: state to the log
-            settle: answer read x
 
             log
             ----
-            advance: appendResponse to b, appendResponse to b, appendResponse to b
+            advance: appendResponse to b, appendResponse to b
             settle: answer put a 1
             nextCommit: commit
             """)

@@ -7,7 +7,7 @@ import Testing
 /// | command | what it does |
 /// | --- | --- |
 /// | `add 1 2` | reads come |
-/// | `ask 0` | what the leader is asked for at 0 ms; `ask 0 alone`: there is no leader |
+/// | `ask 0` | what the leader is asked for at 0 ms; `ask 0 alone`: there is no leader; `ask 0 following`: by a follower |
 /// | `confirm 1 at 5` | the leader says 5 to the context 1 |
 /// | `applied 5` | which reads are ready when 5 is applied |
 /// | `expire 100` | which reads are given up at 100 ms |
@@ -30,7 +30,8 @@ import Testing
             case "add": for token in numbers { queue.add(UInt64(token)) }
             case "ask":
                 queue.noteTime(numbers[0], timeout: Self.timeout)
-                if !words.contains("alone") { result = "\(queue.contextsToAsk(now: numbers[0]))" }
+                if words.contains("alone") { break }
+                result = "\(queue.contextsToAsk(now: numbers[0], oneAtATime: words.contains("following")))"
             case "confirm": queue.confirm(UInt64(numbers[0]), index: UInt64(numbers[1]))
             case "applied": result = "\(queue.takeReady(applied: UInt64(numbers[0])))"
             case "expire": result = "\(queue.takeExpired(now: numbers[0]))"
@@ -62,6 +63,25 @@ import Testing
             confirm 2 at 8
             applied 9: [3]
             empty: true
+            """)
+    }
+
+    @Test func aFollowerHasOneQuestionUnderWayUnlessThatMayBeLost() throws {
+        try check(
+            """
+            add 1
+            ask 0 following: [1]
+            add 2
+            ask 1 following: []
+            add 3
+            confirm 1 at 7
+            applied 7: [1]
+            ask 2 following: [2]
+            add 4
+            ask 11 following: []
+            ask 12 following: [3]
+            confirm 2 at 7
+            applied 7: [2, 3]
             """)
     }
 

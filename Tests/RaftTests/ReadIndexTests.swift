@@ -57,6 +57,41 @@ struct ReadIndexTests {
         for id in UInt64(1)...3 { #expect(cluster[id].reads.map(\.context) == [[7]]) }
     }
 
+    @Test(
+        "A follower's read needs heartbeats only where it and the leader are no quorum",
+        arguments: [(2, false), (3, false), (4, true), (5, true)] as [(UInt64, Bool)])
+    func quorumOfTwo(members: UInt64, needsHeartbeats: Bool) throws {
+        let cluster = try elected(members)
+        cluster[2].node.readIndex([7])
+        for question in try cluster[2].work() { try cluster[1].node.step(question) }
+        #expect(Set(try cluster[1].work().map(\.type)) == [needsHeartbeats ? .heartbeat : .readIndexResponse])
+    }
+
+    @Test("A learner makes no quorum with the leader")
+    func learnerAsks() throws {
+        let cluster = try elected(3)
+        try cluster[1].node.applyConfigurationChange(ConfigurationChange(type: .addLearnerNode, nodeID: 3).asV2)
+        try cluster.settle()
+        cluster[3].node.readIndex([7])
+        for question in try cluster[3].work() { try cluster[1].node.step(question) }
+        #expect(Set(try cluster[1].work().map(\.type)) == [.heartbeat])
+    }
+
+    @Test("A follower that has helped to elect another leader takes no answer from the former one")
+    func formerLeader() throws {
+        let cluster = try elected(3)
+        cluster[2].node.readIndex([7])
+        let questions = try cluster[2].work()
+        cluster.cutOff = [1]
+        try cluster.tick(20, [2, 3])
+        try #require(cluster[2].node.term > cluster[1].node.term)
+        for question in questions { try cluster[1].node.step(question) }
+        let answer = try #require(try cluster[1].work().first { $0.type == .readIndexResponse })
+        try cluster[2].node.step(answer)
+        try cluster.settle()
+        #expect(cluster[2].reads.isEmpty)
+    }
+
     @Test("A leader that was paused cannot answer a new read from answers to an old round, however often they come")
     func pausedLeader() throws {
         let cluster = try elected(3)

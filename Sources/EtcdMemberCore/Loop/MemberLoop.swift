@@ -82,6 +82,7 @@ public final class MemberLoop {
     private var firstElection: FirstElection
     private var autoCompactor: AutoCompactor
     private var versions = VersionRounds()
+    private var deferral = CommitDeferral()
     var requests = RequestQueue()
     var reads = ReadWaiters()
     var renewals = RenewalWaiters()
@@ -199,11 +200,20 @@ public final class MemberLoop {
         dispatch.snapshots = snapshots(for: output.snapshotsToSend)
         if let refusal = output.refusal { end = end ?? EndReason("the member cannot follow its cluster", refusal) }
         dispatch.end = end
-        dispatch.appends = output.appends
+        dispatch.appends = appends(for: output.appends)
         dispatch.recorded = snapshotsToRecord
         snapshotsToRecord = []
         swap(&applied, &output)
         return dispatch
+    }
+
+    private func appends(for orders: [Message]) -> [Message] {
+        var appends = orders.compactMap { deferral.pass($0, now: now) }
+        // A snapshot's record counts only in a log that knows its index to be committed.
+        if now >= deferral.deadline || !snapshotsToRecord.isEmpty, let kept = deferral.take() { appends.append(kept) }
+        // The disk owes an answer only for what it gets.
+        core.watchdog.ordered(appends.count - orders.count)
+        return appends
     }
 
     /// What follows from the turn for everybody else, in the order in which it is to be carried out.
@@ -252,7 +262,7 @@ public final class MemberLoop {
         if core.hasMoreToApply || wantsTurn { return 0 }
         return min(
             timers.deadline(compacts: core.applier.store.compactionPending), schedule.deadline(of: core),
-            membership.stopsAt ?? .max)
+            membership.stopsAt ?? .max, deferral.deadline)
     }
 
     /// The only voter need not wait out an election timeout to find that nobody else leads.
@@ -339,6 +349,9 @@ public final class MemberLoop {
 
     /// Whether neither a commit nor an exchange of the database is under way.
     package var isBackendIdle: Bool { schedule.isIdle }
+
+    /// What the log is still to get before it is closed.
+    public func lastAppend() -> Message? { deferral.take() }
 
     /// The member stops: everything that waits is answered.
     public func finish() -> Orders {

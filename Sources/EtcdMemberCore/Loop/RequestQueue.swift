@@ -77,7 +77,7 @@ struct RequestQueue {
 
     /// What has come since the last turn.
     private var backlog: [MemberLoop.Proposals] = []
-    /// What is to be proposed, in order: kept here while the backend has too much to commit.
+    /// What is to be proposed, in order: kept here while the backend has too much to commit, or the log is busy.
     private var entries: [(id: UInt64, data: [UInt8])] = []
     /// By the requests' ids.
     private var proposed: [UInt64: Waiter] = [:]
@@ -88,8 +88,18 @@ struct RequestQueue {
     /// Requests that wait for the log.
     var count: Int { proposed.count + refusedForSpace.count }
 
-    /// Whether requests wait for the backend.
+    /// Whether requests wait to be proposed.
     var isHeldBack: Bool { !entries.isEmpty }
+
+    /// So many requests or bytes are worth a message to the followers, whatever the leader's disk is doing.
+    private static let fullBatch = (requests: 128, bytes: 128 << 10)
+
+    /// Whether requests wait for more. While a leader's log is being written, they could not be written anyway; proposed together,
+    /// they are one append and one message for each follower.
+    private func gathers(_ core: MemberCore) -> Bool {
+        core.isLeader && core.isWritingEntries && entries.count < Self.fullBatch.requests
+            && entries.reduce(0) { $0 + $1.data.count } < Self.fullBatch.bytes
+    }
 
     mutating func add(_ batch: MemberLoop.Proposals) { backlog.append(batch) }
 
@@ -101,7 +111,7 @@ struct RequestQueue {
     ) {
         let held = entries.count
         if !backlog.isEmpty { admit(core, now: now, stamp: stamp, elsewhere: elsewhere, &answers) }
-        guard !entries.isEmpty, core.applier.backend.pendingBytes < uncommittedLimit else { return }
+        guard !entries.isEmpty, core.applier.backend.pendingBytes < uncommittedLimit, !gathers(core) else { return }
         for entry in entries.prefix(held) { proposed[entry.id]?.proposed = stamp }
         core.propose(entries, now: now)
         entries.removeAll()

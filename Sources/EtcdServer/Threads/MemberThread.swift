@@ -159,7 +159,10 @@ final class MemberThread: @unchecked Sendable {
             if isLost { break }
         }
         isOpen = false
-        if !isLost { waitForCommit() }
+        if !isLost {
+            if let message = loop.lastAppend() { running.log.send(.append(message)) }
+            waitForCommit()
+        }
         finish()
     }
 

@@ -1,0 +1,64 @@
+import EtcdRaftMessages
+
+/// Keeps from the log's thread what is not worth waking it for.
+///
+/// Raft orders an append whenever the commit index rises, which is once more for each batch of entries. Nothing waits for that
+/// index to be stored, and it is never synchronised. So while entries follow each other closely, it goes with the next ones.
+struct CommitDeferral {
+    /// Entries that follow each other within so many milliseconds are close, and a commit index waits no longer for the next.
+    static let patience: Int64 = 5
+
+    /// What a follower has told its leader, or will when its log is written.
+    private struct Acknowledgement: Equatable {
+        var to: UInt64
+        var term: UInt64
+        var index: UInt64
+
+        init?(_ response: Message) {
+            guard response.type == .appendResponse, !response.reject else { return nil }
+            (to, term, index) = (response.to, response.term, response.index)
+        }
+    }
+
+    private var ordered = HardState()
+    private var acknowledged: Acknowledgement?
+    private var entriesAt = Int64.min
+    private var isBusy = false
+    private var kept: Message?
+
+    /// When what is kept is due; the end of time if nothing is.
+    var deadline: Int64 { kept == nil ? .max : entriesAt + Self.patience }
+
+    /// What the log is to get for Raft's `order`; nil if that can wait.
+    mutating func pass(_ order: consuming Message, now: Int64) -> Message? {
+        if isBusy, now < entriesAt + Self.patience, onlyCommits(order) {
+            // A leader that lacks the first acknowledgement asks again after its next heartbeat.
+            order.responses = []
+            kept = order
+            return nil
+        }
+        if let kept = take(), order.term == 0 {
+            (order.term, order.vote, order.commit) = (kept.term, kept.vote, kept.commit)
+        }
+        if order.term != 0 { ordered = HardState(term: order.term, vote: order.vote) }
+        for response in order.responses { acknowledged = Acknowledgement(response) ?? acknowledged }
+        if !order.entries.isEmpty {
+            isBusy = now < entriesAt + Self.patience
+            entriesAt = now
+        }
+        return order
+    }
+
+    /// The order that is kept, which the log is to get now.
+    mutating func take() -> Message? { kept.take() }
+
+    /// Whether `order` has a commit index and otherwise repeats what earlier ones had.
+    private func onlyCommits(_ order: Message) -> Bool {
+        guard order.entries.isEmpty, order.snapshot == nil, order.term != 0,
+            HardState(term: order.term, vote: order.vote) == ordered
+        else { return false }
+        return order.responses.allSatisfy { response in
+            response.type == .storageAppendResponse || acknowledged != nil && Acknowledgement(response) == acknowledged
+        }
+    }
+}
