@@ -72,7 +72,8 @@ def test_an_index_of_an_earlier_state_does_not_count(member, tmp_path):
 def is_cached(file) -> bool:
     with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY) as mapping:
         pages = ctypes.create_string_buffer(len(mapping) // mmap.PAGESIZE)
-        assert ctypes.CDLL(None).mincore(ctypes.byref(ctypes.c_char.from_buffer(mapping)), ctypes.c_size_t(len(mapping)), pages) == 0
+        start = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(mapping)))
+        assert ctypes.CDLL(None).mincore(start, ctypes.c_size_t(len(mapping)), pages) == 0
     return all(page & 1 for page in pages.raw)
 
 
