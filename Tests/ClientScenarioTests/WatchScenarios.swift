@@ -64,7 +64,8 @@ import Testing
         let endpoints = settings.endpoints
         settings.endpoints = [endpoints[0]]
         settings.timeout = .seconds(1)
-        let moving = try Etcd(settings)
+        // The short time is meant for the old connection. A busy machine may need more for a call.
+        let moving = try Etcd(settings).timingOut(after: .seconds(30))
         let key = "moving/\(UInt64.random(in: 0 ... .max))"
         let watch = try await moving.watch(key)
         // The old connection ends when its calls have had their time.

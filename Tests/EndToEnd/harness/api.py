@@ -70,6 +70,11 @@ class Failure:
     code: str
     details: str
 
+    @property
+    def ran_out_of_time(self) -> bool:
+        """Both sides watch a call's deadline. When genuine etcd is the first to see it pass, it resets the stream."""
+        return self.code == "DEADLINE_EXCEEDED" or (self.code == "CANCELLED" and "RST_STREAM" in self.details)
+
     def __str__(self) -> str:
         return f"{self.code}: {self.details}"
 

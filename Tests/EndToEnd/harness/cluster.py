@@ -232,8 +232,8 @@ class Cluster:
             if not isinstance(answer, Failure) or "Peer URLs already exists" in answer.details:
                 return True
             # The strict check wants every connection to be some seconds old; leadership may have moved.
-            retry = ("unhealthy cluster", "leader", "too many learner", "timed out", "Deadline Exceeded")
-            assert any(text in answer.details for text in retry), answer
+            retry = ("unhealthy cluster", "leader", "too many learner", "timed out")
+            assert answer.ran_out_of_time or any(text in answer.details for text in retry), answer
             return any(found.peerURLs[0] == member.peer_url for found in self.listed())
 
         wait_until(added, f"{member} to be added", 90.0, interval=0.25)
@@ -253,8 +253,8 @@ class Cluster:
             others.append(others.pop(0))
             if not isinstance(answer, Failure) or "member not found" in answer.details:
                 return True
-            retry = ("unhealthy", "not enough started", "leader", "timed out", "Deadline Exceeded")
-            assert any(text in answer.details for text in retry), answer
+            retry = ("unhealthy", "not enough started", "leader", "timed out")
+            assert answer.ran_out_of_time or any(text in answer.details for text in retry), answer
             return False
 
         wait_until(removed, f"{member} to be removed", 90.0, interval=0.25)
