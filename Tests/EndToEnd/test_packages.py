@@ -64,8 +64,12 @@ def test_debian_package(packages, machine_with):
     assert machine.type("etcdctl get greeting") == "greeting\nhello\n"
     assert machine.type("stat -c '%U %a' /var/lib/etcd/default") == "etcd 700\n"
     assert "etcdutl" in machine.type("etcdutl check /var/lib/etcd/default --help")
-    # The data outlives the package.
+    # An upgrade does not start a member that was switched off, such as one that has left its cluster.
+    machine.type("systemctl is-enabled etcd && systemctl stop etcd && systemctl disable etcd && dpkg -i /root/*.deb")
+    machine.type("! systemctl is-active etcd && ! systemctl is-enabled etcd")
+    # The data outlives the package, and the settings do not.
     machine.type("dpkg --purge swift-etcd && test -d /var/lib/etcd/default/member && ! command -v etcd")
+    machine.type("test ! -e /etc/default/etcd")
 
 
 @pytest.mark.parametrize("version", ("3.4", "3.5"))
@@ -92,7 +96,7 @@ EOF""")
     start_genuine()
     ctl = "ETCDCTL_API=3 etcdctl --endpoints=127.0.0.1:23798"
     machine.type(f"{ctl} put greeting hello")
-    machine.type(f"{install} {bring(machine, packages['.deb'])}")
+    assert "never purge etcd-server" in machine.type(f"{install} {bring(machine, packages['.deb'])}")
     assert machine.type("dpkg-query -W -f '${db:Status-Status}' etcd-server") == "config-files"
     machine.type("systemctl restart etcd")
     assert machine.type(f"{ctl} get greeting") == "greeting\nhello\n"
@@ -102,6 +106,8 @@ EOF""")
     machine.type(f"systemctl stop etcd && {install} etcd-server etcd-client")
     start_genuine()
     assert machine.type(f"{ctl} get greeting") == "greeting\nagain\n"
+    # What is left of ours goes without the unit and the settings, which are etcd-server's again.
+    machine.type("dpkg --purge swift-etcd && systemctl is-enabled etcd && grep -q 23798 /etc/default/etcd")
 
 
 def test_libraries_of_the_machine_are_not_loaded(packages, machine_with, directory):
