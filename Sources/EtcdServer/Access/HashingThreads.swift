@@ -114,6 +114,7 @@ final class HashingThreads: @unchecked Sendable {
         private let start = Semaphore()
         private let wake: Semaphore
         private let isDone = Atomic<Bool>(false)
+        private let isEnded = Atomic<Bool>(false)
         private var job: Job?
         private var outcome: Outcome?
         private(set) var isBusy = false
@@ -137,9 +138,9 @@ final class HashingThreads: @unchecked Sendable {
             return (job, outcome)
         }
 
-        /// Ends an idle thread. A busy one finishes its job and then waits until the process ends.
+        /// Ends the thread. A busy one finishes its job first.
         func end() {
-            guard !isBusy else { return }
+            isEnded.store(true, ordering: .releasing)
             start.signal()
         }
 
@@ -153,7 +154,7 @@ final class HashingThreads: @unchecked Sendable {
             }
             while true {
                 start.wait(until: nil)
-                guard let job else { return }
+                guard !isEnded.load(ordering: .acquiring), let job else { return }
                 outcome = job.work()
                 isDone.store(true, ordering: .releasing)
                 wake.signal()
