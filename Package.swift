@@ -27,8 +27,9 @@ func tests(_ name: String, _ dependencies: [Target.Dependency], resources: [Reso
 func shippedProgram(_ name: String, _ dependencies: [Target.Dependency], _ libraries: [String] = []) -> Target {
     let shipped = BuildSettingCondition.when(platforms: [.linux], configuration: .release)
     return .executableTarget(
-        name: name, dependencies: dependencies + ["CEtcdNameSources"], swiftSettings: strict,
-        linkerSettings: [.unsafeFlags(["-static-executable"], shipped)] + libraries.map { .linkedLibrary($0, shipped) })
+        name: name, dependencies: dependencies + ["CEtcdNameSources", "CEtcdPriority"], swiftSettings: strict,
+        linkerSettings: [.unsafeFlags(["-static-executable", "-Xlinker", "--wrap=setpriority"], shipped)]
+            + libraries.map { .linkedLibrary($0, shipped) })
 }
 
 let crypto = Target.Dependency.product(name: "Crypto", package: "swift-crypto")
@@ -104,6 +105,7 @@ let package = Package(
         .target(name: "CEtcdChecksum"),
         .target(name: "CEtcdEvents"),
         .target(name: "CEtcdNameSources"),
+        .target(name: "CEtcdPriority"),
         .target(name: "CEtcdResolver"),
         library("EtcdChecksum", ["CEtcdChecksum"]),
         library("EtcdInvariants"),

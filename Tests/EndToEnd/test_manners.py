@@ -424,3 +424,26 @@ def test_the_line_of_the_start(member_with):
         assert line["listen-client-urls"] == [f"http://{member.endpoint}"]
         if not member.is_genuine:
             assert (line["snapshot-catchup-entries"], line["v2-deprecation"]) == (5000, "write-only")
+
+
+@pytest.mark.ours_only
+@pytest.mark.parametrize("step", [-10, 0, 10])
+def test_threads_keep_the_priority_that_the_member_was_given(directory, monkeypatch, step):
+    """As by `nice` or systemd's `Nice=`. Only the work on passwords steps back."""
+    if step < 0 and os.geteuid() != 0:
+        pytest.skip("only root may raise a priority")
+    member = Member(settings.UNDER_TEST, directory)
+    command = member.command()
+    monkeypatch.setattr(member, "command", lambda: ["nice", "-n", str(step), *command])
+    try:
+        pid = member.start().process.pid
+        threads = set()
+        for task in Path(f"/proc/{pid}/task").iterdir():
+            # Threads that have helped with the start end meanwhile.
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                threads.add(((task / "comm").read_text().strip(), os.getpriority(os.PRIO_PROCESS, int(task.name))))
+        given = os.getpriority(os.PRIO_PROCESS, pid)
+        assert ("etcd-log", given) in threads
+        assert all(niceness == given for name, niceness in threads if name != "etcd-password"), threads
+    finally:
+        member.close()

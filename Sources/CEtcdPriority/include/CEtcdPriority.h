@@ -1,0 +1,3 @@
+#pragma once
+
+// Nothing to call: linking this in is enough.
