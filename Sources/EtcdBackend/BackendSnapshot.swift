@@ -27,7 +27,7 @@ public final class BackendSnapshot: Sendable {
                 guard let bucket = try file.transaction.bucket(name) else { continue }
                 crc = CRC32C.update(crc, name)
                 let isMeta = name == BackendBucket.meta.name
-                var cursor = bucket.cursor()
+                var cursor = bucket.scanningCursor()
                 var item = try cursor.first()
                 while let (key, value) = item {
                     if !(isMeta && Self.isIgnored(key)) {

@@ -66,7 +66,8 @@ public struct BackendView: Sendable {
     private func forEachInFile(
         from start: RevisionKey, _ body: (RevisionKey, UnsafeRawBufferPointer) -> Bool
     ) throws(BackendError) -> Bool {
-        var cursor = file.keyBucket.cursor()
+        // Hashes and starts read everything. Watchers read what is recent, and thus cached.
+        var cursor = start.main == 0 ? file.keyBucket.scanningCursor() : file.keyBucket.cursor()
         do throws(BoltError) {
             var item = try start.withBytes { (key) throws(BoltError) in try cursor.seek(key) }
             while let (key, value) = item {

@@ -40,6 +40,13 @@ public struct Bucket: @unchecked Sendable {
         Cursor(space: space, owner: transaction, header: header, editing: nil)
     }
 
+    /// A cursor for going forward through all of a large bucket: the disk reads ahead of it.
+    public func scanningCursor() -> Cursor {
+        var cursor = cursor()
+        cursor.readAhead = ReadAhead()
+        return cursor
+    }
+
     /// The nested bucket `name`, or nil when there is none. Throws `damagedPage`.
     public func bucket(_ name: [UInt8]) throws(BoltError) -> Bucket? {
         try name.span.withUnsafeBytes { (name) throws(BoltError) -> Bucket? in

@@ -103,7 +103,7 @@ public final class CompactCopy {
         }
         let copy = try open(path, in: write)
         if last == nil && original.sequence != 0 { try copy?.setSequence(original.sequence) }
-        var cursor = original.cursor()
+        var cursor = original.scanningCursor()
         // The next possible key after the last one is the same key with a zero byte appended.
         var element = if let last { try cursor.seek(last + [0]) } else { try cursor.first() }
         var reached: UnsafeRawBufferPointer?

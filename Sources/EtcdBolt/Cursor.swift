@@ -8,6 +8,8 @@ public struct Cursor {
     /// The bucket with its uncommitted changes, in a write transaction.
     private let editing: WritableBucket?
     private var path: [Level] = []
+    /// Only a cursor that goes through all of a bucket has one.
+    var readAhead: ReadAhead?
 
     /// A page or node on the path from the root, and the index of the element in use.
     private struct Level {
@@ -61,6 +63,7 @@ public struct Cursor {
             let layer = path[path.count - 1].layer
             if layer.isLeaf {
                 path[path.count - 1].index = try layer.position(of: key)
+                announceLeaves()
                 return try settleForward()
             }
             let index = try layer.childIndex(for: key)
@@ -110,6 +113,13 @@ public struct Cursor {
         }
     }
 
+    private mutating func announceLeaves() {
+        guard readAhead != nil, path.count > 1 else { return }
+        let parent = path[path.count - 2]
+        guard case .page(let leaf) = path[path.count - 1].layer, case .page(let branch) = parent.layer else { return }
+        readAhead?.reached(leaf, child: parent.index, of: branch, in: space)
+    }
+
     /// The element at the position, or the first one after it: leaves may be empty or used up.
     private mutating func settleForward() throws(BoltError) -> Element? {
         guard let level = path.last else { return nil }
@@ -144,6 +154,7 @@ public struct Cursor {
             path[path.count - 1].index = index
             try push(try child(of: parent.layer, at: index))
             try descend(last: step < 0)
+            if step > 0 { announceLeaves() }
             let leaf = path[path.count - 1]
             if leaf.layer.count > 0 {
                 let element = try leaf.layer.element(leaf.index)

@@ -1,3 +1,5 @@
+import EtcdDisk
+
 /// A branch or leaf page that lies in memory, with its header checked; each element is checked against the page's bounds
 /// when it is read.
 struct PageView {
@@ -168,7 +170,7 @@ struct PageSpace: @unchecked Sendable {
     /// One past the last page; the file is at least that long.
     let pageCount: UInt64
     /// Keeps the mapped bytes valid.
-    let mapping: AnyObject
+    let mapping: any FileMapping
 
     /// The tree page `id`.
     @inline(__always)

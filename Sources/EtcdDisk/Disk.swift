@@ -103,6 +103,13 @@ public enum FileLock: Sendable {
 public protocol FileMapping: AnyObject, Sendable {
     /// The mapped bytes.
     var bytes: UnsafeRawBufferPointer { get }
+    /// Says that `range` of ``bytes`` is read soon, so that the disk may fetch it meanwhile.
+    func willRead(_ range: Range<Int>)
+}
+
+extension FileMapping {
+    /// Does nothing, as is right for a file in memory.
+    public func willRead(_ range: Range<Int>) {}
 }
 
 /// A failed disk operation: what was asked, for which file, and the system's reason.

@@ -230,6 +230,13 @@ final class POSIXMapping: FileMapping, @unchecked Sendable {
         self.bytes = bytes
     }
 
+    func willRead(_ range: Range<Int>) {
+        let range = range.clamped(to: 0..<bytes.count)
+        guard !range.isEmpty, let base = UnsafeMutableRawPointer(mutating: bytes.baseAddress) else { return }
+        let start = range.lowerBound - range.lowerBound % Int(getpagesize())
+        madvise(base + start, range.upperBound - start, MADV_WILLNEED)
+    }
+
     deinit {
         munmap(UnsafeMutableRawPointer(mutating: bytes.baseAddress), bytes.count)
     }

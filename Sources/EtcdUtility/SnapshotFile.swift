@@ -79,7 +79,7 @@ package enum SnapshotFile {
                 checksum = CRC32C.update(checksum, name)
                 let isHistory = name == BackendBucket.key.name
                 var live: Set<[UInt8]> = []
-                guard var cursor = try transaction.bucket(name)?.cursor() else { continue }
+                guard var cursor = try transaction.bucket(name)?.scanningCursor() else { continue }
                 var next = try cursor.first()
                 while let (key, value) = next {
                     checksum = CRC32C.update(checksum, key)

@@ -1,0 +1,43 @@
+import EtcdDisk
+
+/// Announces the leaves that a cursor will come to next.
+///
+/// A file that is not in the system's cache is otherwise read one page at a time, each after the other. The branch above says where
+/// the leaves are, however they are scattered; their length is taken to be that of the leaf at hand.
+struct ReadAhead {
+    /// Between once and twice as many bytes are announced: few enough that the log does not wait long behind them for the disk.
+    private static let distance = 128 << 10
+
+    private var branch: UInt64?
+    /// The first child of `branch` that has not been announced.
+    private var next = 0
+    private var assumedBytes = 0
+
+    /// The cursor has come to `leaf`, which is child `index` of `parent`.
+    mutating func reached(_ leaf: PageView, child index: Int, of parent: PageView, in space: PageSpace) {
+        if branch != parent.id || next <= index {
+            (branch, next, assumedBytes) = (parent.id, index + 1, space.pageSize)
+        }
+        if leaf.byteCount > assumedBytes {
+            let start = leaf.base - space.base
+            space.mapping.willRead(start..<start + leaf.byteCount)
+        }
+        let leaves = max(1, Self.distance / leaf.byteCount)
+        guard next - index <= leaves else { return }
+        assumedBytes = leaf.byteCount
+        var run = 0..<0
+        while next < min(parent.count, index + 2 * leaves) {
+            // A damaged branch is reported when the cursor gets there.
+            let start = Int(min(parent.child(next), space.pageCount)) * space.pageSize
+            let end = min(start + assumedBytes, Int(space.pageCount) * space.pageSize)
+            if start >= run.lowerBound && start <= run.upperBound {
+                run = run.lowerBound..<max(end, run.upperBound)
+            } else {
+                space.mapping.willRead(run)
+                run = start..<end
+            }
+            next += 1
+        }
+        space.mapping.willRead(run)
+    }
+}
