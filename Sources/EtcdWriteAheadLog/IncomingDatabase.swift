@@ -16,7 +16,7 @@ public final class IncomingDatabase: @unchecked Sendable {
     /// The bytes that are on stable storage.
     private var synchronized = 0
     /// A disk that is given gigabytes to synchronise at once keeps everybody else's log waiting for seconds.
-    private static let synchronizedPiece = 4 << 20
+    private static let synchronizedPiece = 1 << 20
 
     private let path: String
     private let directory: SnapshotDirectory
