@@ -312,6 +312,12 @@ public final class MemberCore {
     /// term.
     public var hasAppliedInTerm: Bool { lastAppliedTerm == term }
     public var committedIndex: UInt64 { raft.committedIndex }
+    /// Whether a linearizable read may take the published view without asking. That is so for the only member of a cluster once it
+    /// has applied all that is committed: nobody can learn of a write before that view has it. A learner could, so it counts.
+    package var readsAtOnce: Bool {
+        confState.voters.count == 1 && confState.voters[0] == settings.memberID && confState.learners.isEmpty
+            && isLeader && hasAppliedInTerm && appliedIndex == committedIndex
+    }
     /// Whether entries are on their way to this member's disk.
     var isWritingEntries: Bool { raft.basicStatus.lastIndex > log.lastIndex }
     /// Rounds of reads that the leader confirmed late or not at all.

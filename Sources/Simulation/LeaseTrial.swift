@@ -29,7 +29,7 @@ final class LeaseTrial: SimulatedClient {
     }
 
     private func moveLeader() {
-        guard let leader = world.leader else { return }
+        guard let leader = world.leader, world.members.count > 1 else { return }
         let target = random.pick(world.members.filter { $0.memberID != leader.machine.memberID })
         leader.send(.perform { $0.loop.moveLeader(to: target.memberID) { _ in } })
     }

@@ -157,9 +157,8 @@ final class MemberProcess {
         if request.serializable || makes(.readsLocally) || makes(.readsWithoutQuorum) && core.isLeader {
             return answer()
         }
-        let ticket = nextTicket()
         let known = UInt64(world.observer.committed.count)
-        reads[ticket] = { [self] error in
+        let confirmed: (EtcdError?) -> Void = { [self] error in
             if let error { return reply(.failure(error)) }
             world.recorder.check(
                 core.appliedIndex >= known,
@@ -167,6 +166,9 @@ final class MemberProcess {
             )
             answer()
         }
+        if core.readsAtOnce { return confirmed(nil) }
+        let ticket = nextTicket()
+        reads[ticket] = confirmed
         send(.loop(.reads(.init(origin: 0, ticket: ticket, count: 1, arrival: 0))))
     }
 

@@ -49,7 +49,7 @@ final class MembershipChanger {
     func remove() {
         watch()
         let voters = world.newestCluster?.members.values.count { !$0.isLearner } ?? 0
-        guard voters > world.settings.members, world.simulator.now >= removesFrom else { return }
+        guard voters > max(2, world.settings.members), world.simulator.now >= removesFrom else { return }
         removesFrom = world.simulator.now + Self.removalInterval
         remove(random.pick(world.members).memberID)
     }

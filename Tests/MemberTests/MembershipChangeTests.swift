@@ -62,7 +62,7 @@ extension SimulatedMember {
         return changes.remove(at: index).members
     }
 
-    fileprivate func add(_ url: String, isLearner: Bool = false) throws(MembershipChangeError) -> UInt64 {
+    func add(_ url: String, isLearner: Bool = false) throws(MembershipChangeError) -> UInt64 {
         try core.addMember(peerURLs: [url], isLearner: isLearner, unixSeconds: 7, now: now)
     }
 }

@@ -67,6 +67,13 @@ final class RequestBatcher: @unchecked Sendable {
         reads.append(body)
     }
 
+    /// Whether the published view holds all that already. Such a read counts as one that has not waited.
+    func mayReadAtOnce() -> Bool {
+        guard needs.status.readsAtOnce.load(ordering: .sequentiallyConsistent) else { return false }
+        needs.stages.readIndex.observe(nanoseconds: 0)
+        return true
+    }
+
     /// Renews `lease` for `caller`, who is nil while permissions are not checked.
     func renew(_ lease: Int64, for caller: Caller?, on stream: LeaseKeepAliveStream) {
         renewals.append(

@@ -27,6 +27,8 @@ final class MemberStatus: Sendable {
     let isCorrupt = Atomic<Bool>(false)
     /// Whether this member learns and does not vote.
     let isLearner = Atomic<Bool>(false)
+    /// Whether a linearizable read may take the published view without asking, as of the last turn.
+    let readsAtOnce = Atomic<Bool>(false)
     private let clusterVersionNumber = Atomic<Int>(0)
     private let lastRequestID: Atomic<UInt64>
 

@@ -159,6 +159,7 @@ final class MemberThread: @unchecked Sendable {
             if isLost { break }
         }
         isOpen = false
+        running.status.readsAtOnce.store(false, ordering: .sequentiallyConsistent)
         if !isLost {
             if let message = loop.lastAppend() { running.log.send(.append(message)) }
             waitForCommit()
@@ -193,7 +194,10 @@ final class MemberThread: @unchecked Sendable {
     private func turn(since start: Int64, compacts: Bool = true) {
         running.releases.look(core, now: loop.now)
         loop.requestsElsewhere = storeV2.waitingRequests
-        carryOut(loop.advance())
+        let dispatch = loop.advance()
+        // Before anything of this turn is told to anybody.
+        running.status.readsAtOnce.store(dispatch.end == nil && core.readsAtOnce, ordering: .sequentiallyConsistent)
+        carryOut(dispatch)
         if isLost { return }
         carryOut(loop.settle(), turnStart: start)
         if isLost { return }
