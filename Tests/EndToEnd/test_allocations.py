@@ -20,8 +20,8 @@ COUNTER = settings.REPOSITORY / ".build/release/count-allocations"
 BUDGETS = {
     ("put", 1, 1): 55,
     ("put", 100, 10): 19,
-    ("range", 1, 1): 32,
-    ("range", 100, 10): 15,
+    ("range", 1, 1): 13,
+    ("range", 100, 10): 12,
 }
 
 

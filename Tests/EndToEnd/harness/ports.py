@@ -1,25 +1,20 @@
 """Free loopback ports out of the range of this run."""
 
+import itertools
 import random
 import socket
 
 from . import settings
 
-_handed_out: set[int] = set()
-_choice = random.Random()
+_PORTS = range(settings.FIRST_PORT, settings.LAST_PORT + 1)
+_turns = itertools.cycle(random.sample(_PORTS, len(_PORTS)))
 
 
 def free_port() -> int:
-    """A port nobody listens on and this run has not handed out before."""
-    everything = range(settings.FIRST_PORT, settings.LAST_PORT + 1)
-    for candidates in ([port for port in everything if port not in _handed_out], list(everything)):
-        _choice.shuffle(candidates)
-        for port in candidates:
-            if _is_free(port):
-                _handed_out.add(port)
-                return port
-        # Those that are left are taken by others, so that it begins anew with those of tests that have ended.
-        _handed_out.clear()
+    """A port nobody listens on. It comes again only after all others, whichever threads ask."""
+    for port in itertools.islice(_turns, len(_PORTS)):
+        if _is_free(port):
+            return port
     raise RuntimeError(f"no free port in {settings.FIRST_PORT}-{settings.LAST_PORT}")
 
 
