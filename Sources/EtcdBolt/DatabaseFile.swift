@@ -13,6 +13,8 @@ final class DatabaseFile {
     /// The file's length in bytes.
     private(set) var length: Int
     private(set) var mapping: any FileMapping
+    /// Where the meta page is that the file was opened by, until that is known to be on the disk.
+    var inheritedMeta: Int?
 
     /// Takes over `file` and maps it, with room for `mapLength` bytes.
     init(_ file: any DiskFile, mapLength: Int) throws(BoltError) {
@@ -21,6 +23,24 @@ final class DatabaseFile {
         self.length = length
         let mapped = max(mapLength, Self.mapLength(for: length))
         self.mapping = try onDisk { () throws(DiskError) in try file.map(length: mapped) }
+    }
+
+    /// Writes pages that are free in the newest state. They are durable with the next synchronisation.
+    func write(_ pages: UnsafeRawBufferPointer, at offset: Int) throws(BoltError) {
+        try secureInheritedMeta()
+        try grow(to: offset + pages.count)
+        try onDisk { () throws(DiskError) in try file.write(pages, at: offset) }
+    }
+
+    /// The process before may have ended between writing its last meta page and synchronising it. A power loss would then bring
+    /// back the state before, whose pages count as free. The page is written anew because Linux does not repeat a write that failed.
+    private func secureInheritedMeta() throws(BoltError) {
+        guard let offset = inheritedMeta else { return }
+        try onDisk { () throws(DiskError) in
+            try file.write(try file.read(at: offset, count: Meta.storedSize), at: offset)
+            try file.synchronize()
+        }
+        inheritedMeta = nil
     }
 
     /// Lengthens the file to hold at least `end` bytes. The new length is durable with the next synchronisation.

@@ -42,8 +42,7 @@ final class PageWriter {
         let pages = UnsafeRawBufferPointer(start: UnsafeRawPointer(buffer), count: Int(run.count) * pageSize)
         let offset = Int(run.start) * pageSize
         run = PageRun(start: 0, count: 0)
-        try file.grow(to: offset + pages.count)
-        try onDisk { () throws(DiskError) in try file.file.write(pages, at: offset) }
+        try file.write(pages, at: offset)
         // A buffer that one huge value needed is not kept.
         if capacity > 4 * Self.bufferSize && capacity > pageSize {
             buffer.deallocate()

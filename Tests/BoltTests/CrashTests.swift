@@ -26,6 +26,37 @@ import Testing
         }
     }
 
+    /// A process ends at any operation and leaves writes that are not yet on the disk. The power goes at any operation of the
+    /// next one's first commit.
+    @Test(arguments: [false, true])
+    func powerLossAfterARestartLeavesAWholeState(synchronizesFreelist: Bool) throws {
+        let options = DatabaseOptions.small(synchronizesFreelist: synchronizesFreelist)
+        let workload = Workload(seed: 7, transactions: 4)
+        ends: for end in 1... {
+            losses: for loss in 1... {
+                for seed in 0..<4 {
+                    let disk = MemoryDisk()
+                    let first = try workload.run(on: disk, options)
+                    var model = try contents(of: first.beginRead())
+                    var states = [model]
+                    disk.faults.failing = (end, 5)
+                    if (try? workload.commit(4, to: first, &model)) != nil { break ends }
+                    first.close()
+
+                    let second = try Database(disk: disk, path: "db", options: options)
+                    model = try contents(of: second.beginRead())
+                    states.append(model)
+                    disk.faults.powerLoss = loss
+                    if (try? workload.commit(5, to: second, &model)) != nil { break losses }
+                    var random = SplitMix64(seed: UInt64(loss * 4 + seed))
+                    disk.crash(random: &random)
+                    try expect(
+                        disk, options, holdsOneOf: states + [model], "end at \(end), loss at \(loss), seed \(seed)")
+                }
+            }
+        }
+    }
+
     /// After a failed operation the open database is at its previous state; it goes on, or refuses further writes.
     @Test(arguments: [5 /* EIO */, 28 /* ENOSPC */])
     func failedOperationKeepsThePreviousState(code: Int32) throws {
