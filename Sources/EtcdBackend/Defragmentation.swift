@@ -181,8 +181,8 @@ public struct RetiredFile: Sendable {
 
     init(view: FileView) { self.view = view }
 
-    /// Whether no reader has the file any more.
-    public mutating func isUnused() -> Bool { isKnownUniquelyReferenced(&view) }
+    /// Whether no reader has the file any more, in its last state or an earlier one.
+    public mutating func isUnused() -> Bool { isKnownUniquelyReferenced(&view) && view.transaction.isOnlyReader }
 
     public var file: any DiskFile { view.transaction.diskFile }
 }

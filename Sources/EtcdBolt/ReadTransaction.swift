@@ -26,6 +26,9 @@ public final class ReadTransaction: @unchecked Sendable {
     /// The file that this state is in.
     package var diskFile: any DiskFile { database.file.file }
 
+    /// Whether no other read transaction is open on the file.
+    package var isOnlyReader: Bool { database.openReads == 1 }
+
     /// The bucket `name` of the top level, or nil when there is none. Throws `damagedPage`.
     public func bucket(_ name: [UInt8]) throws(BoltError) -> Bucket? {
         try rootBucket.bucket(name)
