@@ -65,7 +65,7 @@ public final class Database: @unchecked Sendable {
         self.otherSlotIsSame = otherIsSame
         self.file = try DatabaseFile(opened, mapLength: options.initialMapLength)
         self.writer = PageWriter(pageSize: meta.pageSize)
-        file.inheritedMeta = Int(slot) * meta.pageSize
+        file.inheritedMetaOffset = Int(slot) * meta.pageSize
         let space = file.space(pageSize: meta.pageSize, pageCount: meta.pageCount)
         var free: [UInt64] = []
         if !options.readOnly {

@@ -13,8 +13,8 @@ final class DatabaseFile {
     /// The file's length in bytes.
     private(set) var length: Int
     private(set) var mapping: any FileMapping
-    /// Where the meta page is that the file was opened by, until that is known to be on the disk.
-    var inheritedMeta: Int?
+    /// The offset of the meta page that was newest at opening; nil once that page is known to be on the disk.
+    var inheritedMetaOffset: Int?
 
     /// Takes over `file` and maps it, with room for `mapLength` bytes.
     init(_ file: any DiskFile, mapLength: Int) throws(BoltError) {
@@ -35,12 +35,12 @@ final class DatabaseFile {
     /// The process before may have ended between writing its last meta page and synchronising it. A power loss would then bring
     /// back the state before, whose pages count as free. The page is written anew because Linux does not repeat a write that failed.
     private func secureInheritedMeta() throws(BoltError) {
-        guard let offset = inheritedMeta else { return }
+        guard let offset = inheritedMetaOffset else { return }
         try onDisk { () throws(DiskError) in
             try file.write(try file.read(at: offset, count: Meta.storedSize), at: offset)
             try file.synchronize()
         }
-        inheritedMeta = nil
+        inheritedMetaOffset = nil
     }
 
     /// Lengthens the file to hold at least `end` bytes. The new length is durable with the next synchronisation.

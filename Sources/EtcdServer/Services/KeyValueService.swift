@@ -86,7 +86,7 @@ final class KeyValueService: Sendable {
         let request = try message.withUnsafeBytes { try RangeRequest(decoding: $0) }
         try RequestCheck.check(request)
         call.span?.begin(.range(request))
-        if request.serializable || batcher(call).mayReadAtOnce() {
+        if request.serializable || batcher(call).confirmReadAtOnce() {
             if !request.serializable { call.span?.noteReadIndex() }
             answer(call, request, publisher.latest(), arrival: arrival)
             return

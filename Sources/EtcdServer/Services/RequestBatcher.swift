@@ -67,8 +67,8 @@ final class RequestBatcher: @unchecked Sendable {
         reads.append(body)
     }
 
-    /// Whether the published view holds all that already. Such a read counts as one that has not waited.
-    func mayReadAtOnce() -> Bool {
+    /// Confirms a linearizable read that need not wait, and counts it. False when it has to ask the member.
+    func confirmReadAtOnce() -> Bool {
         guard needs.status.readsAtOnce.load(ordering: .sequentiallyConsistent) else { return false }
         needs.stages.readIndex.observe(nanoseconds: 0)
         return true
