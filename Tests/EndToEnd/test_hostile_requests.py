@@ -130,9 +130,13 @@ def fill_up(client: Client) -> int:
 @pytest.mark.ours_only
 def test_at_the_quota(member_with, client_of):
     """What only deletes works without space; the alarm comes back when it is disarmed and nothing was gained."""
-    member: Member = member_with(None, "--quota-backend-bytes", str(4 << 20)).start()
+    member: Member = member_with().start("--quota-backend-bytes", str(8 << 20))
+    own = fill_up(client_of(member))
+    # A file that refuses a large value may have room for a small one. It has none under half of the quota.
+    member.stop()
+    member.launch("--quota-backend-bytes", str(4 << 20))
     client = client_of(member)
-    own = fill_up(client)
+    wait_until(lambda: not isinstance(client.call("KV.Range", key=b"a"), Failure), "the member to serve under its alarm")
 
     def delete_only(key: bytes) -> None:
         answer = good(client.call("KV.Txn", success=[{"request_delete_range": {"key": key}}]))
