@@ -147,7 +147,12 @@ final class POSIXFile: DiskFile {
 
     func synchronize() throws(DiskError) {
         guard synchronizes else { return }
-        guard retrying({ fdatasync(number) }) == 0 else { throw DiskError(errnoOf: "fdatasync", path) }
+        if retrying({ fdatasync(number) }) == 0 { return }
+        let failure = DiskError(errnoOf: "fdatasync", path)
+        // Linux keeps pages that it could not write in its cache, as if they were written. The next process must read what the
+        // disk has, or it would append to a log that has a gap after a reboot.
+        posix_fadvise(number, 0, 0, POSIX_FADV_DONTNEED)
+        throw failure
     }
 
     func truncate(to length: Int) throws(DiskError) {

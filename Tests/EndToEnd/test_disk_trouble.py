@@ -43,11 +43,11 @@ class Mount:
     def resize(self, kilobytes: int) -> None:
         run("mount", "-o", f"remount,size={kilobytes}k", str(self.path))
 
-    def image(self, file: Path, megabytes: int) -> "Mount":
+    def image(self, file: Path, megabytes: int, *options: str) -> "Mount":
         with open(file, "wb") as image:
             image.truncate(megabytes << 20)
         try:
-            run("mkfs.ext4", "-q", str(file))
+            run("mkfs.ext4", "-q", *options, str(file))
             self.device = run("losetup", "-f", "--show", str(file))
         except (OSError, subprocess.CalledProcessError) as error:
             pytest.skip(f"no loop devices here: {error}")
@@ -60,6 +60,12 @@ class Mount:
             self.close()
             pytest.skip(f"file systems cannot be mounted here: {error}")
         return self
+
+    def forget_cache(self) -> None:
+        """As a reboot does."""
+        assert self.device
+        run("umount", str(self.path))
+        run("mount", self.device, str(self.path))
 
     def freeze(self) -> None:
         run("fsfreeze", "-f", str(self.path))
@@ -111,6 +117,45 @@ def frozen_image(mount: Mount, directory: Path) -> None:
 def small_memory(mount: Mount, directory: Path) -> None:
     # Two segments of the log, one of them made in advance, and little besides.
     mount.memory(150)
+
+
+@contextlib.contextmanager
+def failing_writes(image: Path):
+    """A loop device answers writes with errors while its image is immutable."""
+    if subprocess.run(["chattr", "+i", str(image)], capture_output=True).returncode:
+        pytest.skip("no immutable files here")
+    try:
+        yield
+    finally:
+        run("chattr", "-i", str(image))
+
+
+@pytest.mark.parametrize("size", (100, 20_000, 1_000_000))
+def test_the_next_process_does_not_build_on_what_the_disk_refused(trouble, directory, size):
+    """Linux keeps such bytes in its cache as if they were written. What is acknowledged behind them would be lost at a reboot."""
+    # Without a journal, whose failure would make all of the file system read-only.
+    cluster, mount = trouble(lambda mount, directory: mount.image(directory / "image", 400, "-O", "^has_journal"), 1)
+    member = cluster.members[0]
+    member.put("before", "1")
+    # No commit of the backend is pending afterwards, so it is the log that fails.
+    member.ask("Maintenance.Hash")
+    with failing_writes(directory / "image"):
+        assert isinstance(member.call("KV.Put", key=b"refused", value=b"x" * size), Failure)
+        assert member.process.wait(30) == 1
+    member.process = None
+    try:
+        member.start()
+    except RuntimeError as refusal:
+        # Where the write needed new blocks, ext4 itself may refuse to read the file until it is mounted again.
+        assert size == 1_000_000 and "Input/output error" in str(refusal)
+        member.process = None
+        mount.forget_cache()
+        member.start()
+    member.put("after", "2")
+    member.kill()
+    mount.forget_cache()
+    member.start()
+    assert (member.get("before"), member.get("after")) == ("1", "2")
 
 
 def test_a_leader_whose_disk_stalls_hands_over(trouble):
