@@ -5,12 +5,14 @@ import Synchronization
 /// A file system may tell the device at once which storage is free (`mount -o discard`, usual in clouds). A device that hears of a
 /// gigabyte answers nobody else for up to half a second, and the log's writes wait with all others.
 public final class GradualRemoval: Disk {
-    /// How much goes back at a time: a gigabyte takes 50 s.
+    /// How much goes back at a time: a device takes about as long for it as for a few synchronisations of the log.
     public static let piece = 2 << 20
-    /// How many milliseconds lie between two pieces.
+    /// How many milliseconds lie between two pieces while little is left: a gigabyte takes 50 s.
     public static let pauseMilliseconds: Int64 = 100
-    /// Pieces are larger when more than so many of them are left, so that what is removed steadily does not pile up.
-    private static let piecesLeft = 1_000
+    /// The pace would give back all that is left within so many milliseconds, so that what is removed steadily does not pile up.
+    private static let horizon = 100_000
+    /// Pauses get shorter for that, down to so many milliseconds at 50 GB. Only then do pieces get larger.
+    private static let leastPause: Int64 = 4
     /// With less room than this beside what has yet to go back, all of it goes back at once.
     public static let scarceBytes = 1 << 30
 
@@ -44,13 +46,18 @@ public final class GradualRemoval: Disk {
     }
 
     /// Gives the next piece back.
-    public func giveBack() {
+    public func giveBack() { _ = giveBack(after: Self.pauseMilliseconds) }
+
+    /// Gives back what is due after a pause of so many milliseconds, and returns the next pause.
+    package func giveBack(after pause: Int64) -> Int64 {
         removed.withLock { removed in
             let left = removed.reduce(0) { $0 + $1.left }
-            guard var last = removed.popLast() else { return }
-            last.left = max(0, last.left - max(Self.piece, left / Self.piecesLeft))
+            guard var last = removed.popLast() else { return Self.pauseMilliseconds }
+            let eachMillisecond = max(1, left / Self.horizon)
+            last.left = max(0, last.left - max(Self.piece, eachMillisecond * Int(min(pause, Self.pauseMilliseconds))))
             // A file that cannot be shortened is let go of whole.
             if (try? last.file.truncate(to: last.left)) != nil, last.left > 0 { removed.append(last) }
+            return min(max(Int64(Self.piece / eachMillisecond), Self.leastPause), Self.pauseMilliseconds)
         }
     }
 

@@ -48,6 +48,23 @@ private final class Room: Disk, @unchecked Sendable {
         #expect(sizes == [3, 2, 1, 0])
     }
 
+    @Test(arguments: [(1, 100), (4, 48), (16, 12), (48, 4)] as [(Int, Int64)])
+    func aLargerFileGoesBackInTheSamePiecesWithShorterPauses(gigabytes: Int, pause: Int64) throws {
+        defer { try? room.remove(folder) }
+        let watched = try file("db", pieces: (gigabytes << 30) / GradualRemoval.piece)
+        try disk.remove("\(folder)/db")
+        #expect(disk.giveBack(after: pause) == pause)
+        #expect(try watched.size() == gigabytes << 30 - GradualRemoval.piece)
+    }
+
+    @Test func aLatePieceIsLargerButNoLargerThanAThousandth() throws {
+        defer { try? room.remove(folder) }
+        let watched = try file("db", pieces: 10_000)
+        try disk.remove("\(folder)/db")
+        _ = disk.giveBack(after: 60_000)
+        #expect(try watched.size() / GradualRemoval.piece == 9_990)
+    }
+
     @Test func aFileThatHasAnotherNameStaysWhole() throws {
         defer { try? room.remove(folder) }
         let watched = try file("log", pieces: 3)

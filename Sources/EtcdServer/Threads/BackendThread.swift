@@ -75,7 +75,8 @@ final class BackendThread: Sendable {
         var pace: DefragmentationPace?
         var retired: [RetiredFile] = []
         var leftovers: [Leftover] = []
-        /// When the next piece of a removed file may go back, in milliseconds.
+        /// When the last piece of a removed file went back, and when the next one may, in milliseconds.
+        var lastGivingBack: Int64 = 0
         var nextGivingBack: Int64 = 0
 
         init(_ thread: BackendThread, _ work: BackendWork) {
@@ -124,8 +125,9 @@ final class BackendThread: Sendable {
         private mutating func giveBackIfDue() {
             let now = Clock.milliseconds
             guard now >= nextGivingBack, thread.removal.isUnderWay else { return }
-            thread.removal.giveBack()
-            nextGivingBack = now + GradualRemoval.pauseMilliseconds
+            let pause = thread.removal.giveBack(after: now - lastGivingBack)
+            lastGivingBack = Clock.milliseconds
+            nextGivingBack = lastGivingBack + pause
         }
 
         private mutating func carryOut(_ order: BackendWork.Order) throws {
