@@ -103,6 +103,7 @@ let package = Package(
         .target(name: "CEtcdAllocations"),
         .target(name: "CEtcdArguments"),
         .target(name: "CEtcdChecksum"),
+        .target(name: "CEtcdPrefetch"),
         .target(name: "CEtcdEvents"),
         .target(name: "CEtcdNameSources"),
         .target(name: "CEtcdPriority"),
@@ -119,7 +120,7 @@ let package = Package(
         library("RaftTranscript", ["EtcdRaft", "EtcdRaftMessages"]),
         library(
             "EtcdWriteAheadLog", ["EtcdChecksum", "EtcdDisk", "EtcdInvariants", "EtcdRaftMessages", "EtcdWireFormat"]),
-        library("EtcdBolt", ["EtcdChecksum", "EtcdDisk", "EtcdInvariants"]),
+        library("EtcdBolt", ["CEtcdPrefetch", "EtcdChecksum", "EtcdDisk", "EtcdInvariants"]),
         library("EtcdBackend", ["EtcdBolt", "EtcdChecksum", "EtcdDisk", "EtcdInvariants"]),
         library("EtcdMVCC", ["EtcdBackend", "EtcdChecksum", "EtcdDisk", "EtcdInvariants", "EtcdWireFormat"]),
         library("EtcdLease", ["EtcdInvariants", "EtcdWireFormat"]),
@@ -330,8 +331,9 @@ let package = Package(
         tests(
             "EtcdServerTests",
             [
-                "EtcdAPI", "EtcdAuth", "EtcdConfiguration", "EtcdDisk", "EtcdFlags", "EtcdMemberCore",
-                "EtcdMembership", "EtcdPeerTransport", "EtcdServer", "EtcdWatch", "EtcdWriteAheadLog", log,
+                "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDisk", "EtcdFlags", "EtcdMVCC",
+                "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdPeerTransport", "EtcdServer", "EtcdWatch",
+                "EtcdWriteAheadLog", log,
             ]),
         tests("PeerProtocolTests", ["EtcdPeerProtocol", "EtcdRaftMessages", "EtcdWireFormat"]),
         tests(

@@ -47,6 +47,11 @@ public struct BackendView: Sendable {
         return true
     }
 
+    /// Brings `place` a step closer to the change, without waiting for memory. Two steps reach it.
+    package func approach(main: Int64, sub: Int64, from place: inout RevisionPlace) {
+        RevisionKey(main: main, sub: sub).withBytes { file.keyBucket.approach($0, from: &place.leaf) }
+    }
+
     /// Calls `body` with every change from the revision on, in ascending order, until it returns false. The bytes are
     /// valid during the call.
     public func forEach(

@@ -25,9 +25,15 @@ public struct Bucket: @unchecked Sendable {
         _ key: UnsafeRawBufferPointer, near place: inout LeafPlace
     ) throws(BoltError) -> UnsafeRawBufferPointer? {
         let key = ByteView(key)
-        if try !place.holds(key) { try place.move(to: key, from: try space.root(of: header), in: space) }
+        try place.move(to: key, in: self)
         guard let element = try place.element(with: key), !element.isBucket else { return nil }
         return element.value.buffer
+    }
+
+    /// Does a part of ``get(_:near:)`` in advance, and has the processor fetch what the next part reads: the first call finds
+    /// the leaf, the second the element. Damage is left for the lookup to report.
+    package func approach(_ key: UnsafeRawBufferPointer, from place: inout LeafPlace) {
+        try? place.approach(ByteView(key), in: self)
     }
 
     /// The value of `key`, or nil when there is none or `key` names a bucket. Throws `damagedPage`.
@@ -69,75 +75,6 @@ public struct Bucket: @unchecked Sendable {
 
     private func find(_ key: ByteView) throws(BoltError) -> LeafElement? {
         try space.find(key, from: try space.root(of: header))
-    }
-}
-
-/// Where a key of a bucket was found. The next key is often on the same page and, when keys are read in order, often
-/// right after it. Only for use with one bucket of one transaction.
-public struct LeafPlace {
-    private var page: PageView?
-    /// The separators around the page in the branch above it, nil at its ends: the page has all keys in
-    /// `lower..<upper`.
-    private var lower: ByteView?
-    private var upper: ByteView?
-    private var found = -1
-
-    /// A place before the first search.
-    public init() {}
-
-    /// Whether `key` belongs on the page. Reads the branch alone, which many keys share and which is therefore in the
-    /// processor's cache.
-    @inline(__always)
-    fileprivate func holds(_ key: ByteView) throws(BoltError) -> Bool {
-        guard page != nil, let lower, let upper else { return false }
-        return lower.compare(key) <= 0 && upper.compare(key) > 0
-    }
-
-    /// Goes to the leaf under `root` that has `key` if the tree has it.
-    fileprivate mutating func move(
-        to key: ByteView, from root: PageView, in space: PageSpace
-    ) throws(BoltError) {
-        var page = root
-        var depth = 0
-        lower = nil
-        upper = nil
-        while !page.isLeaf {
-            depth &+= 1
-            guard depth < BoltLimit.treeDepth else { throw .damagedPage(id: page.id, defect: .tooDeep) }
-            let (index, isThere) = try page.position(of: key, expectedAt: expectedIndex(of: key, among: page.count))
-            // The last separator that does not sort after the key, or the first.
-            let child = isThere ? index : max(0, index &- 1)
-            lower = try page.key(child)
-            upper = child &+ 1 < page.count ? try page.key(child &+ 1) : nil
-            page = try space.page(page.child(child))
-        }
-        self.page = page
-        found = -1
-    }
-
-    /// The element of the page whose key is `key`.
-    @inline(__always)
-    fileprivate mutating func element(with key: ByteView) throws(BoltError) -> LeafElement? {
-        guard let page else { return nil }
-        let next = found &+ 1
-        if found >= 0, next < page.count, try page.key(next).compare(key) == 0 {
-            found = next
-            return try page.leaf(next)
-        }
-        let (index, isThere) = try page.position(of: key, expectedAt: expectedIndex(of: key, among: page.count))
-        guard isThere else { return nil }
-        found = index
-        return try page.leaf(index)
-    }
-
-    /// The index of `key` if the keys between the separators are evenly spaced, as revisions nearly are. A search that
-    /// begins there touches few parts of a page, and each part that is not in the processor's cache costs a wait.
-    @inline(__always)
-    private func expectedIndex(of key: ByteView, among count: Int) -> Int {
-        let middle = count &>> 1
-        guard let lower, let upper, lower.count == key.count, upper.count == key.count else { return middle }
-        guard let (first, wanted, end) = lower.numbers(key, upper), first <= wanted, wanted < end else { return middle }
-        return min(count &- 1, Int(Double(wanted &- first) / Double(end &- first) * Double(count)))
     }
 }
 

@@ -33,10 +33,14 @@ final class IndexMemory: @unchecked Sendable {
         var birth: UInt64
         var retiredIn: UInt64
         var kind: Kind
+
+        func deallocate() {
+            if kind == .key { KeyBytes(address: address).deallocate() } else { address.deallocate() }
+        }
     }
 
     private enum Kind {
-        case leaf, inner, plain
+        case leaf, inner, key, history
     }
 
     init() {
@@ -46,8 +50,8 @@ final class IndexMemory: @unchecked Sendable {
 
     deinit {
         // The last snapshot and the owner are gone, so nothing here can be reached any more.
-        for list in waiting.values { for item in list { item.address.deallocate() } }
-        for item in retired { item.address.deallocate() }
+        for list in waiting.values { for item in list { item.deallocate() } }
+        for item in retired { item.deallocate() }
         for address in freeLeaves { address.deallocate() }
         for address in freeInners { address.deallocate() }
         Self.freeTree(root)
@@ -56,10 +60,10 @@ final class IndexMemory: @unchecked Sendable {
     private static func freeTree(_ node: IndexNode) {
         for index in 0..<node.count {
             if node.isLeaf {
-                node.keys[index].address.deallocate()
+                node.keys[index].deallocate()
                 node.records[index].releaseHistory { $0.address.deallocate() }
             } else {
-                if index > 0 { node.keys[index].address.deallocate() }
+                if index > 0 { node.keys[index].deallocate() }
                 freeTree(node.children[index])
             }
         }
@@ -115,12 +119,12 @@ final class IndexMemory: @unchecked Sendable {
 
     /// Gives up a key's bytes.
     func retire(_ key: KeyBytes) {
-        retired.append(Retired(address: key.address, birth: 0, retiredIn: epoch, kind: .plain))
+        retired.append(Retired(address: key.address, birth: 0, retiredIn: epoch, kind: .key))
     }
 
     /// Gives up a run of a key's history.
     func retire(_ run: HistoryRun) {
-        retired.append(Retired(address: run.address, birth: 0, retiredIn: epoch, kind: .plain))
+        retired.append(Retired(address: run.address, birth: 0, retiredIn: epoch, kind: .history))
     }
 
     // MARK: Epochs
@@ -172,7 +176,7 @@ final class IndexMemory: @unchecked Sendable {
         } else if item.kind == .inner && freeInners.count < Self.spareNodes {
             freeInners.append(item.address)
         } else {
-            item.address.deallocate()
+            item.deallocate()
         }
     }
 }

@@ -63,12 +63,16 @@ struct IndexReader {
             return limit == node.count
         }
         let first = start.map { node.childIndex($0) } ?? 0
+        // The children between these two lie wholly in the range, so nothing is searched in them.
+        let last = end.map { node.childIndex($0) } ?? node.count - 1
         var index = first
-        while index < node.count {
-            guard visit(node.children[index], index == first ? start : nil, end, body) else { return false }
+        while index <= last {
+            guard visit(node.children[index], index == first ? start : nil, index == last ? end : nil, body) else {
+                return false
+            }
             index += 1
         }
-        return true
+        return last == node.count - 1
     }
 
     /// The first live key in `start..<end`; without an end the range goes to the last key. Subtrees in which all keys

@@ -1,4 +1,5 @@
 import EtcdInvariants
+import Glibc
 
 /// A key's bytes in memory of its own: a length, then the bytes. They never change.
 struct KeyBytes {
@@ -12,12 +13,16 @@ struct KeyBytes {
 
     init(copying bytes: UnsafeRawBufferPointer) {
         invariant(bytes.count <= Int(UInt32.max), "a key is shorter than 4 GiB")
-        address = .allocate(byteCount: Self.headerSize + bytes.count, alignment: 4)
+        // Swift's own allocation goes through `posix_memalign`, which would take a tenth of a start from the saved index.
+        guard let address = malloc(Self.headerSize + bytes.count) else { invariantFailure("there is memory for a key") }
+        self.address = address
         address.storeBytes(of: UInt32(bytes.count), as: UInt32.self)
         if let source = bytes.baseAddress, !bytes.isEmpty {
             (address + Self.headerSize).copyMemory(from: source, byteCount: bytes.count)
         }
     }
+
+    func deallocate() { free(address) }
 
     @inline(__always)
     var bytes: UnsafeRawBufferPointer {

@@ -46,27 +46,19 @@ struct RangeReader {
         if range.end == nil {
             guard let (key, state) = index.entry(of: range.start, at: revision) else { return 0 }
             var place = RevisionPlace()
-            if !countOnly { try self.visit(key, state, near: &place, visit) }
+            if countOnly { return 1 }
+            _ = try self.visit(key, state, near: &place) {
+                visit($0)
+                return true
+            }
             return 1
         }
         if range.isEmpty { return 0 }
         if countOnly { return index.count(from: range.start, to: range.bound, at: revision) }
-        var count = 0
-        var failure: StoreError?
-        var place = RevisionPlace()
-        index.forEach(from: range.start, to: range.bound) { key, record in
-            guard let state = record.pointee.state(at: revision), !state.isTombstone else { return true }
-            count += 1
-            if limit > 0 && count > limit { return false }
-            do throws(StoreError) {
-                try self.visit(key, state, near: &place, visit)
-            } catch {
-                failure = error
-                return false
-            }
+        let count = try walk(range, at: revision, limit: limit > 0 ? limit : .max) {
+            visit($0)
             return true
         }
-        if let failure { throw failure }
         if limit > 0 && count > limit { return index.count(from: range.start, to: range.bound, at: revision) }
         return count
     }
@@ -75,20 +67,30 @@ struct RangeReader {
     func scan(_ range: KeyRange, at requested: Int64, visit: (RawKeyValue) -> Bool) throws(StoreError) {
         let revision = try revision(for: requested)
         if range.isEmpty { return }
+        _ = try walk(range, at: revision, limit: .max, visit)
+    }
+
+    /// Visits up to `limit` key-values until `visit` returns false. Returns how many keys it has met, which is one above the
+    /// limit when there are more.
+    @inline(__always)
+    private func walk(
+        _ range: KeyRange, at revision: Int64, limit: Int, _ visit: (RawKeyValue) -> Bool
+    ) throws(StoreError) -> Int {
+        var count = 0
         var failure: StoreError?
-        var place = RevisionPlace()
-        index.forEach(from: range.start, to: range.bound) { key, record in
-            guard let state = record.pointee.state(at: revision), !state.isTombstone else { return true }
-            var goesOn = true
-            do throws(StoreError) {
-                try self.visit(key, state, near: &place) { goesOn = visit($0) }
-            } catch {
-                failure = error
+        withUnsafeTemporaryAllocation(of: ListLookups.Lookup.self, capacity: ListLookups.groupSize) { room in
+            var lookups = ListLookups(self, room: room)
+            index.forEach(from: range.start, to: range.bound) { key, record in
+                guard let state = record.pointee.state(at: revision), !state.isTombstone else { return true }
+                count += 1
+                guard count <= limit else { return false }
+                do throws(StoreError) { return try lookups.add(key, state, visit) } catch { failure = error }
                 return false
             }
-            return goesOn
+            do throws(StoreError) { _ = try lookups.finishGroup(visit) } catch { failure = error }
         }
         if let failure { throw failure }
+        return count
     }
 
     /// Visits the keys of the range in order until `visit` returns false, without reading what is stored for them.
@@ -115,17 +117,20 @@ struct RangeReader {
         if let failure { throw failure }
     }
 
+    /// Returns what `visit` returns for the key-value of `state`.
     @inline(__always)
-    private func visit(
+    func visit(
         _ key: KeyBytes, _ state: KeyState, near place: inout RevisionPlace,
-        _ visit: (RawKeyValue) -> Void
-    ) throws(StoreError) {
+        _ visit: (RawKeyValue) -> Bool
+    ) throws(StoreError) -> Bool {
+        var goesOn = true
         try withStored(state, near: &place) { bytes in
-            visit(
+            goesOn = visit(
                 RawKeyValue(
                     keyBytes: key, encoded: bytes, createRevision: state.created, modRevision: state.main,
                     subRevision: Int64(state.sub), version: state.version, hasLease: state.isLeased))
         }
+        return goesOn
     }
 
     /// Calls `body` with the stored bytes of a state that is not a tombstone.

@@ -25,9 +25,13 @@ public struct RevisionHash: Sendable, Equatable {
         self.currentRevision = currentRevision
     }
 
+    /// The bytes that are read between two calls of `goesOn`.
+    private static let piece = 64 << 10
+
+    /// The result means nothing once `goesOn` has returned false.
     static func compute(
         _ requested: Int64, index: IndexReader, backend: BackendView, currentRevision: Int64,
-        compactedRevision: Int64
+        compactedRevision: Int64, goesOn: () -> Bool
     ) throws(StoreError) -> RevisionHash {
         if requested > 0 && requested < compactedRevision { throw .compacted(compactedRevision) }
         if requested > currentRevision { throw .futureRevision(currentRevision) }
@@ -45,9 +49,15 @@ public struct RevisionHash: Sendable, Equatable {
         kept.sort()
         var crc = CRC32C.update(0, BackendBucket.key.name)
         var position = 0
+        var bytesRead = 0
         do throws(BackendError) {
             try backend.forEach(fromMain: 0) { key, value in
                 if key.main > revision { return false }
+                bytesRead += value.count
+                if bytesRead >= piece {
+                    bytesRead = 0
+                    guard goesOn() else { return false }
+                }
                 // Members up to 3.4.33 and 3.5.15 drop a tombstone at the compacted revision, and later ones keep it.
                 // Both leave it out of the hash.
                 if key.main == compactedRevision && key.isTombstone { return true }

@@ -180,9 +180,23 @@ public final class StoreView: Sendable {
 
     /// The hash of the history up to the revision, 0 for the current one; see ``RevisionHash``.
     public func hashByRevision(_ revision: Int64) throws(StoreError) -> RevisionHash {
+        try hash(at: revision) { true }
+    }
+
+    /// The same hash, with a call of `goesOn` after each small piece of the file; nil when that returned false.
+    package func hashByRevision(_ revision: Int64, while goesOn: () -> Bool) throws(StoreError) -> RevisionHash? {
+        var isWanted = true
+        let hash = try hash(at: revision) {
+            isWanted = goesOn()
+            return isWanted
+        }
+        return isWanted ? hash : nil
+    }
+
+    private func hash(at revision: Int64, goesOn: () -> Bool) throws(StoreError) -> RevisionHash {
         try RevisionHash.compute(
             revision, index: index.reader, backend: backend, currentRevision: currentRevision,
-            compactedRevision: compactedRevision)
+            compactedRevision: compactedRevision, goesOn: goesOn)
     }
 }
 

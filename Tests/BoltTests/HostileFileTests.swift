@@ -86,6 +86,13 @@ import Testing
             for name in try read.bucketNames() {
                 guard let bucket = try read.bucket(name) else { continue }
                 _ = try? bucket.get(bytes("key60"))
+                var place = LeafPlace()
+                for number in stride(from: 0, to: 120, by: 13) {
+                    bytes("key\(number * 7 % 120)").withUnsafeBytes { key in
+                        for _ in 0..<2 { bucket.approach(key, from: &place) }
+                        _ = try? bucket.get(key, near: &place)
+                    }
+                }
                 var cursor = bucket.cursor()
                 var element = try? cursor.last()
                 while element != nil { element = try? cursor.previous() }

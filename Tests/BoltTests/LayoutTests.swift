@@ -127,6 +127,12 @@ import Testing
             var place = LeafPlace()
             for key in order {
                 for wanted in [key, key + [0]] {
+                    // However often a place has approached whichever key, the lookup finds the same.
+                    for _ in 0..<Int.random(in: 0...3, using: &random) {
+                        let aim =
+                            Int.random(in: 0..<4, using: &random) == 0 ? keys.randomElement(using: &random)! : wanted
+                        aim.withUnsafeBytes { bucket.approach($0, from: &place) }
+                    }
                     let found = try wanted.withUnsafeBytes { owned(try bucket.get($0, near: &place)) }
                     #expect(found == (wanted == key ? key + key : nil))
                 }

@@ -1,0 +1,59 @@
+import EtcdBackend
+
+/// Looks up the stored bytes of a list's keys, and visits them in order.
+///
+/// Keys that were written at different times lie on different pages, and each page costs the processor several waits for
+/// memory. So such keys are looked up in groups, whose waits overlap.
+struct ListLookups: ~Copyable {
+    struct Lookup {
+        let key: KeyBytes
+        let state: KeyState
+        var place: RevisionPlace
+    }
+
+    /// A core keeps about so many fetches under way.
+    static let groupSize = 16
+    /// A change within so many revisions of the one before is on the same page or close by.
+    private static let nearRevisions: UInt64 = 16
+
+    private let reader: RangeReader
+    private let group: UnsafeMutableBufferPointer<Lookup>
+    private var count = 0
+    private var place = RevisionPlace()
+    private var lastRevision: Int64?
+
+    /// `room` is uninitialised memory for a group.
+    init(_ reader: RangeReader, room: UnsafeMutableBufferPointer<Lookup>) {
+        self.reader = reader
+        group = room
+    }
+
+    /// Visits the key now or with its group. False once `visit` has returned false; nothing waits then.
+    @inline(__always)
+    mutating func add(_ key: KeyBytes, _ state: KeyState, _ visit: (RawKeyValue) -> Bool) throws(StoreError) -> Bool {
+        let isNear = (state.main &- (lastRevision ?? state.main)).magnitude <= Self.nearRevisions
+        lastRevision = state.main
+        if isNear && count == 0 { return try reader.visit(key, state, near: &place, visit) }
+        group.initializeElement(at: count, to: Lookup(key: key, state: state, place: place))
+        approach(count)
+        count += 1
+        return isNear || count == group.count ? try finishGroup(visit) : true
+    }
+
+    /// Visits the keys that wait, until `visit` returns false.
+    mutating func finishGroup(_ visit: (RawKeyValue) -> Bool) throws(StoreError) -> Bool {
+        defer { count = 0 }
+        for index in 0..<count { approach(index) }
+        for index in 0..<count {
+            place = group[index].place
+            guard try reader.visit(group[index].key, group[index].state, near: &place, visit) else { return false }
+        }
+        return true
+    }
+
+    @inline(__always)
+    private func approach(_ index: Int) {
+        let state = group[index].state
+        reader.backend.approach(main: state.main, sub: Int64(state.sub), from: &group[index].place)
+    }
+}
