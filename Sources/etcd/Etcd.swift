@@ -35,11 +35,10 @@ struct Etcd {
             let member: RunningMember
             do {
                 member = try await RunningMember.start(
-                    configuration, logger: logger, removed: { signals.interrupt() })
+                    configuration, logger: logger, willServe: { signals.arm() }, removed: { signals.interrupt() })
             } catch {
                 fail("\(error)", configuration.logging, logger, writer)
             }
-            signals.arm()
             ServiceManager.tell("READY=1", logger)
             let signal = await signals.next()
             if let signal {

@@ -133,6 +133,24 @@ def test_systemd_is_told(directory, kind, genuine):
 
 
 @pytest.mark.ours_only
+def test_a_member_that_has_answered_stops_in_order(directory):
+    """However soon the signal follows. Further listeners keep the start going after the first one serves."""
+    member = Member(settings.UNDER_TEST, directory)
+    urls = ",".join(f"http://127.0.0.{number}:{member.port}" for number in range(1, 200))
+    try:
+        for number in (signal.SIGTERM, signal.SIGINT) * 3:
+            member.launch("--listen-client-urls", urls)
+            while not member.is_healthy():
+                assert member.process.poll() is None, member.log_end()
+            member.process.send_signal(number)
+            assert member.process.wait(15) == -number
+            member.process = None
+            assert "closed etcd server" in member.log_end()
+    finally:
+        member.close()
+
+
+@pytest.mark.ours_only
 def test_a_second_signal_ends_the_process_at_once(directory):
     """One that is held up while it stops can be told twice. Here it waits for a peer that never answers to take over."""
     member = Member(settings.UNDER_TEST, directory)

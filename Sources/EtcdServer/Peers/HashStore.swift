@@ -6,6 +6,7 @@ import EtcdMembership
 import EtcdMetrics
 import EtcdPeerTransport
 import FoundationEssentials
+import Glibc
 import Logging
 import NIOPosix
 import Synchronization
@@ -25,6 +26,9 @@ final class HashStore: Sendable {
         /// In the order of their revisions.
         var kept: [RevisionHash] = []
         var waiting = 0
+        /// The requested hashes that wait for the thread.
+        var requested = 0
+        var isStopped = false
     }
 
     private let hashers: NIOThreadPool
@@ -53,10 +57,10 @@ final class HashStore: Sendable {
         guard mayWait else { return }
         hashers.submit { [self] _ in
             // Not measured in `durations`, where etcd has only the hashes that were requested.
-            let hash = Result { () throws(StoreError) in try view.hashByRevision(revision) }
+            let hash = Result { () throws(StoreError) in try hashAtLeisure(view, at: revision) }
             state.withLock { state in
                 state.waiting -= 1
-                guard case .success(let hash) = hash else { return }
+                guard case .success(let hash?) = hash else { return }
                 let place = state.kept.firstIndex { $0.revision >= hash.revision } ?? state.kept.count
                 state.kept.insert(hash, at: place)
                 if state.kept.count > Self.keptLimit { state.kept.removeFirst() }
@@ -67,13 +71,36 @@ final class HashStore: Sendable {
         }
     }
 
+    /// Rests now and then unless other work waits for the thread; nil when the member stops meanwhile.
+    private func hashAtLeisure(_ view: StoreView, at revision: Int64) throws(StoreError) -> RevisionHash? {
+        var pace = HashPace(startingAt: Clock.nanoseconds)
+        return try view.hashByRevision(revision) {
+            let (isStopped, isAlone) = state.withLock { ($0.isStopped, $0.waiting + $0.requested == 1) }
+            let rest = pace.rest(at: Clock.nanoseconds)
+            if isAlone && rest > 0 { usleep(UInt32(rest / 1_000)) }
+            return !isStopped
+        }
+    }
+
+    /// Abandons the hashes of compactions, which would not outlive the process.
+    func stop() { state.withLock { $0.isStopped = true } }
+
+    /// Runs `work`, which someone waits for, on the hashes' thread.
+    func request(_ work: @escaping @Sendable () -> Void) {
+        state.withLock { $0.requested += 1 }
+        hashers.submit { [self] _ in
+            state.withLock { $0.requested -= 1 }
+            work()
+        }
+    }
+
     /// Calls `answer` with the hash at `revision`, 0 for the current one. If the store was compacted at `revision`,
     /// this is the hash of that compaction, which covers what was dropped, as in etcd.
     func hash(
         at revision: Int64, answer: @escaping @Sendable (Result<RevisionHash, StoreError>) -> Void
     ) {
         let view = publisher.latest()
-        hashers.submit { [self] _ in
+        request { [self] in
             // Looked up on this thread, after the compactions that were queued to be hashed before.
             if revision > 0, var kept = state.withLock({ state in state.kept.first { $0.revision == revision } }) {
                 kept.currentRevision = view.currentRevision

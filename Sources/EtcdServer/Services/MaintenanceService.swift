@@ -5,7 +5,6 @@ import EtcdMVCC
 import EtcdMetrics
 import EtcdRPC
 import NIOCore
-import NIOPosix
 import SwiftProtobuf
 
 /// `etcdserverpb.Maintenance`.
@@ -14,7 +13,6 @@ final class MaintenanceService: Sendable {
     private let member: MemberThread
     private let status: MemberStatus
     /// Hashing reads the whole database, so it has a thread of its own, and large ranges do not wait for it.
-    private let hashers: NIOThreadPool
     private let hashes: HashStore
     private let quota: Int64
     private let requestLimit: Int
@@ -23,8 +21,7 @@ final class MaintenanceService: Sendable {
     private let metrics: MemberMetrics
 
     init(
-        batchers: RequestBatchers, member: MemberThread, status: MemberStatus, hashers: NIOThreadPool,
-        hashes: HashStore,
+        batchers: RequestBatchers, member: MemberThread, status: MemberStatus, hashes: HashStore,
         quota: Int64, requestLimit: Int, metrics: MemberMetrics, notice: ServingNotice
     ) {
         self.metrics = metrics
@@ -32,7 +29,6 @@ final class MaintenanceService: Sendable {
         self.batchers = batchers
         self.member = member
         self.status = status
-        self.hashers = hashers
         self.hashes = hashes
         self.quota = quota
         self.requestLimit = requestLimit
@@ -124,13 +120,13 @@ final class MaintenanceService: Sendable {
 
     private func hash(_ call: UnaryCall, _ message: [UInt8]) {
         guard call.accepts(Etcdserverpb_HashRequest.self, message) else { return }
-        let hashers = self.hashers
+        let hashes = self.hashes
         let durations = metrics.store.hashes
         member.perform { member in
             member.loop.afterNextCommit {
                 let header = member.header()
                 let snapshot = Result { try member.core.applier.backend.snapshot() }
-                hashers.submit { _ in
+                hashes.request {
                     do {
                         var response = Etcdserverpb_HashResponse()
                         response.header = Etcdserverpb_ResponseHeader(header)

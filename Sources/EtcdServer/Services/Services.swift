@@ -20,7 +20,6 @@ struct Services {
         var status: MemberStatus
         var publisher: StorePublisher
         var large: LargeReads
-        var hashers: NIOThreadPool
         var hashes: HashStore
         var watch: WatchThread
         var leases: LeaseForwarder
@@ -53,7 +52,7 @@ struct Services {
             batchers: needs.batchers, member: needs.member, status: needs.status, forwarder: needs.leases,
             requestLimit: requestLimit)
         let maintenance = MaintenanceService(
-            batchers: needs.batchers, member: needs.member, status: needs.status, hashers: needs.hashers,
+            batchers: needs.batchers, member: needs.member, status: needs.status,
             hashes: needs.hashes, quota: needs.configuration.quotaBackendBytes, requestLimit: requestLimit,
             metrics: needs.observation.metrics, notice: notice)
         let waiting = WaitingCalls()

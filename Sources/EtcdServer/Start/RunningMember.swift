@@ -35,6 +35,7 @@ package final class RunningMember: @unchecked Sendable {
     private let group: MultiThreadedEventLoopGroup
     private let readers: NIOThreadPool
     private let hashers: NIOThreadPool
+    private let hashes: HashStore
     private let passwords: PasswordPool
     private let threads: MemberThreads
     /// What the member's thread works with.
@@ -56,11 +57,12 @@ package final class RunningMember: @unchecked Sendable {
     /// - Parameters:
     ///   - group: the event loops, if the member shares them with the program that it is a part of.
     ///   - isKnownToBeNew: whether no other member needs to be asked if this one was there before.
+    ///   - willServe: called before the first client is answered.
     ///   - removed: called when the member was removed from its cluster and is to be stopped; then it may have never served.
     ///   - ended: called when the member cannot go on, with the reason. Unless it ends the process, ``abandon()`` is next.
     package static func start(
         _ configuration: MemberConfiguration, logger: Logger, group: MultiThreadedEventLoopGroup? = nil,
-        isKnownToBeNew: Bool = false, removed: @escaping @Sendable () -> Void,
+        isKnownToBeNew: Bool = false, willServe: @Sendable () -> Void = {}, removed: @escaping @Sendable () -> Void,
         ended: (@Sendable (_ reason: String) -> Void)? = nil
     ) async throws -> RunningMember {
         let configuration = DefaultHost.advertise(in: configuration, logger: logger)
@@ -104,6 +106,7 @@ package final class RunningMember: @unchecked Sendable {
         await ready.wait()
         if isRemoved.load(ordering: .acquiring) { return member }
         member.corruption.start()
+        willServe()
         logger.info("ready to serve client requests")
         try await listeners.serve(member.clients, member.http, tls, logger: logger)
         return member
@@ -185,6 +188,7 @@ package final class RunningMember: @unchecked Sendable {
             audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup)
         let hashes = HashStore(
             hashers: hashers, publisher: publisher, logger: logger, metrics: metrics.store)
+        self.hashes = hashes
         let peerService = PeerService(member: member, batchers: batchers, status: status, hashes: hashes)
         peers = PeerTransport(
             group: group,
@@ -211,7 +215,7 @@ package final class RunningMember: @unchecked Sendable {
             Services.Needs(
                 batchers: batchers, member: member, status: status, publisher: publisher,
                 large: large,
-                hashers: hashers, hashes: hashes, watch: watch, leases: leases,
+                hashes: hashes, watch: watch, leases: leases,
                 promotion: Promotion(member: member, peers: peers), passwords: passwords, releases: releases,
                 configuration: configuration, logger: logger,
                 observation: observation, audit: audit))
@@ -264,6 +268,7 @@ package final class RunningMember: @unchecked Sendable {
         try? await clients.shutdown(limit: limit)
         ListeningSocket.removeFiles(of: configuration)
         await peers.stop()
+        hashes.stop()
         threads.stop(isLost: isLost)
         audit?.stop()
         auditThread?.join()
