@@ -25,6 +25,8 @@ class Puts:
 
     def __init__(self, port: int, rate: float, value: bytes) -> None:
         self.rate, self.value = rate, value
+        # When each put of the last run was answered, in the order of its times.
+        self.ends: list[float] = []
         self.connections = [Connection(port) for _ in range(CONNECTIONS)]
         self.selector = selectors.DefaultSelector()
         for connection in self.connections:
@@ -35,6 +37,7 @@ class Puts:
     ) -> list[float]:
         """The times of all puts that were due until `until(number, seconds)` was true."""
         times: list[float] = []
+        self.ends = []
         start = time.monotonic()
         number = 0
         due: dict[tuple[int, int], float] = {}
@@ -59,6 +62,7 @@ class Puts:
                 now = time.monotonic()
                 for stream in before - set(connection.sent):
                     times.append(now - due.pop((index, stream)))
+                    self.ends.append(now)
         return times
 
     def close(self) -> None:
