@@ -227,6 +227,18 @@ def test_watch_progress(pair):
     pair.compare_calls(script)
 
 
+def test_progress_is_never_behind_an_acknowledged_write(pair):
+    def script(calls: Calls) -> None:
+        stream = calls.watch()
+        stream.created(key=b"p")
+        for revision in range(2, 1_002):
+            calls.put("elsewhere", "1")
+            stream.progress()
+            assert stream.next().header.revision == revision
+
+    pair.compare_calls(script)
+
+
 def test_watch_compacted(pair):
     def script(calls: Calls) -> None:
         for number in range(10):

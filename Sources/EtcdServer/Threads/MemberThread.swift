@@ -224,12 +224,13 @@ final class MemberThread: @unchecked Sendable {
         if orders.applied.restored { followRestoration() }
         for (view, revision) in orders.applied.compactedViews { running.hashes.noteCompaction(view, at: revision) }
         updateStatus(orders)
-        answer(orders, turnStart: turnStart)
-        storeV2.follow(orders)
+        // Before the answers: a client that asks for progress after its write must hear of that revision.
         if !orders.applied.commits.isEmpty {
             // The watchers' thread is to have them alone, and so to be the one that frees them.
             running.watch.post(orders.applied.takeCommits(), view: core.applier.store.publisher.latest())
         }
+        answer(orders, turnStart: turnStart)
+        storeV2.follow(orders)
         for body in orders.callbacks { body() }
         if orders.becomesReady { ready() }
         if orders.stopsAsRemoved { removed() }
