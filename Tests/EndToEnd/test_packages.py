@@ -14,6 +14,7 @@ import pytest
 
 from harness import machines, settings
 from harness.machines import Machine, clean_system, missing
+from harness.ports import free_port
 
 pytestmark = pytest.mark.xdist_group("machines")
 
@@ -80,10 +81,11 @@ def test_in_the_place_of_debians_etcd(packages, machine_with, version):
     machine.type("printf '#!/bin/sh\\nexit 101\\n' >/usr/sbin/policy-rc.d; chmod 755 /usr/sbin/policy-rc.d")
     install = "apt-get install -y -q --no-install-recommends"
     machine.type(f"apt-get update -q && {install} etcd-server etcd-client")
-    machine.type("""cat >> /etc/default/etcd <<EOF
-ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:23798
-ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:23798
-ETCD_LISTEN_PEER_URLS=http://127.0.0.1:23799
+    port = free_port()
+    machine.type(f"""cat >> /etc/default/etcd <<EOF
+ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:{port}
+ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:{port}
+ETCD_LISTEN_PEER_URLS=http://127.0.0.1:{free_port()}
 EOF""")
 
     def start_genuine() -> None:
@@ -91,10 +93,10 @@ EOF""")
         if version != "3.4":
             machine.type(f"cp {bring(machine, Path(settings.GENUINE_SERVERS[version]))} /usr/bin/etcd && chmod 755 /usr/bin/etcd")
         machine.type("systemctl restart etcd")
-        assert f'"etcdserver":"{version}' in machine.type("curl -s http://127.0.0.1:23798/version")
+        assert f'"etcdserver":"{version}' in machine.type(f"curl -s http://127.0.0.1:{port}/version")
 
     start_genuine()
-    ctl = "ETCDCTL_API=3 etcdctl --endpoints=127.0.0.1:23798"
+    ctl = f"ETCDCTL_API=3 etcdctl --endpoints=127.0.0.1:{port}"
     machine.type(f"{ctl} put greeting hello")
     assert "never purge etcd-server" in machine.type(f"{install} {bring(machine, packages['.deb'])}")
     assert machine.type("dpkg-query -W -f '${db:Status-Status}' etcd-server") == "config-files"
@@ -107,7 +109,7 @@ EOF""")
     start_genuine()
     assert machine.type(f"{ctl} get greeting") == "greeting\nagain\n"
     # What is left of ours goes without the unit and the settings, which are etcd-server's again.
-    machine.type("dpkg --purge swift-etcd && systemctl is-enabled etcd && grep -q 23798 /etc/default/etcd")
+    machine.type(f"dpkg --purge swift-etcd && systemctl is-enabled etcd && grep -q {port} /etc/default/etcd")
 
 
 def test_libraries_of_the_machine_are_not_loaded(packages, machine_with, directory):
