@@ -80,6 +80,9 @@ public protocol DiskFile: AnyObject, Sendable {
     /// Whether some directory still lists the file, under whatever name.
     func hasName() throws(DiskError) -> Bool
 
+    /// Whether the file is open or mapped through anything but this object, in whatever process. True where that is not known.
+    func isOpenElsewhere() -> Bool
+
     /// A view of the file's first `length` bytes that shows later writes. `length` may exceed the file's size, but what
     /// lies past the size must not be read.
     func map(length: Int) throws(DiskError) -> any FileMapping
@@ -150,6 +153,8 @@ extension DiskFile {
 
     /// A file that does not know counts as listed.
     public func hasName() throws(DiskError) -> Bool { true }
+
+    public func isOpenElsewhere() -> Bool { true }
 
     /// The `count` bytes from `offset` on, or fewer at the end of the file.
     public func read(at offset: Int, count: Int) throws(DiskError) -> [UInt8] {

@@ -24,11 +24,18 @@ public final class GradualRemoval: Disk {
     }
 
     private let disk: any Disk
+    private let piece: Int
     private let removed = Mutex<[Removed]>([])
 
     /// Files are on `disk`.
-    public init(on disk: any Disk) {
+    public convenience init(on disk: any Disk) {
+        self.init(on: disk, piece: Self.piece)
+    }
+
+    /// With smaller pieces, small files take the path of large ones.
+    package init(on disk: any Disk, piece: Int) {
         self.disk = disk
+        self.piece = piece
     }
 
     /// Removes a file whose storage has yet to go back; directories and small files go at once.
@@ -41,7 +48,7 @@ public final class GradualRemoval: Disk {
     /// Takes over a file that has no name any more and that nobody will read.
     public func take(_ file: any DiskFile) {
         // Under another name, the file is still somebody's.
-        guard let size = try? file.size(), size > Self.piece, (try? file.hasName()) == false else { return }
+        guard let size = try? file.size(), size > piece, (try? file.hasName()) == false else { return }
         removed.withLock { $0.append(Removed(file: file, size: size, left: size)) }
     }
 
@@ -54,10 +61,10 @@ public final class GradualRemoval: Disk {
             let left = removed.reduce(0) { $0 + $1.left }
             guard var last = removed.popLast() else { return Self.pauseMilliseconds }
             let eachMillisecond = max(1, left / Self.horizon)
-            last.left = max(0, last.left - max(Self.piece, eachMillisecond * Int(min(pause, Self.pauseMilliseconds))))
+            last.left = max(0, last.left - max(piece, eachMillisecond * Int(min(pause, Self.pauseMilliseconds))))
             // A file that cannot be shortened is let go of whole.
             if (try? last.file.truncate(to: last.left)) != nil, last.left > 0 { removed.append(last) }
-            return min(max(Int64(Self.piece / eachMillisecond), Self.leastPause), Self.pauseMilliseconds)
+            return min(max(Int64(piece / eachMillisecond), Self.leastPause), Self.pauseMilliseconds)
         }
     }
 

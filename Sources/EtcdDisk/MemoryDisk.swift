@@ -51,6 +51,28 @@ public final class MemoryDisk: Disk {
         withWorld { $0.endProcess() }
     }
 
+    /// How another program keeps a file.
+    package enum Holder: Sendable {
+        /// It has the file open, as `cp` and `tar` do.
+        case descriptor
+        /// It has made a hard link.
+        case name
+    }
+
+    /// Another program takes hold of the file at `path` for good; see ``harm``.
+    package func hold(_ path: String, by holder: Holder) {
+        withWorld { if case .file(let file) = $0.node(path) { file.holder = holder } }
+    }
+
+    /// The first operation that has emptied a held file, or changed one that was removed or replaced here.
+    package var harm: String? { withWorld { $0.harm } }
+
+    /// Gives the file at `path` this content and time, durably and without counting as an operation: as a copy that keeps times
+    /// does, or as decay leaves it. Nobody may have the file open.
+    package func plant(_ bytes: [UInt8], at path: String, modifiedAt time: Int64?) throws(DiskError) {
+        try withWorld { world throws(DiskError) in try world.plant(bytes, at: path, changedBy: time.map { Int($0) }) }
+    }
+
     /// Whether ``Faults/powerLoss`` has struck: every operation fails until ``crash(random:)``.
     public var hasLostPower: Bool { withWorld { $0.powerIsLost } }
 

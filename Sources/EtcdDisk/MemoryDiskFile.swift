@@ -21,6 +21,8 @@ final class MemoryFileNode {
     private var pending: [Change] = []
     /// The open file that holds the lock.
     var lockOwner: ObjectIdentifier?
+    /// How another program keeps the file, if one does.
+    var holder: MemoryDisk.Holder?
 
     /// An empty file, or nil when the machine has no address space left for it.
     init?() {
@@ -227,6 +229,7 @@ final class MemoryFile: DiskFile, @unchecked Sendable {
             }
             if bytes.isEmpty { return }
             try world.take(max(0, offset + bytes.count - node.size), "write", path)
+            world.noteChange(of: node, "write", path)
             node.write(bytes, at: offset)
             node.changedBy = world.operations
         }
@@ -244,6 +247,7 @@ final class MemoryFile: DiskFile, @unchecked Sendable {
         try perform("truncate", writing: true) { node, world throws(DiskError) in
             guard length >= 0, length <= MemoryDisk.largestFile else { throw DiskError("truncate", path, EFBIG) }
             try world.take(length - node.size, "truncate", path)
+            world.noteChange(of: node, "truncate", path, empties: length == 0 && node.size > 0)
             node.setLength(length)
             node.changedBy = world.operations
         }
@@ -276,6 +280,13 @@ final class MemoryFile: DiskFile, @unchecked Sendable {
             return false
         }
     }
+
+    func hasName() throws(DiskError) -> Bool {
+        try perform("stat") { node, world in node.holder == .name || world.isNamed(node) }
+    }
+
+    /// Only other programs count here.
+    func isOpenElsewhere() -> Bool { disk.withWorld { _ in node.holder == .descriptor } }
 
     func map(length: Int) throws(DiskError) -> any FileMapping {
         try perform("mmap") { node, _ throws(DiskError) in

@@ -15,6 +15,7 @@ final class MemoryWorld: @unchecked Sendable {
     private let root = MemoryDirectory()
     private var choice: CrashChoice
     private(set) var powerIsLost = false
+    private(set) var harm: String?
 
     init(seed: UInt64) {
         choice = CrashChoice(seed: seed)
@@ -65,6 +66,32 @@ final class MemoryWorld: @unchecked Sendable {
     func endProcess() {
         epoch += 1
         root.dropLocks()
+    }
+
+    // MARK: What others do
+
+    func isNamed(_ file: MemoryFileNode) -> Bool { root.contains(file) }
+
+    /// `file` is about to be changed. While it has its name here, whoever holds it has to expect that, but not to lose all of it.
+    func noteChange(of file: MemoryFileNode, _ operation: String, _ path: String, empties: Bool = false) {
+        guard let holder = file.holder, harm == nil, empties || !isNamed(file) else { return }
+        harm = "\(operation) \(path), which another program holds by a \(holder)"
+    }
+
+    func plant(_ bytes: [UInt8], at path: String, changedBy: Int?) throws(DiskError) {
+        let folders = path.split(separator: "/").dropLast()
+        try createDirectory(folders.joined(separator: "/"))
+        let file = try openFile(path, .create)
+        bytesUsed += bytes.count - file.size
+        file.setLength(0)
+        bytes.withUnsafeBytes { file.write($0, at: 0) }
+        file.synchronize()
+        file.changedBy = changedBy
+        // Later changes get later times.
+        operations = max(operations, changedBy ?? 0)
+        for depth in 0...folders.count {
+            try directory(folders.prefix(depth).joined(separator: "/"), "fsync").synchronize()
+        }
     }
 
     // MARK: Names
@@ -176,6 +203,15 @@ final class MemoryDirectory {
     private var pending: [Change] = []
 
     var totalSize: Int { names.values.reduce(0) { $0 + $1.totalSize } }
+
+    func contains(_ wanted: MemoryFileNode) -> Bool {
+        names.values.contains { node in
+            switch node {
+            case .file(let file): file === wanted
+            case .directory(let directory): directory.contains(wanted)
+            }
+        }
+    }
 
     func change(_ change: Change) {
         for (name, node) in change { names[name] = node }

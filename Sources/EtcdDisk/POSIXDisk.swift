@@ -123,6 +123,19 @@ final class POSIXFile: DiskFile {
         return information.st_nlink > 0
     }
 
+    /// Linux grants a write lease only on a file that nobody else has open. Should somebody open it before the lease is returned,
+    /// the signal for that is one that processes ignore.
+    func isOpenElsewhere() -> Bool {
+        guard fcntl(number, Self.setSignal, SIGURG) == 0, fcntl(number, Self.setLease, F_WRLCK) == 0 else {
+            return true
+        }
+        return fcntl(number, Self.setLease, F_UNLCK) != 0
+    }
+
+    /// `F_SETSIG` and `F_SETLEASE`, which Glibc names for C alone.
+    private static let setSignal: Int32 = 10
+    private static let setLease: Int32 = 1024
+
     func read(into buffer: UnsafeMutableRawBufferPointer, at offset: Int) throws(DiskError) -> Int {
         var done = 0
         while done < buffer.count {
