@@ -54,6 +54,13 @@ public final class Backend {
     /// hold half of the entry, and after a crash the entry would be applied again on top of that.
     public var isWithinEntry = false
 
+    /// The damage that was met in the file.
+    package var damage: DamageRecord { current.damage }
+    /// Makes, on the owner's thread, the check that a snapshot of this moment must pass before it is handed out.
+    package var snapshotCheck: (() -> BackendSnapshot.Check)?
+    /// Whether the owner removes only changes that it knows to be there, so that one which is not found means damage.
+    package var removesKnownChanges = false
+
     let disk: any Disk
     let options: BackendOptions
     /// The file; for checks from outside.
@@ -80,13 +87,24 @@ public final class Backend {
             throw .bolt(error)
         }
         current = CurrentDatabase(database)
-        file = try FileView(database, path: path)
+        file = try FileView(database, path: path, damage: current.damage)
         fileSize = database.fileSize
         sizeInUse = database.sizeInUse
         consistentIndex = 0
         term = 0
+        // A lookup, unlike a walk, may take a damaged page for one without the key.
+        for bucket in [BackendBucket.meta, .auth, .cluster] { _ = try all(bucket) }
         consistentIndex = try storedNumber(MetaKey.consistentIndex)
         term = try storedNumber(MetaKey.term)
+    }
+
+    /// Reads `file`, a state of the file of `other`, on any one thread. It is neither committed nor closed.
+    private init(reading file: FileView, of other: Backend) {
+        (disk, path, options, current) = (other.disk, other.path, other.options, other.current)
+        (consistentIndex, term, fileSize, sizeInUse) = (
+            other.consistentIndex, other.term, other.fileSize, other.sizeInUse
+        )
+        self.file = file
     }
 
     /// The consistent index in the database file at `path`, which is opened read-only; 0 when it has none.
@@ -105,11 +123,21 @@ public final class Backend {
         }
     }
 
+    /// New and restored files lack buckets. But one whose name or flags are damaged must not be replaced by an empty one.
+    private static func missingBuckets(in reader: ReadTransaction) throws(BoltError) -> [BackendBucket] {
+        let present = try reader.topLevelNames()
+        let missing = BackendBucket.allCases.filter { !present.contains($0.name) }
+        for name in missing.map(\.name) {
+            let isMisspelt = present.contains { $0.count == name.count && zip($0, name).count { $0 != $1 } == 1 }
+            if isMisspelt { throw .bucketNotFound(name: name) }
+        }
+        return missing
+    }
+
     private static func createBuckets(_ database: Database) throws(BoltError) {
         let reader = try database.beginRead()
-        let present = Set(try reader.bucketNames())
+        let missing = try missingBuckets(in: reader)
         reader.close()
-        let missing = BackendBucket.allCases.filter { !present.contains($0.name) }
         if missing.isEmpty { return }
         let transaction = try database.beginWrite()
         do throws(BoltError) {
@@ -200,7 +228,8 @@ public final class Backend {
                 var cursor = found.cursor()
                 var item = try cursor.first()
                 while let (key, value) = item {
-                    if let value { contents[[UInt8](key)] = [UInt8](value) }
+                    guard let value else { throw .incompatibleValue(key: [UInt8](key)) }
+                    contents[[UInt8](key)] = [UInt8](value)
                     item = try cursor.next()
                 }
             }
@@ -220,7 +249,15 @@ public final class Backend {
 
     /// The whole file as of the last commit, without pending writes.
     public func snapshot() throws(BackendError) -> BackendSnapshot {
-        BackendSnapshot(try FileView(database, path: path))
+        let file = try FileView(database, path: path, damage: damage)
+        return BackendSnapshot(file, check: snapshotCheck.map { ($0(), Backend(reading: file, of: self)) })
+    }
+
+    /// Walks all pages of the file as of the last commit, and throws the first thing that is wrong with them.
+    package func checkPages() throws(BackendError) {
+        _ = try onFile { () throws(BoltError) in try Self.missingBuckets(in: file.transaction) }
+        guard let finding = Check.findings(in: file.transaction).first else { return }
+        throw .corrupt(path: path, what: "\(finding)")
     }
 
     /// What tells this state of the database's file from every other; nil while it lacks something that was written here, and
@@ -248,7 +285,7 @@ public final class Backend {
     /// finished, or an entry has been written in part (``isWithinEntry``).
     public func freezeCommit() -> CommitJob? {
         guard frozen == nil, !active.isEmpty, !isWithinEntry else { return nil }
-        let generation = active.frozen()
+        let generation = active.frozen(dropsAreKnown: removesKnownChanges)
         active = Generation()
         frozen = generation
         return CommitJob(generation: generation, current: current, path: path)

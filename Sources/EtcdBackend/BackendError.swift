@@ -12,6 +12,15 @@ public enum BackendError: Error, Sendable, CustomStringConvertible {
     /// The file opens, but it holds something that etcd never writes.
     case corrupt(path: String, what: String)
 
+    /// Whether the file's content is at fault.
+    package var isDamage: Bool {
+        switch self {
+        case .bolt(let error): error.isDamage
+        case .corrupt: true
+        case .disk, .noSpace: false
+        }
+    }
+
     public var description: String {
         switch self {
         case .bolt(let error): "\(error)"

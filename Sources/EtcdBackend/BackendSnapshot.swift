@@ -1,12 +1,34 @@
 import EtcdBolt
 import EtcdChecksum
+import Synchronization
 
 /// The whole file as of one commit, readable from any thread. It pins the file's pages until it is released.
 public final class BackendSnapshot: Sendable {
-    private let file: FileView
+    /// Throws unless the backend, which shows the snapshot's state, is sound.
+    package typealias Check = @Sendable (Backend) throws -> Void
 
-    init(_ file: FileView) {
+    /// Unchecked: nobody else has the backend, and it is used under the lock.
+    private struct PendingCheck: @unchecked Sendable {
+        let run: Check
+        let backend: Backend
+    }
+
+    private let file: FileView
+    private let pending: Mutex<PendingCheck?>
+
+    init(_ file: FileView, check: (run: Check, backend: Backend)?) {
         self.file = file
+        pending = Mutex(check.map { PendingCheck(run: $0.run, backend: $0.backend) })
+    }
+
+    /// Throws if damage was met in the file, or if ``Backend/snapshotCheck`` finds some. The first call reads all of the file.
+    package func check() throws(BackendError) {
+        pending.withLock { pending in
+            defer { pending = nil }
+            guard let check = pending, file.damage.first == nil else { return }
+            do { try check.run(check.backend) } catch { file.damage.note(error) }
+        }
+        if let damage = file.damage.first { throw .corrupt(path: "the database is damaged", what: damage) }
     }
 
     /// The image's length in bytes.

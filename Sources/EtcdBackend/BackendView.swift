@@ -16,6 +16,9 @@ public struct BackendView: Sendable {
     let frozen: RevisionLogView
     let active: RevisionLogView
 
+    /// The damage that was met in the file.
+    package var damage: DamageRecord { file.damage }
+
     /// Calls `body` with the stored bytes of the change at the revision, valid during the call, and returns whether there
     /// is one. Deletions are not found.
     public func withValue(

@@ -34,7 +34,7 @@ public final class CommitJob: Sendable {
         } catch {
             throw .bolt(error)
         }
-        let view = try FileView(database, path: path)
+        let view = try FileView(database, path: path, damage: current.damage)
         let result = CommitOutcome(view: view, fileSize: database.fileSize, sizeInUse: database.sizeInUse)
         outcome.withLock { $0 = result }
     }

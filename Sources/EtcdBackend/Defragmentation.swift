@@ -137,7 +137,7 @@ public final class Defragmentation: @unchecked Sendable {
     /// Gives the copy the file's name. Nothing that can fail comes between this and the use of the new file.
     private func rename() throws(BackendError) {
         guard let copy else { invariantFailure("a copy that is complete was begun") }
-        let view = try FileView(copy.target, path: path)
+        let view = try FileView(copy.target, path: path, damage: current.damage)
         try onDisk { () throws(DiskError) in try disk.rename(temporary, to: path) }
         self.view = view
         ownsTemporary = false
@@ -191,6 +191,7 @@ public struct RetiredFile: Sendable {
 /// replaces it.
 final class CurrentDatabase: Sendable {
     private let current: Mutex<Database>
+    let damage = DamageRecord()
 
     init(_ database: Database) {
         current = Mutex(database)

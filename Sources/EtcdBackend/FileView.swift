@@ -6,8 +6,10 @@ import EtcdBolt
 final class FileView: @unchecked Sendable {
     let transaction: ReadTransaction
     let keyBucket: Bucket
+    let damage: DamageRecord
 
-    init(_ database: Database, path: String) throws(BackendError) {
+    init(_ database: Database, path: String, damage: DamageRecord) throws(BackendError) {
+        self.damage = damage
         let found: Bucket?
         do throws(BoltError) {
             transaction = try database.beginRead()

@@ -16,10 +16,10 @@ struct Generation {
 
     var isEmpty: Bool { operations == 0 && appliedIndex == nil }
 
-    func frozen() -> FrozenGeneration {
+    func frozen(dropsAreKnown: Bool) -> FrozenGeneration {
         FrozenGeneration(
             log: log.view, dropped: dropped, overlays: overlays, operations: operations, bytes: bytes,
-            appliedIndex: appliedIndex)
+            appliedIndex: appliedIndex, dropsAreKnown: dropsAreKnown)
     }
 }
 
@@ -37,4 +37,6 @@ struct FrozenGeneration: Sendable {
     let operations: Int
     let bytes: Int
     let appliedIndex: AppliedIndex?
+    /// Whether all of `dropped` must be in the file.
+    let dropsAreKnown: Bool
 }

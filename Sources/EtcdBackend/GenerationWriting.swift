@@ -31,7 +31,10 @@ extension FrozenGeneration {
             }
             for revision in dropped {
                 let key = revision.bytes
-                if isWanted(.key, key) { _ = try bucket.delete(key) }
+                guard isWanted(.key, key), try !bucket.delete(key), dropsAreKnown, copy == nil else { continue }
+                // Damage may only hide it. Without its tombstone, which goes now, it would bring a deleted key back.
+                throw .invalidFile(
+                    path: "bucket `key`", reason: "revision \(revision.main), which a compaction removes, is not found")
             }
         }
         for bucket in BackendBucket.allCases {

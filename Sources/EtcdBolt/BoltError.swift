@@ -69,9 +69,9 @@ public enum PageDefect: Equatable, Sendable, CustomStringConvertible {
     case wrongFlags(UInt16)
     /// The overflow pages run past the end of the file's pages.
     case overflow(pages: UInt32, limit: UInt64)
-    /// The table of `count` elements does not fit in the page.
+    /// The table of `count` elements does not fit in the page, or leaves out some of what the page holds.
     case elementCount(Int)
-    /// The key or value of element `index` lies outside the page.
+    /// The key or value of element `index` lies outside the page, or not right behind the one before.
     case elementBounds(index: Int)
     /// A branch page without children.
     case emptyBranch
@@ -85,7 +85,8 @@ public enum PageDefect: Equatable, Sendable, CustomStringConvertible {
     case freedTwice
     /// The leaf is one of too many empty ones in a row.
     case emptyLeaf
-    /// The keys of the leaf do not sort after (or, going backward, before) those of the leaf visited before.
+    /// The keys of the leaf do not sort after (or, going backward, before) those of the leaf visited before, or
+    /// the page does not begin with the key that its parent has for it.
     case disorder
     /// The free list's entry `index` is out of bounds or out of order.
     case freeListEntry(index: Int)
@@ -97,14 +98,14 @@ public enum PageDefect: Equatable, Sendable, CustomStringConvertible {
         case .wrongFlags(let flags): return "unexpected flags 0x\(String(flags, radix: 16))"
         case .overflow(let pages, let limit): return "\(pages) overflow pages run past the end at \(limit)"
         case .elementCount(let count): return "\(count) elements do not fit"
-        case .elementBounds(let index): return "element \(index) lies outside the page"
+        case .elementBounds(let index): return "element \(index) is out of place"
         case .emptyBranch: return "branch without children"
         case .tooDeep: return "tree deeper than \(BoltLimit.treeDepth) levels"
         case .bucketTooShort(let index): return "bucket in element \(index) is too short"
         case .usedTwice: return "used twice"
         case .freedTwice: return "freed twice"
         case .emptyLeaf: return "one of more than \(BoltLimit.emptyLeaves) adjacent leaves without elements"
-        case .disorder: return "its keys are out of order with the neighbouring leaf's"
+        case .disorder: return "its keys are out of order with those of the pages around it"
         case .freeListEntry(let index): return "free list entry \(index) is out of bounds or out of order"
         }
     }

@@ -96,6 +96,7 @@ public struct Check {
         reach(root, lower: nil, upper: nil)
         while let visit = waiting.popLast() {
             checkKeys(visit)
+            let known = findings.count
             for index in 0..<visit.page.count {
                 do {
                     if visit.page.isLeaf {
@@ -108,6 +109,8 @@ public struct Check {
                     report(error, at: visit.page.id)
                 }
             }
+            guard findings.count == known else { continue }
+            do { try visit.page.checkLayout(pageSize: space.pageSize) } catch { report(error, at: visit.page.id) }
         }
     }
 

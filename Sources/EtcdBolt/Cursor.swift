@@ -90,13 +90,14 @@ public struct Cursor {
 
     private mutating func push(_ layer: Layer) throws(BoltError) {
         guard path.count < BoltLimit.treeDepth else { throw .damagedPage(id: layer.id, defect: .tooDeep) }
+        if case .page(let page) = layer { try page.checkLayout(pageSize: space.pageSize) }
         path.append(Level(layer: layer, index: 0))
     }
 
     private func child(of layer: Layer, at index: Int) throws(BoltError) -> Layer {
         switch layer {
         case .page(let page):
-            return .page(try space.page(page.child(index)))
+            return .page(try space.child(page.child(index), under: try page.key(index)))
         case .node(let node):
             if let editing, let child = editing.node(at: node.entries[index]) { return .node(child) }
             return .page(try space.page(node.entries[index].child))

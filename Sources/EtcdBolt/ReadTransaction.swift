@@ -39,6 +39,19 @@ public final class ReadTransaction: @unchecked Sendable {
         try rootBucket.bucketNames()
     }
 
+    /// The same names, where the top level must hold nothing but buckets. Also throws `incompatibleValue`.
+    package func topLevelNames() throws(BoltError) -> [[UInt8]] {
+        var names: [[UInt8]] = []
+        var cursor = rootBucket.cursor()
+        var element = try cursor.first()
+        while let (key, value) = element {
+            guard value == nil else { throw .incompatibleValue(key: [UInt8](key)) }
+            names.append([UInt8](key))
+            element = try cursor.next()
+        }
+        return names
+    }
+
     /// The bucket that holds the top level's buckets.
     var rootBucket: Bucket {
         Bucket(transaction: self, header: BucketHeader(root: meta.root, sequence: meta.sequence, inline: nil))

@@ -243,6 +243,8 @@ extension WritableBucket {
     func unfoldedRoot() throws(BoltError) -> Node {
         if let rootNode { return rootNode }
         let page = try scope.space.root(of: header)
+        // Written anew, a damaged page would look sound.
+        try page.checkLayout(pageSize: scope.pageSize)
         // An inline bucket's page is part of its parent's value, so there are no pages of its own to free.
         let run = PageRun(start: header.root, count: header.inline == nil ? scope.space.pages(of: page) : 0)
         let node = try Node(page, run: run)
@@ -254,7 +256,8 @@ extension WritableBucket {
     func unfoldedChild(of parent: Node, at index: Int) throws(BoltError) -> Node {
         let entry = parent.entries[index]
         if let node = node(at: entry) { return node }
-        let page = try scope.space.page(entry.child)
+        let page = try scope.space.child(entry.child, under: entry.keyView)
+        try page.checkLayout(pageSize: scope.pageSize)
         let node = try Node(page, run: PageRun(start: entry.child, count: scope.space.pages(of: page)))
         nodes.append(node)
         parent.entries[index].nodeNumber = UInt32(nodes.count)

@@ -1,3 +1,5 @@
+import EtcdBackend
+import EtcdMVCC
 import EtcdMembership
 
 /// Why a member cannot start, in one line for the person who starts it.
@@ -23,6 +25,8 @@ package func explaining<Value>(_ what: String, _ body: () throws -> Value) throw
     do {
         return try body()
     } catch {
-        throw StartError(what.isEmpty ? "\(error)" : "\(what): \(error)")
+        let isDamage = (error as? BackendError)?.isDamage ?? (error as? StoreError)?.isDamage ?? false
+        let reason = isDamage ? "\(error); \(RestoredLog.replacement)" : "\(error)"
+        throw StartError(what.isEmpty ? reason : "\(what): \(reason)")
     }
 }

@@ -143,15 +143,34 @@ struct RangeReader {
     private func withStored(
         _ state: KeyState, near place: inout RevisionPlace, _ body: (UnsafeRawBufferPointer) -> Void
     ) throws(StoreError) {
-        let found: Bool
+        var found = false
+        let count = state.storedCount
         do throws(BackendError) {
-            found = try backend.withValue(main: state.main, sub: Int64(state.sub), near: &place, body)
+            _ = try backend.withValue(main: state.main, sub: Int64(state.sub), near: &place) { bytes in
+                // With another length it is not what was stored.
+                guard bytes.count == count || count == 0 else { return }
+                found = true
+                body(bytes)
+            }
         } catch {
             throw .backend(error)
         }
         guard found else {
             throw .corrupt(revision: state.revision, what: "the index knows it and the file does not hold it")
         }
+    }
+
+    /// Looks up every key-value that the index knows.
+    func checkStored() throws(StoreError) {
+        var failure: StoreError?
+        var place = RevisionPlace()
+        index.forEach { _, record in
+            record.pointee.forEachState { state in
+                guard failure == nil, !state.isTombstone else { return }
+                do throws(StoreError) { try withStored(state, near: &place) { _ in } } catch { failure = error }
+            }
+        }
+        if let failure { throw failure }
     }
 
     /// The lease in the stored bytes of a state, 0 for none.

@@ -48,6 +48,7 @@ public final class Store {
         let restored: Restoration
         if let found = saved?.take(for: backend) { restored = found } else { restored = try Restoration.run(backend) }
         self.backend = backend
+        backend.removesKnownChanges = true
         index = restored.index
         currentRevision = restored.currentRevision
         compactedRevision = restored.compactedRevision

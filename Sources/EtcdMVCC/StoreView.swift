@@ -122,25 +122,16 @@ public final class StoreView: Sendable {
         var bytes = 0
         var reached = from
         var next = last + 1
-        var failure: StoreError?
-        do throws(BackendError) {
-            try backend.forEach(fromMain: from) { key, value in
-                if key.main > last { return false }
-                if key.main > reached && bytes >= byteLimit {
-                    next = key.main
-                    return false
-                }
-                reached = key.main
-                bytes += value.count
-                let revision = Revision(main: key.main, sub: key.sub)
-                let found: Void? = Self.withChange(at: revision, isDelete: key.isTombstone, value, visit)
-                if found == nil { failure = .corrupt(revision: revision, what: "the key-value cannot be decoded") }
-                return found != nil
+        try forEachChange(from: Revision(main: max(from, 0), sub: 0), through: last) { key, fields, value in
+            if key.main > reached && bytes >= byteLimit {
+                next = key.main
+                return false
             }
-        } catch {
-            throw .backend(error)
+            reached = key.main
+            bytes += value.count
+            Self.withChange(key, fields, value, visit)
+            return true
         }
-        if let failure { throw failure }
         return next
     }
 
@@ -149,27 +140,47 @@ public final class StoreView: Sendable {
     /// - Throws: ``StoreError/compacted(_:)`` when the revision lies below the compacted one.
     public func changes(of revision: Int64, from sub: Int64, visit: (RawChange) -> Bool) throws(StoreError) {
         if revision < compactedRevision { throw .compacted(compactedRevision) }
+        guard revision <= currentRevision else { return }
+        try forEachChange(from: Revision(main: revision, sub: sub), through: revision) { key, fields, value in
+            Self.withChange(key, fields, value, visit)
+        }
+    }
+
+    /// Calls `body` with the stored changes up to the revision `last`, until it returns false. None is left out unnoticed.
+    private func forEachChange(
+        from start: Revision, through last: Int64,
+        _ body: (RevisionKey, KeyValueFields, UnsafeRawBufferPointer) -> Bool
+    ) throws(StoreError) {
+        var history = HistoryCheck(from: start, compacted: compactedRevision)
+        var goesOn = true
         var failure: StoreError?
         do throws(BackendError) {
-            try backend.forEach(fromMain: revision, sub: sub) { key, value in
-                guard key.main == revision else { return false }
-                let revision = Revision(main: key.main, sub: key.sub)
-                let goesOn = Self.withChange(at: revision, isDelete: key.isTombstone, value, visit)
-                if goesOn == nil { failure = .corrupt(revision: revision, what: "the key-value cannot be decoded") }
-                return goesOn ?? false
+            try backend.forEach(fromMain: start.main, sub: start.sub) { key, value in
+                do throws(StoreError) {
+                    let fields = try history.take(key, value)
+                    guard key.main <= last else { return false }
+                    goesOn = body(key, fields, value)
+                } catch {
+                    failure = error
+                }
+                return goesOn && failure == nil
             }
         } catch {
-            throw .backend(error)
+            failure = .backend(error)
         }
+        if failure == nil && goesOn { failure = history.gap(upTo: last) }
         if let failure { throw failure }
     }
 
-    /// Calls `body` with the change stored at a revision and returns its result; nil when the change cannot be decoded.
+    /// Throws unless the file holds every key-value that the index knows.
+    package func checkStored() throws(StoreError) { try reader.checkStored() }
+
+    /// Calls `body` with a stored change and returns its result.
     private static func withChange<Result>(
-        at revision: Revision, isDelete: Bool, _ value: UnsafeRawBufferPointer, _ body: (RawChange) -> Result
-    ) -> Result? {
-        guard let fields = try? StoredKeyValue.fields(value) else { return nil }
-        guard isDelete else {
+        _ key: RevisionKey, _ fields: KeyValueFields, _ value: UnsafeRawBufferPointer, _ body: (RawChange) -> Result
+    ) -> Result {
+        let revision = Revision(main: key.main, sub: key.sub)
+        guard key.isTombstone else {
             return body(RawChange(isDelete: false, revision: revision, key: fields.key, encoded: value))
         }
         let event = StoredKeyValue.encodeDeletion(key: fields.key, modRevision: revision.main)

@@ -54,6 +54,10 @@ public final class PeerTransport: Sendable {
         /// not read.
         public var backlogBytes = PeerBacklog.byteLimit
 
+        package typealias DatabaseCheck = @Sendable (_ path: String, _ index: UInt64) throws -> Void
+        /// Throws unless a received database may be kept. Without it, only the pages of one that has no hash are checked.
+        package var checkDatabase: DatabaseCheck?
+
         /// The settings of a member of a cluster.
         public init(
             memberID: UInt64, clusterID: UInt64, serverVersion: String, advertisedPeerURLs: [String],

@@ -80,7 +80,8 @@ final class SnapshotReceiver: @unchecked Sendable {
         }
         self.message = message
         core.settings.metrics.snapshotsBeingReceived[sender].add(1)
-        keeper = DatabaseKeeper(core.settings.snapshots, index: index, serial: core.nextSerial())
+        keeper = DatabaseKeeper(
+            core.settings.snapshots, index: index, serial: core.nextSerial(), check: core.settings.checkDatabase)
         core.logger.info("receiving database snapshot", metadata: metadata)
         return true
     }
@@ -207,11 +208,13 @@ private final class DatabaseKeeper: @unchecked Sendable {
     private let directory: SnapshotDirectory
     private let index: UInt64
     private let serial: UInt64
+    private let ownersCheck: PeerTransport.Settings.DatabaseCheck?
     private var file: IncomingDatabase?
     private var hash = SHA256()
     private(set) var size = 0
 
-    init(_ directory: SnapshotDirectory, index: UInt64, serial: UInt64) {
+    init(_ directory: SnapshotDirectory, index: UInt64, serial: UInt64, check: PeerTransport.Settings.DatabaseCheck?) {
+        ownersCheck = check
         self.directory = directory
         self.index = index
         self.serial = serial
@@ -239,7 +242,7 @@ private final class DatabaseKeeper: @unchecked Sendable {
         size = file.size
     }
 
-    /// Checks the whole file, by its hash if the sender announced one and page by page if not, and keeps it.
+    /// Checks the whole file, and keeps it. A hash shows only that the file is what the sender had.
     func finish(hash expected: String?, announcesHash: Bool, _ metrics: DiskMetrics) throws {
         guard let file else { throw Damaged(description: "no database came") }
         if announcesHash {
@@ -248,7 +251,10 @@ private final class DatabaseKeeper: @unchecked Sendable {
             guard found == expected.lowercased() else {
                 throw Damaged(description: "the database's SHA-256 is \(found) where \(expected) was sent")
             }
-        } else {
+        }
+        if let ownersCheck {
+            try ownersCheck(file.temporaryPath, index)
+        } else if !announcesHash {
             try check(file.temporaryPath)
         }
         let start = NIODeadline.now()

@@ -53,6 +53,21 @@ final class SnapshotSender: @unchecked Sendable {
         guard let url = picker.pick() else { return finish(.noURL) }
         self.url = url
         log(.info, "sending database snapshot")
+        thread.start()
+        // Before the connection is made, since a member of etcd does not wait that long for the next byte.
+        thread.submit { [self] state in
+            guard state == .active else { return }
+            let result = Result { try database.check() }
+            guard (try? gate.pass()) != nil else { return }
+            gate.open()
+            core.loop.execute { [self] in
+                if case .failure(let error) = result { return finish(.malformed("\(error)")) }
+                if !isFinished { connect(to: url) }
+            }
+        }
+    }
+
+    private func connect(to url: ServiceURL) {
         core.dialer.connect(to: url, handler: SnapshotSenderHandler(self)).whenComplete { [self] result in
             switch result {
             case .success(let channel):
@@ -74,7 +89,6 @@ final class SnapshotSender: @unchecked Sendable {
         channel.write(HTTPClientRequestPart.head(head), promise: nil)
         let preamble = ByteBuffer(bytes: SnapshotBody.preamble(message))
         channel.writeAndFlush(HTTPClientRequestPart.body(.byteBuffer(preamble)), promise: nil)
-        thread.start()
         thread.submit { [self] state in
             guard state == .active else { return }
             let result = Result { try readDatabase(to: channel) }

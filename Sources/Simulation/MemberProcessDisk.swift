@@ -1,4 +1,5 @@
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdMemberCore
 import EtcdRaftMessages
 import EtcdWriteAheadLog
@@ -187,6 +188,7 @@ extension MemberProcess {
             }
             if !makes(.trustsSnapshotFile) { try file.synchronize() }
             file.close()
+            try SentDatabase.check(path + ".tmp", index: index, on: machine.disk)
             try machine.disk.rename(path + ".tmp", to: path)
             try machine.disk.synchronizeDirectory(opened.snapshots.path)
             return true

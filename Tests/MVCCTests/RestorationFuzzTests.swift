@@ -11,17 +11,15 @@ struct RestorationFuzzTests {
     func damage(seed: UInt64) throws {
         var random = SplitMix64(seed: seed)
         let backend = try Backend(disk: MemoryDisk(), path: "db")
-        var main: Int64 = 1
+        var (main, sub): (Int64, Int64) = (1, 0)
         for _ in 0..<30 {
-            main += Int64.random(in: 0...2, using: &random)
-            let sub = main == 1 ? 0 : Int64.random(in: 0...1, using: &random)
+            (main, sub) = main == 1 || Bool.random(using: &random) ? (main + 1, 0) : (main, sub + 1)
             let key = RevisionKey(main: main, sub: sub, isTombstone: Int.random(in: 0..<4, using: &random) == 0)
             var value = Self.keyValue(main, &random)
             if Int.random(in: 0..<6, using: &random) == 0, !value.isEmpty {
                 value[Int.random(in: 0..<value.count, using: &random)] = UInt8.random(in: 0...255, using: &random)
             }
             backend.appendKeyValue(key, value)
-            main += 1
         }
         try backend.commitNow()
         guard let store = try? Store(backend: backend) else { return }

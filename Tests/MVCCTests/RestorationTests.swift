@@ -76,12 +76,13 @@ struct RestorationTests {
 
     @Test("a key's life goes on where the file shows it, with its creation and version")
     func partialHistory() throws {
-        let (store, _) = try open([
-            put("a", at: 5, create: 3, version: 2), put("a", at: 8, create: 3, version: 3), tombstone("b", at: 9),
-            put("b", at: 10, create: 10, version: 1), tombstone("c", at: 10, sub: 1),
-        ])
+        let (store, _) = try open(
+            [
+                put("a", at: 5, create: 3, version: 2), put("a", at: 8, create: 3, version: 3), tombstone("b", at: 9),
+                put("b", at: 10, create: 10, version: 1), tombstone("c", at: 10, sub: 1),
+            ], scheduled: 7, finished: 7)
         #expect(try keys(store) == ["a@8v3", "b@10v1"])
-        #expect(try keys(store, at: 6) == ["a@5v2"])
+        #expect(try keys(store, at: 7) == ["a@5v2"])
         store.begin()
         store.put(key: Array("a".utf8), value: [], lease: 0)
         store.put(key: Array("c".utf8), value: [], lease: 0)
@@ -110,6 +111,11 @@ struct RestorationTests {
             [(RevisionKey(main: 2, sub: 0), [0x0a, 5, 1])],
             [(RevisionKey(main: 2, sub: 0), [0xff, 0xff, 0xff])],
             [put("a", at: 2, create: 2, version: 1), tombstone("a", at: 2)],
+            [put("a", at: 3, create: 3, version: 1)],
+            [put("a", at: 2, create: 2, version: 1), put("a", at: 4, create: 2, version: 2)],
+            [put("a", at: 2, create: 2, version: 1), put("b", at: 2, sub: 2, create: 2, version: 1)],
+            [put("a", at: 2, create: 2, version: 1), put("b", at: 3, sub: 1, create: 3, version: 1)],
+            [(RevisionKey(main: 2, sub: 0), put("a", at: 3, create: 3, version: 1).1)],
             [put("a", at: .max, create: 2, version: 1)],
             [put("a", at: 2, sub: .max, create: 2, version: 1)],
         ]

@@ -109,6 +109,8 @@ public enum MemberNote {
     case finishedDefragmentation(DefragmentationReport, DefragmentationSizes)
     case failedDefragmentation(DefragmentationError)
     case defragmentationOvertaken
+    /// Damage was met in the database, for the first time.
+    case damagedDatabase(String)
     case clusterVersion(ClusterVersion, before: ClusterVersion?)
     /// The cluster is taken back to this version, or no longer.
     case downgrade(to: ClusterVersion?)

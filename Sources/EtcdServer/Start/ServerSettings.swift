@@ -1,4 +1,5 @@
 import EtcdConfiguration
+import EtcdDataDirectory
 import EtcdPeerTransport
 import EtcdRPC
 import EtcdSockets
@@ -38,6 +39,7 @@ extension PeerTransport.Settings {
     /// These settings with what a member's flags say of connections to others.
     func following(_ configuration: MemberConfiguration) -> Self {
         var settings = self
+        settings.checkDatabase = { [disk = snapshots.disk] in try SentDatabase.check($0, index: $1, on: disk) }
         settings.connectionLimit = DescriptorBudget.ofProcess.peers
         settings.readTimeout = configuration.peerTimeouts.readMilliseconds
         settings.writeTimeout = configuration.peerTimeouts.writeMilliseconds

@@ -1,3 +1,4 @@
+import EtcdDataDirectory
 import EtcdMemberCore
 import EtcdMembership
 import Logging
@@ -50,6 +51,13 @@ extension MemberThread {
                 "the leader's process has ended", metadata: ["leader": .string(Identity.text(leader))])
         case .refusedMembershipChange, .movesLeader, .movedLeader, .noSuccessor, .removed: logCluster(note)
         case .disk(let notice, let hasFailed): log(notice, hasFailed: hasFailed)
+        case .damagedDatabase(let damage):
+            logger.error(
+                "the database is damaged; this member is unhealthy and gives no backups",
+                metadata: [
+                    "path": .string(core.applier.backend.path), "error": .string(damage),
+                    "remedy": .string(RestoredLog.replacement),
+                ])
         case .givesUp(let reason):
             logger.error(
                 "\(reason.what); giving up leadership before stopping", metadata: ["error": .string("\(reason.error)")])

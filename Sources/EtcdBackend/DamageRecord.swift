@@ -1,0 +1,22 @@
+import Synchronization
+
+/// The first damage that was met in a backend's file, by whatever thread. It stays until the backend is closed.
+package final class DamageRecord: Sendable {
+    /// Asked in every turn of a member, so without the lock.
+    private let isNoted = Atomic(false)
+    private let text = Mutex<String?>(nil)
+
+    /// What was met; nil while nothing was.
+    package var first: String? { isNoted.load(ordering: .acquiring) ? text.withLock { $0 } : nil }
+
+    package func note(_ damage: some Error) {
+        text.withLock { $0 = $0 ?? "\(damage)" }
+        isNoted.store(true, ordering: .releasing)
+    }
+
+    /// Notes `error` if it is damage, and returns it.
+    func noting(_ error: BackendError) -> BackendError {
+        if error.isDamage { note(error) }
+        return error
+    }
+}
