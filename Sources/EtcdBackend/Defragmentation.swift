@@ -149,8 +149,8 @@ public final class Defragmentation: @unchecked Sendable {
         self.copy = nil
         // Done before the next commit, which would be lost if a power loss brought the old file back.
         try onDisk { () throws(DiskError) in try disk.synchronizeDirectory(directory) }
-        // The old file's lock may last as long as its last reader, and another process may be waiting for that lock.
-        try onFile { () throws(BoltError) in try old.invalidate() }
+        // Its bytes stay as they are: it may have another name, or be open in a program that copies it.
+        old.retire()
     }
 
     /// A view of the new file as of the exchange.

@@ -162,13 +162,15 @@ public final class Database: @unchecked Sendable {
     /// The size of the file's pages, in bytes.
     public var pageSize: Int { shared.withLock { $0.meta.pageSize } }
 
-    /// Makes the file impossible to open, for when another file has taken its name for good. Otherwise a process that
-    /// waits for the file's lock would get an outdated state, and write to a file without a name. Open readers are not
+    /// Refuses all further writes, for when another file has taken this one's name. There must be no write transaction.
+    package func retire() { shared.withLock { $0.refusal = "the file was replaced by another" } }
+
+    /// Makes the file impossible to open, under any name that it has and for anybody who has it open. Open readers are not
     /// affected: they have their meta page in memory. There must be no write transaction; none may begin afterwards.
     public func invalidate() throws(BoltError) {
         let pageSize = self.pageSize
         let nothing = [UInt8](repeating: 0, count: 2 * pageSize)
-        shared.withLock { $0.refusal = "the file was replaced by another" }
+        retire()
         try onDisk { () throws(DiskError) in try file.file.write(nothing, at: 0) }
     }
 

@@ -60,6 +60,8 @@ public final class GradualRemoval: Disk {
         removed.withLock { removed in
             let left = removed.reduce(0) { $0 + $1.left }
             guard var last = removed.popLast() else { return Self.pauseMilliseconds }
+            // Whoever still has it open, such as a backup program, gets all of it, and frees it by closing it.
+            guard !last.file.isOpenElsewhere() else { return Self.pauseMilliseconds }
             let eachMillisecond = max(1, left / Self.horizon)
             last.left = max(0, last.left - max(piece, eachMillisecond * Int(min(pause, Self.pauseMilliseconds))))
             // A file that cannot be shortened is let go of whole.

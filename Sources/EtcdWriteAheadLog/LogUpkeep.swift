@@ -33,6 +33,12 @@ extension WriteAheadLog {
         let copy = "\(directory.path(of: name)).broken"
         let offset = reader.offset
         try onDisk { () throws(DiskError) in
+            // An earlier copy is replaced and not overwritten, since somebody may have kept it by a link.
+            if disk.exists(copy) {
+                try disk.remove(copy)
+                // Where room is scarce, that makes the disk give it back at once.
+                _ = try disk.freeBytes(path)
+            }
             do throws(DiskError) {
                 try Self.copy(file, from: 0, to: copy, disk)
             } catch {

@@ -215,21 +215,21 @@ struct DefragmentationTests {
         #expect(operation > 60)
     }
 
-    @Test("gives one who waits for the lock the new file, and leaves the old one unfit to be opened")
+    @Test("gives one who waits for the lock the new file, and leaves the old one as it was")
     func lock() throws {
         let disk = MemoryDisk()
         let (backend, model) = try sparse(disk)
         // A process of genuine etcd has opened the old file and waits for its lock.
         let stranger = try disk.open("db", .write)
         #expect(try !stranger.lock(wait: false))
+        let before = try stranger.read(at: 0, count: try stranger.size())
         let other = try Backend(disk: disk, path: "db") {
             try? backend.defragment()
             #expect((try? stranger.isNamed("db", on: disk)) == false)
             backend.close()
         }
         #expect(try BackendModel.contents(of: other) == model.contents)
-        let meta = try stranger.read(at: 0, count: 8192)
-        #expect(meta.allSatisfy { $0 == 0 })
+        #expect(try stranger.read(at: 0, count: before.count + 1) == before)
         other.close()
     }
 

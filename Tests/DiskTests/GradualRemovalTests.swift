@@ -28,18 +28,45 @@ private final class Room: Disk, @unchecked Sendable {
         disk = GradualRemoval(on: room)
     }
 
-    /// A file of so many pieces, and a second look at it that outlives its name.
+    /// A file of so many pieces, open.
     private func file(_ name: String, pieces: Int) throws -> any DiskFile {
         let file = try disk.open("\(folder)/\(name)", .create)
         try file.truncate(to: pieces * GradualRemoval.piece)
         return file
     }
 
-    @Test func aRemovedFileLosesItsNameAtOnceAndItsLengthInPieces() throws {
+    /// The test goes on looking at the file, through the only descriptor that there is.
+    private func handOver(_ file: any DiskFile) throws {
+        try room.remove(file.path)
+        disk.take(file)
+    }
+
+    @Test func aRemovedFileLosesItsNameAtOnce() throws {
         defer { try? room.remove(folder) }
-        let watched = try file("log", pieces: 3)
+        try file("log", pieces: 3).close()
         try disk.remove("\(folder)/log")
         #expect(!disk.exists("\(folder)/log"))
+        for _ in 0..<3 {
+            #expect(disk.isUnderWay)
+            disk.giveBack()
+        }
+        #expect(!disk.isUnderWay)
+    }
+
+    @Test(arguments: [false, true])
+    func aFileThatIsOpenElsewhereStaysWhole(forWriting: Bool) throws {
+        defer { try? room.remove(folder) }
+        try file("log", pieces: 3).close()
+        let other = try room.open("\(folder)/log", forWriting ? .write : .read)
+        try disk.remove("\(folder)/log")
+        while disk.isUnderWay { disk.giveBack() }
+        #expect(try other.size() == 3 * GradualRemoval.piece)
+    }
+
+    @Test func aFileLosesItsLengthInPieces() throws {
+        defer { try? room.remove(folder) }
+        let watched = try file("log", pieces: 3)
+        try handOver(watched)
         var sizes = [try watched.size() / GradualRemoval.piece]
         while disk.isUnderWay {
             disk.giveBack()
@@ -52,7 +79,7 @@ private final class Room: Disk, @unchecked Sendable {
     func aLargerFileGoesBackInTheSamePiecesWithShorterPauses(gigabytes: Int, pause: Int64) throws {
         defer { try? room.remove(folder) }
         let watched = try file("db", pieces: (gigabytes << 30) / GradualRemoval.piece)
-        try disk.remove("\(folder)/db")
+        try handOver(watched)
         #expect(disk.giveBack(after: pause) == pause)
         #expect(try watched.size() == gigabytes << 30 - GradualRemoval.piece)
     }
@@ -60,7 +87,7 @@ private final class Room: Disk, @unchecked Sendable {
     @Test func aLatePieceIsLargerButNoLargerThanAThousandth() throws {
         defer { try? room.remove(folder) }
         let watched = try file("db", pieces: 10_000)
-        try disk.remove("\(folder)/db")
+        try handOver(watched)
         _ = disk.giveBack(after: 60_000)
         #expect(try watched.size() / GradualRemoval.piece == 9_990)
     }
