@@ -15,5 +15,6 @@ package enum SentDatabase {
             throw SnapshotInstallationError(
                 description: "the database has applied entries up to index \(backend.consistentIndex) only")
         }
+        try Applier.check(backend)
     }
 }
