@@ -215,7 +215,7 @@ public final class Backend {
             guard let found = try file.transaction.bucket(bucket.name) else { return nil }
             return try found.get(key).map { [UInt8]($0) }
         } catch {
-            throw .bolt(error)
+            throw damage.noting(.bolt(error))
         }
     }
 
@@ -234,7 +234,7 @@ public final class Backend {
                 }
             }
         } catch {
-            throw .bolt(error)
+            throw damage.noting(.bolt(error))
         }
         for overlay in [frozen?.overlays[bucket.rawValue] ?? [:], active.overlays[bucket.rawValue]] {
             for (key, value) in overlay { contents[key] = value }

@@ -34,8 +34,10 @@ public final class BackendSnapshot: Sendable {
     /// The image's length in bytes.
     public var size: Int { file.transaction.fileSize }
 
-    /// Hands the file image, from its first byte to its last, to `sink` in pieces that are valid during the call.
+    /// Hands the file image, from its first byte to its last, to `sink` in pieces that are valid during the call. Of a
+    /// member's damaged file it hands out nothing, and throws.
     public func write(to sink: (UnsafeRawBufferPointer) throws -> Void) throws {
+        try check()
         try file.transaction.writeCopy(to: sink)
     }
 
@@ -60,7 +62,7 @@ public final class BackendSnapshot: Sendable {
                 }
             }
         } catch {
-            throw .bolt(error)
+            throw file.damage.noting(.bolt(error))
         }
         return crc
     }

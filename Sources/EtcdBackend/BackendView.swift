@@ -43,7 +43,7 @@ public struct BackendView: Sendable {
                 try file.keyBucket.get(key, near: &place.leaf)
             }
         } catch {
-            throw .bolt(error)
+            throw damage.noting(.bolt(error))
         }
         guard let found else { return false }
         body(found)
@@ -86,7 +86,7 @@ public struct BackendView: Sendable {
                 item = try cursor.next()
             }
         } catch {
-            throw .bolt(error)
+            throw damage.noting(.bolt(error))
         }
         return true
     }

@@ -32,7 +32,7 @@ public final class CommitJob: Sendable {
             }
             try transaction.commit()
         } catch {
-            throw .bolt(error)
+            throw current.damage.noting(.bolt(error))
         }
         let view = try FileView(database, path: path, damage: current.damage)
         let result = CommitOutcome(view: view, fileSize: database.fileSize, sizeInUse: database.sizeInUse)

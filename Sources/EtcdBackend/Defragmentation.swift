@@ -75,7 +75,7 @@ public final class Defragmentation: @unchecked Sendable {
             if isComplete { try rename() }
         } catch {
             cancel()
-            throw DefragmentationError(reason: error, isFatal: false)
+            throw DefragmentationError(reason: current.damage.noting(error), isFatal: false)
         }
         guard isComplete else { return .copying }
         do throws(BackendError) {
@@ -97,6 +97,8 @@ public final class Defragmentation: @unchecked Sendable {
     }
 
     private func copyPiece() throws(BackendError) -> Bool {
+        // In the copy, what the damage has hidden would be gone without a trace.
+        if let damage = current.damage.first { throw .corrupt(path: path, what: damage) }
         let copy = try begun()
         let changes = behind
         behind = []

@@ -73,6 +73,14 @@ public struct StateMachineFiles: Sendable {
         let lessor = Lessor(configuration: leases, storage: BackendLeases(backend))
         try lessor.restore(try backend.all(.lease))
         let store = try Store(backend: backend, publisher: publisher, saved: savedIndex)
+        backend.snapshotCheck = { [weak store] in
+            let view = store?.view()
+            return { snapshot in
+                try Applier.check(snapshot)
+                // Only the index knows which compacted revisions must be there.
+                try view?.checkStored()
+            }
+        }
         for (key, lease) in store.takeRestoredLeases() where lessor.contains(lease) {
             try lessor.attach(id: lease, key: key)
         }

@@ -156,7 +156,8 @@ struct RangeReader {
             throw .backend(error)
         }
         guard found else {
-            throw .corrupt(revision: state.revision, what: "the index knows it and the file does not hold it")
+            throw backend.noting(
+                .corrupt(revision: state.revision, what: "the index knows it and the file does not hold it"))
         }
     }
 
@@ -178,7 +179,18 @@ struct RangeReader {
         guard state.isLeased, !state.isTombstone else { return 0 }
         var lease: Int64?
         try withStored(state) { lease = try? StoredKeyValue.fields($0).lease }
-        guard let lease else { throw .corrupt(revision: state.revision, what: "the key-value cannot be decoded") }
+        guard let lease else {
+            throw backend.noting(.corrupt(revision: state.revision, what: "the key-value cannot be decoded"))
+        }
         return lease
+    }
+}
+
+extension BackendView {
+    /// Notes `error` if it is damage, and returns it.
+    @inline(never)
+    func noting(_ error: StoreError) -> StoreError {
+        if error.isDamage { damage.note(error) }
+        return error
     }
 }

@@ -103,7 +103,7 @@ public final class StoreView: Sendable {
         } catch {
             throw .backend(error)
         }
-        guard found else { throw .corrupt(revision: revision, what: "it was in the file before") }
+        guard found else { throw backend.noting(.corrupt(revision: revision, what: "it was in the file before")) }
     }
 
     /// Visits all changes from the revision `from` through `through` in revision order, as a watcher that lags behind
@@ -169,7 +169,7 @@ public final class StoreView: Sendable {
             failure = .backend(error)
         }
         if failure == nil && goesOn { failure = history.gap(upTo: last) }
-        if let failure { throw failure }
+        if let failure { throw backend.noting(failure) }
     }
 
     /// Throws unless the file holds every key-value that the index knows.

@@ -88,6 +88,7 @@ public final class MemberLoop {
     var renewals = RenewalWaiters()
     var membership = MembershipCalls()
     var defragmentations = DefragmentationCalls()
+    var damageResponse = DamageResponse()
     /// What waits for this member, whose disk has failed, to lead no more.
     var afterHandover: AfterHandover?
     private var runningCompaction: (target: Int64, startedAt: Int64)?
@@ -227,6 +228,7 @@ public final class MemberLoop {
         finishReads(output)
         finishRenewals(output)
         noteDisk(output.diskNotices)
+        attendToDamage()
         if output.wantsCommit { schedule.want() }
         if versions.note(core, &pending.notes) { wantsTurn = true }
         pending.becomesReady = publication.becomesReady(core, after: output)
@@ -369,6 +371,10 @@ public final class MemberLoop {
     private func snapshots(for messages: [Message]) -> [(Message, BackendSnapshot)] {
         var found: [(Message, BackendSnapshot)] = []
         for message in messages {
+            guard !core.isDamaged else {
+                core.reportSnapshot(to: message.to, succeeded: false)
+                continue
+            }
             do {
                 found.append((message, try core.applier.backend.snapshot()))
             } catch {

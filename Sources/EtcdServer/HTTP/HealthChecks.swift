@@ -67,6 +67,7 @@ final class HealthChecks: Sendable {
         if status.isCorrupt.load(ordering: .relaxed), !excluded.contains("CORRUPT") {
             return report(call, "ALARM CORRUPT")
         }
+        if status.isDamaged.load(ordering: .relaxed) { return report(call, "DATABASE DAMAGED") }
         if isSerializable { return report(call, nil) }
         if status.leader.load(ordering: .relaxed) == 0 { return report(call, "RAFT NO LEADER") }
         readLinearizably(call) { [self] error in report(call, error.map { "RANGE ERROR:\($0)" }) }
@@ -112,7 +113,9 @@ final class HealthChecks: Sendable {
             let failure: String? =
                 switch check {
                 case .dataCorruption:
-                    status.isCorrupt.load(ordering: .relaxed) ? "alarm activated: CORRUPT" : nil
+                    status.isCorrupt.load(ordering: .relaxed)
+                        ? "alarm activated: CORRUPT"
+                        : status.isDamaged.load(ordering: .relaxed) ? "the database is damaged" : nil
                 // The published view can be read from the start.
                 case .serializableRead: nil
                 case .linearizableRead: linearizable

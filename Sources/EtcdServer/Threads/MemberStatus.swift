@@ -25,6 +25,8 @@ final class MemberStatus: Sendable {
     let isOutOfSpace = Atomic<Bool>(false)
     /// Whether the alarm is raised that a member's data is corrupt.
     let isCorrupt = Atomic<Bool>(false)
+    /// Whether damage was met in this member's database.
+    let isDamaged = Atomic<Bool>(false)
     /// Whether this member learns and does not vote.
     let isLearner = Atomic<Bool>(false)
     /// Whether a linearizable read may take the published view without asking, as of the last turn.

@@ -273,6 +273,7 @@ final class MemberThread: @unchecked Sendable {
         status.failedReadRounds.store(core.failedReadRounds, ordering: .relaxed)
         status.isOutOfSpace.store(core.applier.isOutOfSpace, ordering: .relaxed)
         status.isCorrupt.store(core.applier.isCorrupt, ordering: .relaxed)
+        status.isDamaged.store(core.isDamaged, ordering: .relaxed)
         if orders.expiredLeases > 0 { status.expiredLeases.add(UInt64(orders.expiredLeases), ordering: .relaxed) }
         if orders.timedOutRequests > 0 {
             status.failedProposals.add(UInt64(orders.timedOutRequests), ordering: .relaxed)
