@@ -5,6 +5,7 @@ import Simulation
 let usage = """
     usage: simulate [--seeds N] [--first SEED] [--jobs N] [--members N] [--seconds N] [--repeat]
            simulate --seed SEED [--trace] [--members N] [--seconds N]
+           simulate --damage [--seeds N] [--first SEED] [--jobs N] [--seed SEED [--trace]]
 
     --seeds N     run this many seeds, from --first on (100, from 1)
     --jobs N      as many at once (the number of processors)
@@ -13,6 +14,7 @@ let usage = """
     --workload W  with this workload, and with no others; may be given again
     --mistake W   with members that make this mistake, which is to be found
     --mistakes    try each mistake with --seeds seeds, and tell how many it takes until it is noticed
+    --damage      damage the files of a data directory for each seed, and cut the power at every operation
     --repeat      run each seed twice and compare the digests
     --seed SEED   run one seed; with --trace say all that happens
 
@@ -31,6 +33,7 @@ var single: UInt64?
 var trace = false
 var repeats = false
 var showsMistakes = false
+var sweepsDamage = false
 var arguments = CommandLine.arguments.dropFirst()
 while let argument = arguments.popFirst() {
     func number<Value: FixedWidthInteger>() -> Value {
@@ -47,6 +50,7 @@ while let argument = arguments.popFirst() {
         guard let mistake = arguments.popFirst().flatMap(Mistake.init(rawValue:)) else { fail(usage) }
         settings.mistake = mistake
     case "--mistakes": showsMistakes = true
+    case "--damage": sweepsDamage = true
     case "--workload":
         guard let workload = arguments.popFirst().flatMap(Workload.init(rawValue:)) else { fail(usage) }
         settings.workloads = (settings.workloads ?? []).union([workload])
@@ -80,6 +84,11 @@ runningSeeds.tellOnTrap()
     } catch {
         fail("simulate: seed \(seed): \(error)\n")
     }
+}
+
+if sweepsDamage {
+    let range = single.map { $0..<$0 + 1 } ?? first..<first + seeds
+    exit(await DamageCommand(seeds: range, jobs: jobs, trace: trace, running: runningSeeds).run() ? 0 : 1)
 }
 
 if let single {

@@ -1,0 +1,261 @@
+import EtcdAPI
+import EtcdBackend
+import EtcdConfiguration
+import EtcdDataDirectory
+import EtcdDisk
+import EtcdMemberCore
+import EtcdMembership
+import EtcdRaftMessages
+import EtcdWriteAheadLog
+
+/// A member of the sweep: its disk, and the shipped loop on it. Unlike in a ``Simulation``, all that the loop orders is done at
+/// once, so that a case takes milliseconds.
+final class SweepMember {
+    enum Stop: CaseIterable { case orderly, kill, powerLoss }
+
+    /// How the member keeps its files.
+    struct Style {
+        var snapshotCount = 100_000
+        /// Whether the store takes the paths of a large one, whose start does not read its file.
+        var isLarge = false
+    }
+
+    /// What a process has.
+    private struct Process {
+        let opened: OpenedMember
+        let loop: MemberLoop
+        let work: BackendWork
+        let removal: GradualRemoval
+        var events: [MemberLoop.Event] = []
+        var retired: [RetiredFile] = []
+        var requestIDs: RequestIDs
+    }
+
+    let disk = MemoryDisk()
+    let configuration: MemberConfiguration
+    var joining: (cluster: RunningCluster, own: Member)?
+    /// Why it did not start, or has ended.
+    private(set) var refusal: String?
+    /// Of the running process: whether it serves, and how often it has told of damage.
+    private(set) var isReady = false
+    private(set) var damageNotes = 0
+    /// The answer to the last request.
+    private(set) var reply: Result<[UInt8], EtcdError>?
+    private let style: Style
+    private var process: Process?
+
+    var loop: MemberLoop? { process?.loop }
+    var core: MemberCore? { process?.loop.core }
+
+    static func url(_ number: Int) -> String { "http://127.0.0.1:\(2380 + number)" }
+
+    /// Number 0 begins a cluster of its own; the others join.
+    init(number: Int, _ style: Style) throws {
+        self.style = style
+        let arguments = [
+            "--name", "m\(number)", "--data-dir", DirectoryImage.folder, "--initial-cluster",
+            "m\(number)=\(Self.url(number))", "--initial-cluster-state", number == 0 ? "new" : "existing",
+            "--initial-advertise-peer-urls", Self.url(number), "--snapshot-count", "\(style.snapshotCount)",
+            "--snapshot-catchup-entries", "1", "--max-wals", "3", "--max-snapshots", "2",
+        ]
+        guard case .run(let configuration) = try MemberConfiguration.parse(arguments: arguments, environment: [:])
+        else { throw StartError("the arguments do not start a member") }
+        self.configuration = configuration
+    }
+
+    func start(at now: Int64) {
+        (refusal, isReady, damageNotes) = (nil, false, 0)
+        let removal = GradualRemoval(on: disk, piece: 8 << 10)
+        var surroundings = MemberSurroundings(
+            disk: removal, randomNumber: { $0 / 2 }, unixMilliseconds: UInt64(now), waitingForLock: { _ in },
+            raftLog: nil)
+        surroundings.logOptions.segmentSize = 16 << 10
+        do {
+            let opened = try OpenedMember.open(configuration, surroundings, joining: joining)
+            var pace = MemberLoop.Pace()
+            (pace.purge, pace.compactionStep, pace.defragmentationPiece) = (300, 20, (bytes: 20_000, records: 40))
+            process = Process(
+                opened: opened, loop: MemberLoop(opened.core, configuration, now: now, pace: pace),
+                work: BackendWork(
+                    disk: removal, walDirectory: opened.paths.wal, snapshots: opened.snapshots,
+                    kept: BackendWork.Kept(configuration)),
+                removal: removal,
+                requestIDs: RequestIDs(memberID: opened.memberID, startedAt: UInt64(now), series: .clients))
+        } catch {
+            end("\(error)")
+        }
+    }
+
+    func stop(_ how: Stop, _ random: inout SimulationRandom) {
+        if how == .orderly, let process {
+            do {
+                for case .committed(let job, _) in process.events { process.loop.take(.committed(job, nil)) }
+                if let message = process.loop.lastAppend() { try write([.append(message)], process.opened) }
+                try process.opened.log.close()
+                let applier = process.loop.core.applier
+                try applier.backend.commitNow()
+                try applier.backend.leaveForNextOpening()
+                try process.loop.core.stateMachine.saveIndex(of: applier)
+            } catch {
+                refusal = "\(error)"
+            }
+        }
+        end(refusal)
+        if how == .powerLoss { disk.crash(random: &random) }
+    }
+
+    private func end(_ reason: String?) {
+        refusal = reason
+        _ = process?.loop.finish()
+        process = nil
+        disk.endProcess()
+    }
+
+    // MARK: What comes in
+
+    func take(_ event: MemberLoop.Event) { process?.events.append(event) }
+
+    func propose(_ write: SweepWrite) {
+        reply = nil
+        guard let id = process?.requestIDs.next() else { return }
+        let (kind, bytes) = write.request
+        let entry = bytes.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id, caller: nil) }
+        let proposal = MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: 0, ticket: 1)
+        take(.proposals(MemberLoop.Proposals(origin: 0, proposals: [proposal], arrival: 0)))
+    }
+
+    /// Receives a leader's snapshot as the transport does, and says whether it was taken.
+    func receive(_ message: Message, database: ((UnsafeRawBufferPointer) throws -> Void) throws -> Void) -> Bool {
+        guard let index = message.snapshot?.metadata.index, let snapshots = process?.opened.snapshots,
+            let file = try? snapshots.receiveDatabase(index: index, serial: 1)
+        else { return false }
+        do {
+            try database { try file.append($0) }
+            try SentDatabase.check(file.temporaryPath, index: index, on: snapshots.disk)
+            try file.keep()
+        } catch {
+            file.abandon()
+            return false
+        }
+        take(.messages([message]))
+        return true
+    }
+
+    // MARK: Turns
+
+    /// When the next turn is due.
+    var deadline: Int64 { process.map { $0.events.isEmpty ? $0.loop.deadline : 0 } ?? .max }
+
+    /// Takes a turn, and returns what is for other members.
+    func turn(at now: Int64) -> MemberLoop.Dispatch? {
+        guard let process else { return nil }
+        let loop = process.loop
+        self.process?.events = []
+        loop.wake(at: now)
+        for event in process.events { loop.take(event) }
+        let dispatch = loop.advance()
+        do {
+            if let end = dispatch.end { throw end.error }
+            try write(dispatch.appends.map { .append($0) } + dispatch.recorded.map { .record($0) }, process.opened)
+            try carryOut(loop.settle(), process)
+            if let commit = loop.nextCommit() { try carryOut(.commit(commit.job, commit.plan), process.work) }
+            if loop.compactIfDue() { loop.compactionStepped(until: now) }
+            try defragment(process)
+            giveBack(to: process.removal)
+        } catch {
+            end("\(error)")
+        }
+        return dispatch
+    }
+
+    private func write(_ orders: [LogBatch.Order], _ opened: OpenedMember) throws {
+        guard !orders.isEmpty else { return }
+        let batch = try LogBatch(orders, to: opened.log, opened.snapshots)
+        if batch.mustSynchronize { try opened.log.synchronize() }
+        batch.finish(opened.log)
+        if !batch.appended.isEmpty { take(.appended(batch.appended)) }
+        for snapshot in batch.snapshots {
+            try LogBatch.record(snapshot, in: opened.log)
+            take(.snapshotSaved(snapshot))
+        }
+    }
+
+    private func carryOut(_ orders: MemberLoop.Orders, _ process: Process) throws {
+        for case .damagedDatabase in orders.notes { damageNotes += 1 }
+        for answer in orders.answers.byOrigin.joined() { reply = answer.reply }
+        for body in orders.callbacks { body() }
+        for order in orders.backendWork { try carryOut(order, process.work) }
+        if let file = orders.retired { self.process?.retired.append(file) }
+        if orders.becomesReady { isReady = true }
+        if !orders.asksVersions.isEmpty { take(.versions(orders.asksVersions.map { _ in .server })) }
+        if let end = orders.end { throw end.error }
+    }
+
+    private func carryOut(_ order: BackendWork.Order, _ work: BackendWork) throws {
+        try work.carryOut(order, reached: { _ in }, tell: { take($0) })
+    }
+
+    private func defragment(_ process: Process) throws {
+        guard let defragmentation = process.work.defragmentation else { return }
+        switch try process.work.stepDefragmentation() {
+        case nil: process.loop.asksForTurn()
+        case .success?:
+            let report = DefragmentationReport(nanoseconds: 0, pauseNanoseconds: 0, longestStepNanoseconds: 0)
+            take(.defragmented(defragmentation, .done(report)))
+        case .failure(let error)?: take(.defragmented(defragmentation, .failed(error)))
+        }
+    }
+
+    private func giveBack(to removal: GradualRemoval) {
+        if process?.retired.isEmpty == false, process?.retired[0].isUnused() == true,
+            let file = process?.retired.removeFirst().file
+        {
+            removal.take(file)
+        }
+        removal.giveBack()
+    }
+}
+
+/// Members with a clock, and a network that loses nothing.
+final class SweepCluster {
+    /// How long anything may take, in milliseconds: some election timeouts.
+    private static let patience: Int64 = 3_000
+
+    var members: [SweepMember]
+    private(set) var now: Int64
+
+    /// A cluster that goes on from earlier ones begins at a later time, so that its requests get other ids.
+    init(_ member: SweepMember, at now: Int64) {
+        members = [member]
+        self.now = now
+    }
+
+    /// Lets the members work until `isDone`, and says whether it came to that.
+    @discardableResult
+    func run(until isDone: () -> Bool) -> Bool {
+        let end = now + Self.patience
+        while !isDone() {
+            let next = members.map(\.deadline).min() ?? .max
+            // Time passes even where members never rest.
+            now = max(now + 1, min(next, end))
+            guard now < end else { return false }
+            for member in members where member.deadline <= now { turn(member) }
+        }
+        return true
+    }
+
+    func pass(_ milliseconds: Int64) {
+        let end = now + milliseconds
+        run { now >= end }
+    }
+
+    private func turn(_ member: SweepMember) {
+        guard let dispatch = member.turn(at: now) else { return }
+        func receiver(_ message: Message) -> SweepMember? { members.first { $0.core?.settings.memberID == message.to } }
+        for message in dispatch.messages { receiver(message)?.take(.messages([message])) }
+        for (message, database) in dispatch.snapshots {
+            let succeeded = receiver(message)?.receive(message) { try database.write(to: $0) } ?? false
+            member.take(.snapshotReported(to: message.to, succeeded: succeeded))
+        }
+    }
+}

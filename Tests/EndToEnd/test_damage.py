@@ -1,0 +1,68 @@
+"""Damage in a running member's database is told, and goes no further. `simulate --damage` has every kind of it."""
+
+import struct
+
+import pytest
+
+from harness.api import Failure
+from harness.cluster import OURS
+from harness.waiting import wait_until
+
+pytestmark = pytest.mark.ours_only
+
+TOLD = "the database is damaged; this member is unhealthy"
+MARK = b"in-the-damaged-leaf"
+
+
+def fill(member):
+    """The marked value lies in a leaf that later writes do not touch."""
+    for number in range(60):
+        member.put(f"k{number:02}", (MARK.decode() if number == 20 else "") + "v" * 400)
+    # Afterwards everything is in the file, and only once.
+    member.ask("Maintenance.Defragment")
+
+
+def damage(member):
+    """Gives the leaf with the mark another number, while the member runs."""
+    with open(member.data_dir / "member/snap/db", "r+b") as file:
+        content = file.read()
+        page = content.index(MARK) // 4096
+        assert struct.unpack_from("<QH", content, page * 4096) == (page, 2)
+        file.seek(page * 4096)
+        file.write(struct.pack("<Q", page ^ 1))
+
+
+def backup_fails(member):
+    answer = member.call("Maintenance.Snapshot")
+    return isinstance(answer, Failure) and "the database is damaged" in str(answer)
+
+
+MEETINGS = {
+    "read": lambda member: isinstance(member.call("KV.Range", key=b"k20"), Failure),
+    "hash": lambda member: isinstance(member.call("Maintenance.Hash"), Failure),
+    "hash of the history": lambda member: isinstance(member.call("Maintenance.HashKV"), Failure),
+    "defragmentation": lambda member: isinstance(member.call("Maintenance.Defragment"), Failure),
+    "backup": backup_fails,
+}
+
+
+@pytest.mark.parametrize("meets", MEETINGS.values(), ids=MEETINGS.keys())
+def test_damage_is_told_once_and_fails_health_and_backups(cluster_with, meets):
+    (member,) = cluster_with(OURS).members
+    fill(member)
+    damage(member)
+    assert meets(member) and meets(member)
+    wait_until(lambda: TOLD in member.log() and not member.is_healthy(), "the damage to be told")
+    assert backup_fails(member)
+    assert member.get("k59") == "v" * 400
+    assert member.log().count(TOLD) == 1 and "restore a backup" in member.log()
+
+
+def test_a_damaged_leader_lets_another_serve_a_new_member(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS, snapshot_count=10, snapshot_catchup_entries=1)
+    first = cluster.leader()
+    fill(first)
+    damage(first)
+    new = cluster.add(OURS, learner=True)
+    assert new.get("k20", serializable=True).startswith(MARK.decode())
+    assert TOLD in first.log() and cluster.leader() is not first
