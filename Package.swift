@@ -373,7 +373,9 @@ let package = Package(
                 .product(name: "ConfigurationTesting", package: "swift-configuration"),
             ]),
         tests("BackendTests", ["EtcdBackend", "EtcdBolt", "EtcdDisk"]),
-        tests("MVCCTests", ["EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdMVCC", "EtcdWireFormat", "GenuineEtcd"]),
+        tests(
+            "MVCCTests",
+            ["EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdDisk", "EtcdMVCC", "EtcdWireFormat", "GenuineEtcd"]),
         tests(
             "ApplierTests",
             [

@@ -54,6 +54,9 @@ public final class Backend {
     /// hold half of the entry, and after a crash the entry would be applied again on top of that.
     public var isWithinEntry = false
 
+    /// Whether nothing may be committed.
+    package var isReadOnly: Bool { options.database.readOnly }
+
     let disk: any Disk
     let options: BackendOptions
     /// The file; for checks from outside.

@@ -16,10 +16,6 @@ final class CompactionProgress {
     /// A later compaction that begins when this one is complete.
     var following: Int64?
 
-    /// How many drops are sorted together: 16 MiB of memory, and enough that a page of the file is rewritten a few
-    /// times at most while a large store is compacted.
-    static let queueLimit = 1 << 20
-
     init(revision: Int64) {
         self.revision = revision
     }
@@ -29,6 +25,13 @@ extension Store {
     /// The keys that one step looks at for each change that it may drop: a store with little garbage is walked quickly,
     /// and a step still takes well under a millisecond of the owner's time.
     private static let visitsPerDrop = 8
+
+    /// How many drops are sorted together: 16 MiB of memory, and enough that a page of the file is rewritten a few
+    /// times at most while a large store is compacted.
+    package static let usualDropQueueLimit = 1 << 20
+
+    /// The changes that a compaction has taken out of the index and not yet out of the backend.
+    package var queuedDrops: Int { compaction?.drops.count ?? 0 }
 
     /// Discards the history below `revision`: from now on, reads below it are refused. ``compactionStep(limit:)`` then
     /// removes the old changes.
@@ -67,7 +70,7 @@ extension Store {
             left -= walk(compaction, limit: limit)
             compaction.isEmptying =
                 compaction.drops.count > 0
-                && (compaction.cursor == nil || compaction.drops.count >= CompactionProgress.queueLimit)
+                && (compaction.cursor == nil || compaction.drops.count >= dropQueueLimit)
         }
         // A small compaction is walked and emptied in one step.
         while compaction.isEmptying, left > 0, let drop = compaction.drops.next() {

@@ -115,8 +115,8 @@ final class KeyIndex {
         return previous
     }
 
-    /// Adds a state read from disk. The first state of a key brings its creation and version along; later ones follow
-    /// from it. A tombstone without an earlier put is kept, so that the next compaction removes it.
+    /// Adds a state read from disk. A put brings its creation and version along, which stay right when the file lacks states
+    /// between two that it has. A tombstone without an earlier put is kept, so that the next compaction removes it.
     func restore(_ key: UnsafeRawBufferPointer, _ state: KeyState) {
         let leaf = descend(to: key)
         let (index, found) = leaf.search(key)
@@ -127,12 +127,9 @@ final class KeyIndex {
         let record = leaf.records + index
         let previous = record.pointee.current
         var next = state
-        if !previous.isTombstone {
+        if state.isTombstone && !previous.isTombstone {
             next.created = previous.created
             next.version = previous.version &+ 1
-        } else if !state.isTombstone {
-            next.created = state.main
-            next.version = 1
         }
         record.pointee.append(next)
         note(live: (next.isTombstone ? 0 : 1) - (previous.isTombstone ? 0 : 1), at: next.main)

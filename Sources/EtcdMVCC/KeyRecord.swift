@@ -138,6 +138,21 @@ struct KeyRecord {
         return nil
     }
 
+    /// The state that this very change made.
+    func state(of revision: Revision) -> KeyState? {
+        if current.revision == revision { return current }
+        var (low, high) = (0, historyCount)
+        while low < high {
+            let middle = (low + high) / 2
+            let state = older(middle)
+            if state.revision == revision { return state }
+            if state.revision < revision { low = middle + 1 } else { high = middle }
+        }
+        return nil
+    }
+
+    var oldest: KeyState { historyCount > 0 ? older(0) : current }
+
     /// Calls `body` with every state from the oldest on.
     func forEachState(_ body: (KeyState) -> Void) {
         for index in 0..<historyCount { body(older(index)) }

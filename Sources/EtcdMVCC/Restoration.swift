@@ -54,7 +54,7 @@ struct Restoration {
         return restoration
     }
 
-    private static func mark(_ backend: Backend, _ key: [UInt8]) throws(BackendError) -> Int64? {
+    static func mark(_ backend: Backend, _ key: [UInt8]) throws(BackendError) -> Int64? {
         guard let bytes = try backend.get(.meta, key) else { return nil }
         guard let revision = bytes.withUnsafeBytes({ RevisionKey($0) }), revision.main <= largestRevision else {
             let name = String(decoding: key, as: UTF8.self)

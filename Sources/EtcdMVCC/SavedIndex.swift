@@ -6,8 +6,9 @@ import EtcdDisk
 /// start. Other servers do not know the file. It counts only for the very state of the database that it was written for;
 /// otherwise the index is made from the database, as it is when there is no such file.
 ///
-/// All numbers are little-endian. After the head (`Head`) come blocks, each with its length and its CRC-32C, of entries in
-/// ascending order of keys:
+/// All numbers are little-endian. After the head (`Head`) come blocks, each with its length and a CRC-32C. That continues the one
+/// of the block before, and the head has the last one, so no block of another index passes. Blocks hold entries in ascending order
+/// of keys:
 ///
 ///     key length     4 bytes
 ///     shape          4 bytes: 1 for one state that created the key, 2 for a lease; above these bits the number of older states
@@ -15,22 +16,29 @@ import EtcdDisk
 ///     lease          8 bytes, if there is one
 ///     key
 public struct SavedIndex {
-    /// A store with fewer keys is read through in a moment.
-    static let leastKeys = 100_000
+    /// When an index is saved, and how.
+    package struct Sizes: Sendable {
+        /// A store with fewer keys is read through in a moment.
+        package var leastKeys = 100_000
+        /// The bytes that are read and checked at once.
+        package var block = 1 << 20
 
-    private let disk: any Disk
-    private let path: String
-    private let leastKeys: Int
+        package init() {}
+    }
+
+    let disk: any Disk
+    let path: String
+    private let sizes: Sizes
 
     /// The index at `path`, which need not exist.
     public init(disk: any Disk, path: String) {
-        self.init(disk: disk, path: path, leastKeys: Self.leastKeys)
+        self.init(disk: disk, path: path, sizes: Sizes())
     }
 
-    init(disk: any Disk, path: String, leastKeys: Int) {
+    package init(disk: any Disk, path: String, sizes: Sizes) {
         self.disk = disk
         self.path = path
-        self.leastKeys = leastKeys
+        self.sizes = sizes
     }
 
     private var unfinished: String { path + ".tmp" }
@@ -39,25 +47,33 @@ public struct SavedIndex {
     static let creates: UInt32 = 1
     static let hasLease: UInt32 = 2
     static let shapeBits: UInt32 = 2
-    static let blockSize = 1 << 20
     static let blockHeadSize = 8
 
+    /// The kinds of the file, by the number that it begins with.
+    enum Format: UInt64 {
+        /// "wct-indx". Nothing binds its blocks to its head, and it may lack records that the database has. No store starts from it.
+        case former = 0x7864_6e69_2d74_6377
+        /// "wct-ind2".
+        case current = 0x3264_6e69_2d74_6377
+    }
+
     struct Head: Equatable {
-        static let magic: UInt64 = 0x7864_6e69_2d74_6377  // "wct-indx"
         static let size = 80
 
+        var format = Format.current
         var state: DatabaseState
         var currentRevision: Int64
         var compactedRevision: Int64
         var finishedCompaction: Int64
         var keyCount: Int
+        /// The checksum of the last block; 0 in the former format.
+        var lastChecksum: UInt32 = 0
 
-        /// The last one is in reserve.
         private var numbers: [UInt64] {
             [
-                Self.magic, UInt64(bitPattern: state.modifiedAt), UInt64(state.fileSize), state.transaction,
+                format.rawValue, UInt64(bitPattern: state.modifiedAt), UInt64(state.fileSize), state.transaction,
                 UInt64(bitPattern: currentRevision), UInt64(bitPattern: compactedRevision),
-                UInt64(bitPattern: finishedCompaction), UInt64(keyCount), 0,
+                UInt64(bitPattern: finishedCompaction), UInt64(keyCount), UInt64(lastChecksum),
             ]
         }
 
@@ -69,7 +85,7 @@ public struct SavedIndex {
             return bytes
         }
 
-        init?(_ bytes: [UInt8], for state: DatabaseState) {
+        init?(_ bytes: [UInt8], _ format: Format, for state: DatabaseState) {
             guard bytes.count == Self.size else { return nil }
             let numbers = bytes.withUnsafeBytes { bytes in
                 (0..<9).map { UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: 8 * $0, as: UInt64.self)) }
@@ -78,6 +94,8 @@ public struct SavedIndex {
                 state: state, currentRevision: Int64(bitPattern: numbers[4]),
                 compactedRevision: Int64(bitPattern: numbers[5]), finishedCompaction: Int64(bitPattern: numbers[6]),
                 keyCount: Int(truncatingIfNeeded: numbers[7]))
+            self.format = format
+            lastChecksum = UInt32(truncatingIfNeeded: numbers[8])
             // One comparison checks the magic, the state and the checksum.
             guard keyCount >= 0, self.bytes == bytes else { return nil }
         }
@@ -98,14 +116,23 @@ public struct SavedIndex {
 
     /// Writes the index of `store`, all of whose changes are in the database's file, which will not change any more. Nothing
     /// waits for stable storage: after a power failure the file may be damaged, and then it does not count.
+    ///
+    /// Nothing is saved while a compaction has taken changes out of the index that are still in the file. A store that began with
+    /// such an index would never remove them.
     public func save(_ store: Store) throws {
-        guard store.keyCount >= leastKeys, !store.isWriting, let state = try store.backend.state()
+        guard store.queuedDrops == 0 else { return }
+        try write(store)
+    }
+
+    /// Writes the index as it is.
+    package func write(_ store: Store) throws {
+        guard store.keyCount >= sizes.leastKeys, !store.isWriting, let state = try store.backend.state()
         else { return }
         do {
             let file = try disk.open(unfinished, .create)
             defer { file.close() }
             try file.truncate(to: 0)
-            var writer = BlockWriter(file: file)
+            var writer = BlockWriter(file: file, size: sizes.block)
             var count = 0
             var failure: (any Error)?
             store.index.reader.forEach { key, record in
@@ -117,9 +144,10 @@ public struct SavedIndex {
             }
             if let failure { throw failure }
             try writer.flush()
-            let head = Head(
+            var head = Head(
                 state: state, currentRevision: store.currentRevision, compactedRevision: store.compactedRevision,
                 finishedCompaction: store.finishedCompaction, keyCount: count)
+            head.lastChecksum = writer.checksum
             try file.write(head.bytes, at: 0)
             try disk.rename(unfinished, to: path)
         } catch {
@@ -130,12 +158,15 @@ public struct SavedIndex {
 
     private struct BlockWriter {
         let file: any DiskFile
+        let size: Int
         var offset = Head.size
         var block = [UInt8](repeating: 0, count: SavedIndex.blockHeadSize)
+        var checksum: UInt32 = 0
 
-        init(file: any DiskFile) {
+        init(file: any DiskFile, size: Int) {
             self.file = file
-            block.reserveCapacity(SavedIndex.blockSize + 4096)
+            self.size = size
+            block.reserveCapacity(size + 4096)
         }
 
         mutating func add(_ key: KeyBytes, _ record: KeyRecord, lease: Int64) throws {
@@ -159,15 +190,16 @@ public struct SavedIndex {
             }
             if lease != 0 { block.append(littleEndian: lease) }
             block.append(contentsOf: key.bytes)
-            if block.count >= SavedIndex.blockSize { try flush() }
+            if block.count >= size { try flush() }
         }
 
         mutating func flush() throws {
             let count = block.count - SavedIndex.blockHeadSize
             guard count > 0 else { return }
-            let checksum = block.withUnsafeBytes {
-                CRC32C.update(0, UnsafeRawBufferPointer(rebasing: $0[SavedIndex.blockHeadSize...]))
+            let checksum = block.withUnsafeBytes { [checksum] in
+                CRC32C.update(checksum, UnsafeRawBufferPointer(rebasing: $0[SavedIndex.blockHeadSize...]))
             }
+            self.checksum = checksum
             block.withUnsafeMutableBytes {
                 $0.storeBytes(of: UInt32(count).littleEndian, as: UInt32.self)
                 $0.storeBytes(of: checksum.littleEndian, toByteOffset: 4, as: UInt32.self)
@@ -180,23 +212,34 @@ public struct SavedIndex {
 
     // MARK: Reading
 
-    /// What the file says of the store in `backend`; nil if there is no such file, or one that does not fit. The file is then
-    /// gone: the first change to the database would make it worthless.
+    /// What the file says of the store in `backend`; nil if there is no such file, or one that does not fit. Unless the backend is
+    /// only read, the file is then gone: the first change to the database would make it worthless.
     func take(for backend: Backend) -> Restoration? {
-        if disk.exists(unfinished) { try? disk.remove(unfinished) }
-        guard disk.exists(path) else { return nil }
-        defer { try? disk.remove(path) }
-        guard let state = try? backend.state(), let file = try? disk.open(path, .read) else { return nil }
-        defer { file.close() }
-        return try? read(file, for: state)
+        defer {
+            for path in [unfinished, path] where !backend.isReadOnly && disk.exists(path) { try? disk.remove(path) }
+        }
+        return try? read(.current, for: backend)
     }
 
-    private func read(_ file: any DiskFile, for state: DatabaseState) throws(DiskError) -> Restoration? {
-        guard let head = Head(try file.read(at: 0, count: Head.size), for: state) else { return nil }
+    /// Nil unless the file is there, whole, of this format, and written for the present state of the database.
+    func read(_ format: Format, for backend: Backend) throws(BackendError) -> Restoration? {
+        guard disk.exists(path), let state = try backend.state() else { return nil }
+        do throws(DiskError) {
+            let file = try disk.open(path, .read)
+            defer { file.close() }
+            guard let head = Head(try file.read(at: 0, count: Head.size), format, for: state) else { return nil }
+            return try read(file, after: head)
+        } catch {
+            throw .disk(error)
+        }
+    }
+
+    private func read(_ file: any DiskFile, after head: Head) throws(DiskError) -> Restoration? {
         var reader = SavedIndexReader(head)
         var offset = Head.size
         let size = try file.size()
         var block: [UInt8] = []
+        var before: UInt32 = 0
         while offset < size {
             let start = try file.read(at: offset, count: Self.blockHeadSize)
             guard start.count == Self.blockHeadSize else { return reader.abandon() }
@@ -215,11 +258,13 @@ public struct SavedIndex {
             }
             let isWhole = block.withUnsafeBytes { bytes in
                 let content = UnsafeRawBufferPointer(rebasing: bytes[..<length])
-                return got == length && CRC32C.update(0, content) == checksum && reader.take(content)
+                return got == length && CRC32C.update(before, content) == checksum && reader.take(content)
             }
             guard isWhole else { return reader.abandon() }
+            if head.format == .current { before = checksum }
             offset += length
         }
+        guard before == head.lastChecksum else { return reader.abandon() }
         return reader.finish()
     }
 }

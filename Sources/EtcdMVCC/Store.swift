@@ -27,6 +27,12 @@ public final class Store {
     /// spread the damage to clients.
     public private(set) var damage: StoreError?
 
+    /// Whether the index came from a ``SavedIndex``.
+    package let hasSavedIndex: Bool
+    /// The records that were removed as the store was opened; see `Leftovers.swift`.
+    package let removedLeftovers: Int
+    package var dropQueueLimit = Store.usualDropQueueLimit
+
     let index: KeyIndex
     var compaction: CompactionProgress?
     private var restoredLeases: [(key: [UInt8], lease: Int64)]
@@ -45,8 +51,11 @@ public final class Store {
     public init(
         backend: Backend, publisher: StorePublisher? = nil, saved: SavedIndex? = nil
     ) throws(StoreError) {
+        removedLeftovers = try saved?.removeLeftovers(from: backend) ?? 0
+        let found = saved?.take(for: backend)
         let restored: Restoration
-        if let found = saved?.take(for: backend) { restored = found } else { restored = try Restoration.run(backend) }
+        if let found { restored = found } else { restored = try Restoration.run(backend) }
+        hasSavedIndex = found != nil
         self.backend = backend
         index = restored.index
         currentRevision = restored.currentRevision

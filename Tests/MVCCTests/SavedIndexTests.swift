@@ -1,3 +1,4 @@
+import EtcdChecksum
 import EtcdDisk
 import Testing
 
@@ -11,7 +12,41 @@ import Testing
         let disk = MemoryDisk()
         let backend: Backend
         let store: Store
-        var index: SavedIndex { SavedIndex(disk: disk, path: "index", leastKeys: 0) }
+        var index: SavedIndex {
+            var sizes = SavedIndex.Sizes()
+            sizes.leastKeys = 0
+            sizes.block = 1_000
+            return SavedIndex(disk: disk, path: "index", sizes: sizes)
+        }
+
+        var saved: [UInt8] {
+            get throws { try disk.open("index", .read).read(at: 0, count: 1 << 20) }
+        }
+
+        func replaceSaved(by bytes: [UInt8]) throws {
+            let file = try disk.open("index", .create)
+            try file.truncate(to: 0)
+            try file.write(bytes, at: 0)
+        }
+
+        /// The index as it is, with the checksums of the former format.
+        func saveInFormerFormat(blocksOf earlier: [UInt8]? = nil) throws {
+            try index.write(store)
+            var bytes = try saved
+            let state = try #require(try backend.state())
+            var head = try #require(SavedIndex.Head(Array(bytes[..<80]), .current, for: state))
+            head.format = .former
+            head.lastChecksum = 0
+            bytes = head.bytes + (earlier ?? bytes)[80...]
+            var offset = 80
+            while offset < bytes.count {
+                let length = Int(bytes.withUnsafeBytes { $0.loadUnaligned(fromByteOffset: offset, as: UInt32.self) })
+                let checksum = CRC32C.update(0, Array(bytes[offset + 8..<offset + 8 + length]))
+                bytes.withUnsafeMutableBytes { $0.storeBytes(of: checksum, toByteOffset: offset + 4, as: UInt32.self) }
+                offset += 8 + length
+            }
+            try replaceSaved(by: bytes)
+        }
 
         init(seed: UInt64, keys: Int = 300, steps: Int = 2_000) throws {
             var random = SplitMix64(seed: seed)
@@ -91,6 +126,67 @@ import Testing
         let found = try used.reopened(with: used.index)
         #expect(found.currentRevision == used.store.currentRevision)
         #expect(!used.disk.exists("index"))
+    }
+
+    /// Deletes all keys, compacts, and returns how many the database alone has then.
+    private func keysAfterDeletingAll(_ store: Store) throws -> Int {
+        store.begin()
+        store.deleteRange(key: [0], end: [0])
+        _ = store.end()
+        store.begin()
+        store.put(key: [0], value: [], lease: 0)
+        _ = store.end()
+        try store.compact(at: store.currentRevision)
+        while store.compactionStep() {}
+        try store.backend.commitNow()
+        return try Store(backend: store.backend).keyCount - 1
+    }
+
+    @Test(arguments: [7, Store.usualDropQueueLimit], [false, true])
+    func deletedKeysStayDeletedAfterAStopAtAnyStepOfACompaction(queue: Int, inFormerFormat: Bool) throws {
+        var (isPending, steps, removed) = (true, 0, 0)
+        while isPending {
+            let used = try Used(seed: 2, keys: 20, steps: 80)
+            used.store.dropQueueLimit = queue
+            try used.store.compact(at: used.store.currentRevision - 3)
+            for _ in 0..<steps { isPending = used.store.compactionStep(limit: 4) }
+            steps += 1
+            try used.backend.commitNow()
+            if inFormerFormat { try used.saveInFormerFormat() } else { try used.index.save(used.store) }
+            let found = try used.reopened(with: used.index)
+            #expect(found.hasSavedIndex == (!inFormerFormat && used.store.queuedDrops == 0))
+            #expect(found.removedLeftovers == (inFormerFormat ? used.store.queuedDrops : 0))
+            removed += found.removedLeftovers
+            #expect(content(found) == content(try Store(backend: found.backend)), "after \(steps) steps")
+            #expect(try keysAfterDeletingAll(found) == 0, "after \(steps) steps")
+        }
+        #expect(steps > 10)
+        #expect((removed > 0) == inFormerFormat)
+    }
+
+    @Test(arguments: [false, true]) func blocksOfAnEarlierIndexDoNotCount(inFormerFormat: Bool) throws {
+        let used = try Used(seed: 4, keys: 100, steps: 400)
+        func put(_ value: UInt8) throws {
+            used.store.begin()
+            used.store.put(key: Array("key/50".utf8), value: [value], lease: 0)
+            _ = used.store.end()
+            try used.store.compact(at: used.store.currentRevision)
+            while used.store.compactionStep() {}
+            try used.backend.commitNow()
+        }
+        try put(1)
+        try used.index.save(used.store)
+        let earlier = try used.saved
+        try put(2)
+        if inFormerFormat {
+            try used.saveInFormerFormat(blocksOf: earlier)
+        } else {
+            try used.index.save(used.store)
+            try used.replaceSaved(by: used.saved[..<80] + earlier[80...])
+        }
+        let found = try used.reopened(with: used.index)
+        #expect(!found.hasSavedIndex && found.removedLeftovers == 0)
+        #expect(content(found) == content(used.store))
     }
 
     @Test func smallStoresSaveNone() throws {
