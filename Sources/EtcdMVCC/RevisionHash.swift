@@ -6,7 +6,8 @@ import EtcdChecksum
 /// It is the CRC-32C over the name of the `key` bucket and then the keys and values of all changes up to the revision,
 /// except those that a compaction has dropped or is about to drop. A change at or below the compacted revision counts
 /// only if it is the newest one of its key up to the hashed revision, and not a deletion. This is etcd's rule from 3.4
-/// on. When it would leave no key at all, etcd does not apply it.
+/// on. When no key exists at the hashed revision, etcd counts all that the last compaction has kept. So does this, whether
+/// or not that compaction has reached the file: a hash depends on the history alone.
 public struct RevisionHash: Sendable, Equatable {
     /// The CRC-32C.
     public var hash: UInt32
@@ -40,12 +41,16 @@ public struct RevisionHash: Sendable, Equatable {
         // Only the changes kept at or below the compacted revision are looked up, in the order in which the file is
         // read.
         var kept: [Revision] = []
-        var keepsNothing = true
-        index.forEach { _, record in
-            guard let state = record.pointee.kept(at: revision) else { return }
-            keepsNothing = false
-            if state.main <= compactedRevision { kept.append(state.revision) }
+        func keep(at revision: Int64) -> Bool {
+            var hasKeys = false
+            index.forEach { _, record in
+                guard let state = record.pointee.kept(at: revision) else { return }
+                hasKeys = true
+                if state.main <= compactedRevision { kept.append(state.revision) }
+            }
+            return hasKeys
         }
+        if !keep(at: revision) { _ = keep(at: compactedRevision) }
         kept.sort()
         var crc = CRC32C.update(0, BackendBucket.key.name)
         var position = 0
@@ -58,10 +63,9 @@ public struct RevisionHash: Sendable, Equatable {
                     bytesRead = 0
                     guard goesOn() else { return false }
                 }
-                // Members up to 3.4.33 and 3.5.15 drop a tombstone at the compacted revision, and later ones keep it.
-                // Both leave it out of the hash.
-                if key.main == compactedRevision && key.isTombstone { return true }
-                if key.main <= compactedRevision && !keepsNothing {
+                // This leaves out a tombstone at the compacted revision, too, which members up to 3.4.33 and 3.5.15 drop
+                // and later ones keep.
+                if key.main <= compactedRevision {
                     let change = Revision(main: key.main, sub: key.sub)
                     while position < kept.count && kept[position] < change { position += 1 }
                     guard position < kept.count, kept[position] == change else { return true }

@@ -276,10 +276,10 @@ struct ModelRun {
         let hash = try store.publish().hashByRevision(0)
         while store.compactionStep(limit: 3) {}
         #expect(!store.compactionPending)
-        if model.current.isEmpty == false { #expect(try store.publish().hashByRevision(0) == hash) }
+        #expect(try store.publish().hashByRevision(0) == hash)
         try reopen()
         #expect(store.finishedCompaction == model.compacted)
-        if model.current.isEmpty == false { #expect(try store.publish().hashByRevision(0) == hash) }
+        #expect(try store.publish().hashByRevision(0) == hash)
         held = []
         backend.close()
         let database = try Database(disk: disk, path: "member/db")
