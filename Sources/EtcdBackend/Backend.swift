@@ -68,8 +68,16 @@ public final class Backend {
 
     /// Opens the database file at `path`, creating it and its buckets where they are absent. When another process holds
     /// the file, `waitingForLock` is called once and the call waits.
-    public init(
+    public convenience init(
         disk: any Disk, path: String, options: BackendOptions = .init(), waitingForLock: (() -> Void)? = nil
+    ) throws(BackendError) {
+        try self.init(disk: disk, path: path, options: options, saved: nil, waitingForLock: waitingForLock)
+    }
+
+    /// The same, with the place where the file's free pages may have been saved when it was last closed.
+    package init(
+        disk: any Disk, path: String, options: BackendOptions = .init(), saved: SavedFreeList?,
+        waitingForLock: (() -> Void)?
     ) throws(BackendError) {
         self.disk = disk
         self.path = path
@@ -77,7 +85,7 @@ public final class Backend {
         let database: Database
         do throws(BoltError) {
             database = try Database(
-                disk: disk, path: path, options: options.database, waitingForLock: waitingForLock)
+                disk: disk, path: path, options: options.database, saved: saved, waitingForLock: waitingForLock)
             if !options.database.readOnly { try Self.createBuckets(database) }
         } catch {
             throw .bolt(error)
@@ -278,12 +286,10 @@ public final class Backend {
         finishCommit(job)
     }
 
-    /// A smaller file is walked in a moment.
-    private static let leastListedBytes = 64 << 20
-
-    /// Makes the next opening of a large file quick. Everything is committed, and only ``close()`` may follow.
+    /// Stores the list of free pages in a large file, which makes its next opening quick for those who believe that list
+    /// (`synchronizesFreelist`). Everything is committed, and only ``close()`` may follow.
     public func leaveForNextOpening() throws(BackendError) {
-        guard hasCommittedAll, fileSize >= Self.leastListedBytes else { return }
+        guard hasCommittedAll, fileSize >= SavedFreeList.usualLeastBytes else { return }
         do throws(BoltError) { try database.storeFreeList() } catch { throw .bolt(error) }
     }
 

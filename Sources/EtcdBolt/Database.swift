@@ -14,6 +14,8 @@ public final class Database: @unchecked Sendable {
     /// The path under which the file was opened.
     public let path: String
     let options: DatabaseOptions
+    /// Whether the free pages came from a ``SavedFreeList``.
+    package let hasSavedFreeList: Bool
     /// What readers and the writer share.
     private let shared: Mutex<Shared>
 
@@ -50,8 +52,15 @@ public final class Database: @unchecked Sendable {
     ///   - waitingForLock: called once when another process holds the lock, before waiting for it.
     /// - Throws: `disk`, `invalidFile` when no meta page is valid or the file is shorter than it says, and `damagedPage`
     ///   when the free list cannot be read or rebuilt.
-    public init(
+    public convenience init(
         disk: any Disk, path: String, options: DatabaseOptions = .init(), waitingForLock: (() -> Void)? = nil
+    ) throws(BoltError) {
+        try self.init(disk: disk, path: path, options: options, saved: nil, waitingForLock: waitingForLock)
+    }
+
+    /// The same, with the place where the free pages may have been saved when the file was last closed.
+    package init(
+        disk: any Disk, path: String, options: DatabaseOptions, saved: SavedFreeList?, waitingForLock: (() -> Void)?
     ) throws(BoltError) {
         let opened = try Self.lockedFile(disk, path, options, waitingForLock)
         var complete = false
@@ -68,11 +77,16 @@ public final class Database: @unchecked Sendable {
         file.inheritedMetaOffset = Int(slot) * meta.pageSize
         let space = file.space(pageSize: meta.pageSize, pageCount: meta.pageCount)
         var free: [UInt64] = []
-        if !options.readOnly {
-            if meta.freeList == Format.noFreeList {
-                free = try Reachability.freeIDs(in: space, of: opened, root: meta.root)
-            } else {
+        let known = options.readOnly ? nil : saved?.take(for: meta, of: opened)
+        hasSavedFreeList = known != nil
+        if let known {
+            free = known
+        } else if !options.readOnly {
+            // The list in the file has no checksum, so it is believed only by those who ask for it.
+            if options.synchronizesFreelist && meta.freeList != Format.noFreeList {
                 free = try FreeListPage.load(meta.freeList, in: space)
+            } else {
+                free = try Reachability.freeIDs(in: space, of: opened, meta)
             }
         }
         self.freePages = FreePages(pageCount: meta.pageCount, free: free)
@@ -255,8 +269,9 @@ public final class Database: @unchecked Sendable {
         return (shared.withLock { $0.meta.transaction }, length, modified)
     }
 
-    /// Writes into the file which pages are free, so that whoever opens it next need not walk all of it; the first change after that
-    /// drops the list again unless ``DatabaseOptions/synchronizesFreelist`` keeps it. Throws what committing throws.
+    /// Writes into the file which pages are free, so that bbolt, or whoever opens it with
+    /// ``DatabaseOptions/synchronizesFreelist``, need not walk all of it. Without that option the next change drops the list again.
+    /// Throws what committing throws.
     public func storeFreeList() throws(BoltError) {
         try beginWrite().commit(leavingFreeList: true)
     }

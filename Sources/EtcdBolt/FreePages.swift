@@ -54,11 +54,14 @@ struct FreePages {
     var storedCount: UInt64 { spans.pageCount + heldCount + freed.reduce(0) { $0 + $1.count } }
 
     /// The pages of the stored free list, in ascending order.
-    var storedIDs: [UInt64] {
+    var storedIDs: [UInt64] { storedRuns.flatMap { $0.start..<$0.end } }
+
+    /// The same pages as runs.
+    var storedRuns: [PageRun] {
         var runs = spans.runs + freed + recent.map(\.run)
         for list in held.values { runs += list.map(\.run) }
         runs.sort { $0.start < $1.start }
-        return runs.flatMap { $0.start..<$0.end }
+        return runs
     }
 
     /// Whether `id` is free or held back.

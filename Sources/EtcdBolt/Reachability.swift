@@ -1,6 +1,6 @@
 import EtcdDisk
 
-/// Finds the pages that a state's trees use, for files that do not store their free list.
+/// Finds the pages that a state's trees use, and thus those that are free.
 struct Reachability {
     /// Pages are fetched from the disk by pieces of this size. Touching them one by one in the mapping would read a cold
     /// file in single pages, which takes minutes for a few gigabytes.
@@ -13,12 +13,13 @@ struct Reachability {
     private var used = PageBits()
     private var waiting: [PageView] = []
 
-    /// The pages of `space` that neither the trees below `root` nor the free list's own page use, in ascending order.
-    static func freeIDs(in space: PageSpace, of file: any DiskFile, root: UInt64) throws(BoltError) -> [UInt64] {
+    /// The pages of `space` that neither the trees of `meta` nor its stored free list use, in ascending order.
+    static func freeIDs(in space: PageSpace, of file: any DiskFile, _ meta: Meta) throws(BoltError) -> [UInt64] {
         var walk = Reachability(space: space, file: file)
         defer { walk.piece.deallocate() }
-        try walk.visit(root)
+        try walk.visit(meta.root)
         try walk.finish()
+        if meta.freeList != Format.noFreeList { try walk.use(FreeListPage.run(of: meta.freeList, in: space)) }
         return (Format.firstDataPage..<space.pageCount).filter { !walk.used.contains($0) }
     }
 
@@ -38,12 +39,16 @@ struct Reachability {
     private mutating func visit(_ id: UInt64) throws(BoltError) {
         try fetch(id)
         let page = try space.page(id)
-        // A second visit is an error, so that cycles end and nothing is walked twice.
-        for number in id..<id + space.pages(of: page) {
+        try use(PageRun(start: id, count: space.pages(of: page)))
+        waiting.append(page)
+    }
+
+    /// A second use is an error, so that cycles end and nothing is walked twice.
+    private mutating func use(_ run: PageRun) throws(BoltError) {
+        for number in run.start..<run.end {
             guard !used.contains(number) else { throw .damagedPage(id: number, defect: .usedTwice) }
             used.insert(number)
         }
-        waiting.append(page)
     }
 
     private mutating func finish() throws(BoltError) {

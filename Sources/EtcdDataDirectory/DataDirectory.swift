@@ -36,6 +36,7 @@ public struct DataDirectory {
         public var waitingForLock: (String) -> Void
         /// How the write-ahead log is kept; a simulated disk wants smaller segments.
         public var logOptions = WriteAheadLog.Options()
+        package var thresholds = StoreThresholds()
 
         public init(disk: any Disk, waitingForLock: @escaping (String) -> Void) {
             self.disk = disk
@@ -104,7 +105,7 @@ public struct DataDirectory {
         }
         var backend = try explaining("cannot open the database \(paths.database)") {
             try Backend(
-                disk: disk, path: paths.database,
+                disk: disk, path: paths.database, saved: SavedState(beside: paths.snapshots, on: disk).freeList,
                 waitingForLock: { surroundings.waitingForLock(paths.database) })
         }
         if isNew && backend.consistentIndex > 0 {
@@ -129,9 +130,10 @@ public struct DataDirectory {
         } else {
             restored = try .create(configuration, paths, disk: disk, options: surroundings.logOptions)
         }
-        let stateMachine = StateMachineFiles(
+        var stateMachine = StateMachineFiles(
             configuration, disk: disk, snapshots: snapshots, database: paths.database, memberID: restored.memberID,
             clusterID: restored.clusterID)
+        stateMachine.thresholds = surroundings.thresholds
         try restored.takeSentDatabase(stateMachine, backend: &backend)
         try explaining("cannot clear \(paths.snapshots)") {
             _ = try snapshots.removeDatabases(below: restored.snapshot.metadata.index)

@@ -40,6 +40,7 @@ public struct StateMachineFiles: Sendable {
     private let leases: LeaseConfiguration
     private let memberID: UInt64
     private let clusterID: UInt64
+    package var thresholds = StoreThresholds()
 
     /// The files of the member `memberID`, whose database is at the path `database`; those that leaders send are in
     /// `snapshots`.
@@ -72,7 +73,8 @@ public struct StateMachineFiles: Sendable {
         // Leases come before the store, because keys are attached to them.
         let lessor = Lessor(configuration: leases, storage: BackendLeases(backend))
         try lessor.restore(try backend.all(.lease))
-        let store = try Store(backend: backend, publisher: publisher, saved: savedIndex)
+        let store = try Store(backend: backend, publisher: publisher, saved: saved.index)
+        store.dropQueueLimit = thresholds.dropQueue
         for (key, lease) in store.takeRestoredLeases() where lessor.contains(lease) {
             try lessor.attach(id: lease, key: key)
         }
@@ -80,15 +82,7 @@ public struct StateMachineFiles: Sendable {
             backend: backend, store: store, lessor: lessor, cluster: cluster, keyTree: keyTree, memberID: memberID)
     }
 
-    /// Beside the folders of snapshots and of the log, where other servers do not look.
-    private var savedIndex: SavedIndex {
-        let folder = snapshots.path.split(separator: "/", omittingEmptySubsequences: false).dropLast()
-        return SavedIndex(disk: disk, path: (folder + ["index"]).joined(separator: "/"))
-    }
-
-    /// Saves the key index, so that the next start need not make it anew. The database is committed and will not change until
-    /// then.
-    package func saveIndex(of applier: Applier) throws { try savedIndex.save(applier.store) }
+    package var saved: SavedState { SavedState(beside: snapshots.path, on: disk, thresholds) }
 
     /// Whether the database that a leader sent with its snapshot at `index` is here.
     func hasSentDatabase(index: UInt64) -> Bool { disk.exists(snapshots.databasePath(index: index)) }

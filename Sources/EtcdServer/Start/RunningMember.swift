@@ -272,27 +272,27 @@ package final class RunningMember: @unchecked Sendable {
         threads.stop(isLost: isLost)
         audit?.stop()
         auditThread?.join()
-        let database = parts.loop.core.applier.backend
-        do {
-            if !isLost {
-                try database.commitNow()
-                try database.leaveForNextOpening()
-            }
-        } catch {
-            logger.warning("the last commit of the backend failed", metadata: ["error": .string("\(error)")])
-        }
-        do {
-            if !isLost { try parts.loop.core.stateMachine.saveIndex(of: parts.loop.core.applier) }
-        } catch {
-            logger.warning(
-                "failed to save the key index; the next start makes it from the database",
-                metadata: ["error": .string("\(error)")])
-        }
-        database.close()
+        if !isLost { leaveForNextStart() }
+        parts.loop.core.applier.backend.close()
         try? await readers.shutdownGracefully()
         try? await hashers.shutdownGracefully()
         await passwords.shutDown()
         await exporter?.stop()
         if ownsGroup { try? await group.shutdownGracefully() }
+    }
+
+    private func leaveForNextStart() {
+        do throws(ClosingFailure) {
+            try parts.loop.leaveForNextStart()
+        } catch {
+            switch error {
+            case .commit(let error):
+                logger.warning("the last commit of the backend failed", metadata: ["error": .string("\(error)")])
+            case .saving(let error):
+                logger.warning(
+                    "failed to save the key index or the free pages; the next start makes them from the database",
+                    metadata: ["error": .string("\(error)")])
+            }
+        }
     }
 }
