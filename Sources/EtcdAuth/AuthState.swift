@@ -55,6 +55,11 @@ public final class AuthState: Sendable {
     /// The names of all roles in the order of their bytes.
     public var roleNames: [[UInt8]] { roles.keys.sorted { $0.lexicographicallyPrecedes($1) } }
 
+    /// Whether both have the same of what is stored.
+    package func hasSameRecords(as other: AuthState) -> Bool {
+        isEnabled == other.isEnabled && revision == other.revision && users == other.users && roles == other.roles
+    }
+
     // MARK: Checks
 
     /// Refuses `caller` when it may not read or write `key`, or the range up to `rangeEnd`, which is empty for the key

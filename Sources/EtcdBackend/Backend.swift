@@ -75,13 +75,10 @@ public final class Backend {
     }
 
     /// The same, with the place where the file's free pages may have been saved when it was last closed.
-    package init(
+    package convenience init(
         disk: any Disk, path: String, options: BackendOptions = .init(), saved: SavedFreeList?,
         waitingForLock: (() -> Void)?
     ) throws(BackendError) {
-        self.disk = disk
-        self.path = path
-        self.options = options
         let database: Database
         do throws(BoltError) {
             database = try Database(
@@ -90,8 +87,20 @@ public final class Backend {
         } catch {
             throw .bolt(error)
         }
+        try self.init(database, on: disk, options: options)
+    }
+
+    /// The backend in a file that is open already. Nothing may be committed.
+    package convenience init(reading database: Database, on disk: any Disk) throws(BackendError) {
+        try self.init(database, on: disk, options: BackendOptions(database: DatabaseOptions(readOnly: true)))
+    }
+
+    private init(_ database: Database, on disk: any Disk, options: BackendOptions) throws(BackendError) {
+        self.disk = disk
+        self.options = options
+        path = database.path
         current = CurrentDatabase(database)
-        file = try FileView(database, path: path)
+        file = try FileView(database, path: database.path)
         fileSize = database.fileSize
         sizeInUse = database.sizeInUse
         consistentIndex = 0
@@ -245,6 +254,11 @@ public final class Backend {
         } catch {
             throw .bolt(error)
         }
+    }
+
+    /// What is wrong with the file's pages and with the list of those that are free, in words. No commit may be under way.
+    package func pageFindings() throws(BackendError) -> [String] {
+        try onFile { () throws(BoltError) in try Check.findings(in: database).map(\.description) }
     }
 
     // MARK: Committing

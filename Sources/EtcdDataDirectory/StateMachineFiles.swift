@@ -70,16 +70,11 @@ public struct StateMachineFiles: Sendable {
         for version in [cluster.version, try Applier.storedVersion(backend)] {
             if let refusal = StartError(unlessServed: version) { throw refusal }
         }
-        // Leases come before the store, because keys are attached to them.
-        let lessor = Lessor(configuration: leases, storage: BackendLeases(backend))
-        try lessor.restore(try backend.all(.lease))
-        let store = try Store(backend: backend, publisher: publisher, saved: saved.index)
-        store.dropQueueLimit = thresholds.dropQueue
-        for (key, lease) in store.takeRestoredLeases() where lessor.contains(lease) {
-            try lessor.attach(id: lease, key: key)
-        }
-        return try Applier(
-            backend: backend, store: store, lessor: lessor, cluster: cluster, keyTree: keyTree, memberID: memberID)
+        let applier = try Applier(
+            restoring: backend, saved: saved.index, leases: leases, publisher: publisher, cluster: cluster,
+            keyTree: keyTree, memberID: memberID)
+        applier.store.dropQueueLimit = thresholds.dropQueue
+        return applier
     }
 
     package var saved: SavedState { SavedState(beside: snapshots.path, on: disk, thresholds) }
@@ -115,22 +110,5 @@ public struct StateMachineFiles: Sendable {
             throw SnapshotInstallationError(
                 description: "the leader's snapshot at index \(index) cannot be installed: \(error)")
         }
-    }
-}
-
-/// The `lease` bucket, as the lessor writes it.
-private final class BackendLeases: LeaseStorage {
-    private let backend: Backend
-
-    init(_ backend: Backend) {
-        self.backend = backend
-    }
-
-    func put(id: Int64, record: [UInt8]) {
-        backend.put(.lease, LeaseRecord.key(of: id), record)
-    }
-
-    func delete(id: Int64) {
-        backend.delete(.lease, LeaseRecord.key(of: id))
     }
 }

@@ -2,6 +2,7 @@ import EtcdApplier
 import EtcdBackend
 import EtcdBolt
 import EtcdCommandLine
+import EtcdDataDirectory
 import EtcdDisk
 import EtcdJSONMapping
 import EtcdMembership
@@ -28,7 +29,8 @@ enum CheckDirectory {
         $0.argumentCount = 1
         $0.details = """
             Reads the data directory of a member of any version from 3.4 on, and changes nothing. Says whether log, snapshot and
-            database are whole and belong together, what they hold, and which versions of etcd can use them. Ends with 1 if
+            database are whole and belong together, whether the key index, the free pages and the leases that a start would
+            use agree with every record, what the directory holds, and which versions of etcd can use it. Ends with 1 if
             something is damaged.
             """
     }
@@ -50,7 +52,8 @@ struct DirectoryReport {
         let database = try DatabaseAccess.openReading(path, invocation)
         defer { database.close() }
         do {
-            try readDatabase(database)
+            let saved = SavedState(beside: "\(directory)/member/snap", on: POSIXDisk())
+            try readDatabase(database, saved)
         } catch {
             isWhole = false
             lines.append(("database", "damaged: \(error)"))
@@ -87,7 +90,7 @@ struct DirectoryReport {
         }
     }
 
-    private mutating func readDatabase(_ database: Database) throws {
+    private mutating func readDatabase(_ database: Database, _ saved: SavedState) throws {
         let contents = try SnapshotFile.Contents(database)
         let transaction = try database.beginRead()
         defer { transaction.close() }
@@ -101,6 +104,15 @@ struct DirectoryReport {
                 "database",
                 "whole: \(contents.keys) keys at revision \(contents.revision), \(NumberText.size(contents.size)) of which "
                     + "\(share) % are in use, applied up to index \(applied)"
+            ))
+        let findings = OfflineCheck.findings(in: try Backend(reading: database, on: POSIXDisk()), saved: saved)
+        isWhole = isWhole && findings.isEmpty
+        lines.append(
+            (
+                "store",
+                findings.isEmpty
+                    ? "whole: index, free pages and leases agree with every record"
+                    : "damaged: \(findings.joined(separator: "; "))"
             ))
         for member in try members(transaction) { lines.append(("member", member)) }
         let format =

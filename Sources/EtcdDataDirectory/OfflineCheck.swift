@@ -1,0 +1,34 @@
+import EtcdApplier
+import EtcdBackend
+import EtcdDisk
+import EtcdLease
+import EtcdMVCC
+import EtcdMembership
+import EtcdStoreV2
+
+/// The check of a whole store for a member that does not run: what its next start would believe, held against its database.
+package enum OfflineCheck {
+    /// What is wrong, in words. `backend` is open for reading, and no file is changed.
+    package static func findings(in backend: Backend, saved: SavedState) -> [String] {
+        do {
+            let leftovers = try saved.index.leftovers(in: backend).count
+            guard leftovers == 0 else {
+                return [
+                    "an earlier version has left \(leftovers) compacted records in the database; start this version on the "
+                        + "directory as it is, which removes them"
+                ]
+            }
+            let freeListAgrees = try saved.freeList.agrees(with: backend.database)
+            let applier = try Applier(
+                restoring: backend, saved: saved.index, leases: LeaseConfiguration(), publisher: nil,
+                cluster: Cluster(id: 0), keyTree: KeyTree(), memberID: 0)
+            var findings = applier.findings(appliedIndex: nil)
+            if !freeListAgrees {
+                findings.append("member/free lists other pages than are free; remove that file")
+            }
+            return findings
+        } catch {
+            return ["\(error)"]
+        }
+    }
+}
