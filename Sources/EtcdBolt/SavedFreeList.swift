@@ -70,7 +70,9 @@ package struct SavedFreeList: Sendable {
         guard bytes.count == size else { return nil }
         let (numbers, checksum) = bytes.withUnsafeBytes { bytes in
             (
-                (0..<size / 8).map { UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: 8 * $0, as: UInt64.self)) },
+                (0..<size / 8).map {
+                    UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: 8 * $0, as: UInt64.self))
+                },
                 CRC32C.update(0, UnsafeRawBufferPointer(rebasing: bytes.dropLast(8)))
             )
         }

@@ -13,7 +13,7 @@ final class MemoryFileNode {
     private static let sectorSize = 512
 
     private(set) var size = 0
-    /// The number of the operation that last changed the file; a crash changes it, too.
+    /// The number of the operation that last changed the file; unknown after a crash that met unsynchronised changes.
     var changedBy: Int?
     private(set) var live: MemoryRegion
     private var durableSize = 0
@@ -76,6 +76,7 @@ final class MemoryFileNode {
             }
         }
         for change in survivors.reversed() { apply(change) }
+        if !pending.isEmpty { changedBy = nil }
         pending = []
         lockOwner = nil
         // Mappings from before the crash keep the old content; a file that is opened from now on gets this region.
@@ -83,7 +84,6 @@ final class MemoryFileNode {
         fresh.copy(durable, count: durableSize)
         live = fresh
         size = durableSize
-        changedBy = nil
     }
 
     /// The sectors of a write that survive; `keptSectors` are those that hold a later write.

@@ -89,6 +89,7 @@ public final class MemberCore {
         /// How many entries before a snapshot stay in memory, so that a follower which is a little late gets entries
         /// and not the whole database.
         public var catchUpEntries: UInt64
+        var snapshotBytes = MemberCore.snapshotBytes
 
         public init(
             memberID: UInt64, electionMilliseconds: Int64, electionTicks: Int, quotaBytes: Int64,

@@ -34,6 +34,7 @@ public struct OpenedMember {
         var needs = DataDirectory.Surroundings(
             disk: surroundings.disk, waitingForLock: surroundings.waitingForLock)
         needs.logOptions = surroundings.logOptions
+        needs.thresholds = surroundings.thresholds.store
         var directory = try DataDirectory.open(configuration, needs, joining: joined, comparison: comparison)
         let core = try directory.makeCore(configuration, surroundings)
         // Raft has the entries now, and frees them when it can.
@@ -54,6 +55,7 @@ public struct MemberSurroundings {
     public var raftLog: LogSink?
     /// How the write-ahead log is kept; a simulated disk wants smaller segments.
     public var logOptions = WriteAheadLog.Options()
+    package var thresholds = MemberThresholds()
 
     public init(
         disk: any Disk, randomNumber: @escaping (Int) -> Int, unixMilliseconds: UInt64,
@@ -81,6 +83,7 @@ extension DataDirectory {
         raftConfiguration.asynchronousStorageWrites = true
         raftConfiguration.preVote = configuration.preVote
         raftConfiguration.log = surroundings.raftLog
+        surroundings.thresholds.apply(to: &raftConfiguration)
         let raft = try explaining("cannot restore the Raft state") {
             if !snapshot.isEmpty { try storage.applySnapshot(snapshot) }
             storage.setHardState(hardState)
@@ -95,6 +98,7 @@ extension DataDirectory {
         settings.strictReconfigurationCheck = configuration.strictReconfigurationCheck
         settings.maximumLearners = configuration.maximumLearners
         settings.keepsCompactedViews = true
+        settings.snapshotBytes = surroundings.thresholds.snapshotBytes
         settings.leaseCheckpoints = configuration.leaseCheckpoints.recorded
         return MemberCore(
             settings: settings,

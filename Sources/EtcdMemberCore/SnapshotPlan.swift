@@ -32,7 +32,7 @@ extension MemberCore {
     /// Whether another snapshot is due: more than `count` entries or ``snapshotBytes`` were applied since the last one,
     /// or ``needsSnapshot`` is true.
     public func isSnapshotDue(count: UInt64) -> Bool {
-        appliedIndex - snapshotIndex > count || bytesSinceSnapshot > Self.snapshotBytes || needsSnapshot
+        appliedIndex - snapshotIndex > count || bytesSinceSnapshot > settings.snapshotBytes || needsSnapshot
     }
 
     /// A snapshot with the part of the state at the applied index that is not in the backend.

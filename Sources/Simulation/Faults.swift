@@ -6,6 +6,14 @@ final class Faults {
     enum Kind: Int, CaseIterable {
         /// A process is killed and started again.
         case kill
+        /// A process is stopped in good order and started again.
+        case stop
+        /// All processes are, one after the other.
+        case rollingRestart
+        /// A process is stopped in good order, and meanwhile power goes, a call to the disk fails, or it is killed.
+        case brokenStop
+        /// A database file is rewritten while its member is down.
+        case offlineDefragmentation
         /// A machine loses power; what was not synchronised is lost in part.
         case powerLoss
         /// Power goes in the middle of one of the next calls to the disk.
@@ -90,6 +98,12 @@ final class Faults {
         world.recorder.note(.fault, machine.number, UInt64(kind.rawValue), 0, 0, "\(kind)")
         switch kind {
         case .kill: stop(machine) { $0.kill() }
+        case .stop: machine.process?.terminate()
+        case .rollingRestart: restart(world.members[...])
+        case .brokenStop: breakStop(machine)
+        case .offlineDefragmentation:
+            machine.defragmentsOffline = true
+            if random.one(in: 3) { stop(machine) { $0.kill() } } else { machine.process?.terminate() }
         case .powerLoss: stop(machine) { $0.losePower() }
         case .powerLossInCall: machine.disk.faults.powerLoss = 1 + random.below(30)
         case .powerLossOfAll: for machine in world.members { stop(machine) { $0.losePower() } }
@@ -115,9 +129,29 @@ final class Faults {
     }
 
     private func stop(_ machine: SimulatedMachine, _ how: (SimulatedMachine) -> Void) {
-        guard machine.isRunning else { return }
+        guard machine.hasProcess else { return }
         how(machine)
         machine.start(after: random.delay(around: 400_000))
+    }
+
+    private func restart(_ machines: ArraySlice<SimulatedMachine>) {
+        guard !isOver, let machine = machines.first else { return }
+        machine.process?.terminate()
+        world.simulator.after(random.delay(around: 500_000)) { [self] in restart(machines.dropFirst()) }
+    }
+
+    private func breakStop(_ machine: SimulatedMachine) {
+        machine.process?.terminate()
+        switch random.below(3) {
+        case 0: machine.disk.faults.powerLoss = 1 + random.below(30)
+        case 1:
+            machine.diskIsFaulty = true
+            machine.disk.faults.failing = (1 + random.below(30), random.pick([5, 28]))
+        default:
+            world.simulator.after(random.within(0...20_000)) { [self] in
+                if !isOver { stop(machine) { $0.kill() } }
+            }
+        }
     }
 
     private func transfer() {
@@ -230,7 +264,7 @@ final class Faults {
             machine.disk.faults.failing = nil
             machine.disk.faults.spaceLimit = nil
             if machine.disk.faults.powerLoss != nil { machine.disk.faults.powerLoss = nil }
-            machine.process?.resume()
+            machine.resume()
             if machine.memberID != 0 { machine.start(after: 0) }
         }
     }

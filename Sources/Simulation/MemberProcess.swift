@@ -20,9 +20,6 @@ final class MemberProcess {
 
     typealias Reply = Result<[UInt8], EtcdError>
 
-    /// Far more often than the server, so that a short run removes files.
-    private static let purgeInterval: Int64 = 3_000
-
     let machine: SimulatedMachine
     unowned let world: World
     var random: SimulationRandom
@@ -31,6 +28,7 @@ final class MemberProcess {
     var core: MemberCore { loop.core }
     var paths: MemberPaths { opened.paths }
     private(set) var isAlive = true
+    var stopStage = StopStage.running
     /// In microseconds of the simulator.
     let startedAt: Int64
     private(set) var pausedUntil: Int64 = 0
@@ -69,12 +67,11 @@ final class MemberProcess {
         var surroundings = MemberSurroundings(
             disk: machine.disk, randomNumber: { raftRandom.below($0) }, unixMilliseconds: unixMilliseconds,
             waitingForLock: { _ in }, raftLog: nil)
-        // Small, so that a short run moves through several.
-        surroundings.logOptions.segmentSize = 16 * 1024
+        let thresholds = DrawnThresholds(&self.random)
+        surroundings.logOptions.segmentSize = thresholds.segmentSize
+        surroundings.thresholds = thresholds.member
         opened = try OpenedMember.open(machine.configuration, surroundings, joining: world.joining(machine))
-        var pace = MemberLoop.Pace()
-        pace.purge = Self.purgeInterval
-        loop = MemberLoop(opened.core, machine.configuration, now: machine.clock, pace: pace)
+        loop = MemberLoop(opened.core, machine.configuration, now: machine.clock, pace: thresholds.pace)
         requestIDs = RequestIDs(memberID: opened.memberID, startedAt: unixMilliseconds, series: .clients)
         backendWork = BackendQueue(
             work: BackendWork(
@@ -139,9 +136,11 @@ final class MemberProcess {
     }
 
     /// Proposes a request; `reply` gets its answer. Whether its caller may make it is left to those who apply it.
+    /// Returns the request's id.
+    @discardableResult
     func propose(
         _ kind: RaftRequestView.Kind, _ request: [UInt8], as login: Login = .root, reply: @escaping (Reply) -> Void
-    ) {
+    ) -> UInt64 {
         let id = requestIDs.next()
         let entry = request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id, caller: caller(login)) }
         let ticket = nextTicket()
@@ -149,6 +148,7 @@ final class MemberProcess {
         let proposal = MemberLoop.Proposal(
             id: id, kind: kind, entry: entry, cost: Requests.cost(kind, request), ticket: ticket)
         send(.loop(.proposals(.init(origin: 0, proposals: [proposal], arrival: 0))))
+        return id
     }
 
     /// Answers a range, at once when it is serializable.
@@ -255,6 +255,7 @@ final class MemberProcess {
     private func turn() {
         let events = mailbox
         mailbox = []
+        guard stopStage == .running || stopStage == .handingOver else { return awaitCommit(events) }
         loop.wake(at: now)
         loop.pace.compactionStep = 1 + random.below(20)
         for event in events {
@@ -303,6 +304,7 @@ final class MemberProcess {
     private func carryOut(_ orders: MemberLoop.Orders) {
         for outcome in orders.applied.outcomes { world.observer.outcome(outcome, of: self) }
         err(after: orders)
+        for (view, revision) in orders.applied.compactedViews { world.hashes.compacted(view, at: revision, on: self) }
         if !orders.applied.membership.isEmpty { world.observer.checkMembers(of: self) }
         for work in orders.backendWork { order(work) }
         if orders.applied.restored { followRestoration() }
@@ -378,6 +380,11 @@ final class MemberProcess {
     /// The process is gone; nothing of it runs again.
     func end() {
         isAlive = false
+        endCalls()
+    }
+
+    /// Whoever waits for this process waits no more.
+    func endCalls() {
         for (_, ended) in openCalls.sorted(by: { $0.key < $1.key }) { ended() }
         openCalls = [:]
         mailbox = []
@@ -400,9 +407,10 @@ final class MemberProcess {
         return found
     }
 
-    /// Commits what is pending, also while a commit is under way, which then counts as done.
-    func commitAll() throws {
-        guard loop.isBackendIdle else { return }
+    /// Commits what is pending, unless a commit is under way, and says whether it did.
+    func commitAll() throws -> Bool {
+        guard loop.isBackendIdle else { return false }
         try core.applier.backend.commitNow()
+        return true
     }
 }

@@ -1,5 +1,6 @@
 import EtcdAuth
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMemberCore
 import EtcdMembership
@@ -40,6 +41,10 @@ public enum Mistake: String, CaseIterable, Sendable {
     case renewsNothing
     /// Does not synchronise the database that comes with a leader's snapshot.
     case trustsSnapshotFile
+    /// Saves its key index while a compaction has taken more out of that than out of the database.
+    case savesIndexInCompaction
+    /// Where no key exists, hashes records that a compaction has dropped and no commit has removed yet.
+    case hashesDroppedRecords
 
     /// Without this workload the mistake shows late or never.
     public var workload: Workload? {
@@ -48,6 +53,7 @@ public enum Mistake: String, CaseIterable, Sendable {
         case .renewsWithoutQuorum, .revokesAsFormerLeader: .longLeases
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
         case .trustsSnapshotFile: .filling
+        case .hashesDroppedRecords: .sparse
         default: nil
         }
     }
@@ -107,6 +113,24 @@ extension MemberProcess {
             }
         default: break
         }
+    }
+
+    /// Does what the mistake of this run adds to an orderly stop.
+    func errAtStop() {
+        if makes(.savesIndexInCompaction) { try? core.stateMachine.saved.index.write(core.applier.store) }
+    }
+
+    /// The hash that this member reports.
+    func spoilt(_ hash: RevisionHash, of view: StoreView) -> UInt32 {
+        guard makes(.hashesDroppedRecords),
+            (try? view.range(key: [0], end: [0], revision: hash.revision, countOnly: true) { _ in })?.count == 0
+        else { return hash.hash }
+        var records: UInt32 = 0
+        try? core.applier.backend.view().forEach(fromMain: 0) { key, _ in
+            if key.main < hash.compactRevision { records += 1 }
+            return true
+        }
+        return hash.hash &+ records
     }
 
     private func revokeAsFormerLeader() {

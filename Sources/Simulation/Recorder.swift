@@ -3,6 +3,8 @@ final class Recorder {
     /// What can happen.
     enum Kind: UInt8, CaseIterable {
         case started, stopped, powerLost, paused, resumed, diskFailed, startFailed
+        case stoppedInOrder, stoppedInCompaction, startedFromSavedIndex, startedFromSavedFreeList, storeChecked
+        case defragmentedOffline, compactionHashesCompared
         case sent, delivered, dropped, connectionReset
         case logWritten, logSynchronized, backendCommitted, snapshotSaved, snapshotSent, snapshotInstalled
         case becameLeader, lostLeader, committed, applied, answered, readAnswered, failed
@@ -31,7 +33,7 @@ final class Recorder {
     /// The time that happenings get, in microseconds.
     var time: Int64 = 0
     private(set) var digest: UInt64 = 0xcbf2_9ce4_8422_2325
-    private(set) var counts = [Int](repeating: 0, count: 64)
+    private(set) var counts = [Int](repeating: 0, count: Kind.allCases.count)
     /// The first violation, in words.
     private(set) var violation: String?
     private var ring: [Happening] = []

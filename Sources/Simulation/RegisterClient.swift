@@ -74,15 +74,16 @@ final class RegisterClient: SimulatedClient {
     private func write(_ kind: RaftRequestView.Kind, _ request: [UInt8], _ action: HistoryAction) {
         let floor = world.newestRevision
         let place = record(action)
-        call { process, reply in
-            process.propose(kind, request, reply: reply)
+        call { [unowned world] process, reply in
+            let id = process.propose(kind, request, reply: reply)
+            world.history.proposed(place, as: id)
         } completion: { [self] outcome in
             guard case .success(let bytes) = outcome else {
-                if case .failure(.refusedConnection) = outcome { world.history.operations[place].outcome = .failed }
+                if case .failure(.refusedConnection) = outcome { world.history.failed(place) }
                 return moveSometimes()
             }
             guard let answer = Answer(bytes) else { return world.recorder.violate("an answer does not decode") }
-            note(answer, for: action, at: place)
+            world.history.completed(place, revision: answer.revision, number: answer.number, at: world.simulator.now)
             world.recorder.check(
                 answer.revision >= floor,
                 "c\(number) wrote at revision \(answer.revision), but \(floor) was known before it began")
@@ -112,26 +113,9 @@ final class RegisterClient: SimulatedClient {
 
     /// Notes that something is asked, as something of which nobody knows yet whether it was done.
     private func record(_ action: HistoryAction) -> Int {
-        world.history.operations.append(
+        world.history.append(
             HistoryOperation(
                 client: "c\(number)", invoked: world.simulator.now, returned: nil, action: action, outcome: .unknown))
-        return world.history.operations.count - 1
-    }
-
-    private func note(_ answer: Answer, for action: HistoryAction, at place: Int) {
-        var completion = Completion(revision: answer.revision)
-        switch action {
-        case .access(.put): completion.results = [.put]
-        case .access(.delete): completion.results = [.deleted(Int(answer.number))]
-        case .compareAndSet:
-            completion.succeeded = answer.number == 1
-            completion.results = completion.succeeded ? [.put] : []
-        case .transaction(let transaction):
-            completion.results = transaction.then.map { _ in .put }
-        default: return
-        }
-        world.history.operations[place].returned = world.simulator.now
-        world.history.operations[place].outcome = .completed(completion)
     }
 
     private func record(_ request: RangeRequest, _ response: Etcdserverpb_RangeResponse, invoked: Int64) {
@@ -139,7 +123,7 @@ final class RegisterClient: SimulatedClient {
         let pair = response.kvs.first
         let value = pair.map { String(decoding: $0.value, as: UTF8.self) }
         let result = AccessResult.value(value, modRevision: pair?.modRevision)
-        world.history.operations.append(
+        world.history.append(
             HistoryOperation(
                 client: "c\(number)", invoked: invoked, returned: world.simulator.now,
                 action: request.serializable ? .serializableGet(key: key) : .access(.get(key: key)),

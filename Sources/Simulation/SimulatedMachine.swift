@@ -1,4 +1,3 @@
-import EtcdBolt
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdDisk
@@ -29,13 +28,17 @@ final class SimulatedMachine {
     /// Why the member must not be started again; nil while it may.
     var retired: String?
     private(set) var process: MemberProcess?
+    /// A process that serves nobody any more, and finishes its work on the disk.
+    private var stopping: MemberProcess?
+    /// Whether the operator defragments the database before the next start.
+    var defragmentsOffline = false
     private(set) var runs: UInt64 = 0
     /// Whether the last process ended while it rewrote its database file.
     private var endedInDefragmentation = false
     /// Set when the next start is planned.
     private var startsAt: Int64?
 
-    private unowned let world: World
+    unowned let world: World
     private var random: SimulationRandom
 
     init(
@@ -70,10 +73,16 @@ final class SimulatedMachine {
     func start() {
         startsAt = nil
         guard process == nil, retired == nil else { return }
+        guard stopping == nil else { return start(after: 20_000) }
         runs += 1
         // The power may have gone as the process ended, after which nobody asked the disk for anything.
         if powerIsLost { cutPower() }
-        if endedInDefragmentation { checkDatabase() }
+        if defragmentsOffline {
+            defragmentsOffline = false
+            defragmentOffline()
+            if powerIsLost { cutPower() }
+        }
+        if endedInDefragmentation || random.one(in: 3) { checkOffline() }
         do {
             let process = try MemberProcess(self, world: world, random: random.fork())
             self.process = process
@@ -81,7 +90,12 @@ final class SimulatedMachine {
             let leftover = process.paths.database + ".tmp"
             world.recorder.check(!disk.exists(leftover), "m\(number) has started and \(leftover) is still there")
             world.recorder.note(.started, number, runs, process.core.log.lastIndex, process.core.appliedIndex)
+            if process.core.applier.store.hasSavedIndex { world.recorder.note(.startedFromSavedIndex, number) }
+            if process.core.applier.backend.database.hasSavedFreeList {
+                world.recorder.note(.startedFromSavedFreeList, number)
+            }
             world.observer.started(process)
+            process.checkStore(when: "start")
             process.begin()
         } catch {
             world.recorder.note(.startFailed, number, runs, 0, 0, "\(error)")
@@ -95,21 +109,12 @@ final class SimulatedMachine {
         }
     }
 
-    /// A crash in the middle of a defragmentation leaves one file, whole and in order.
-    private func checkDatabase() {
+    /// Runs `body`, which only looks at the disk, as if nothing were wrong with that.
+    func withoutFaults<Result>(_ body: () -> Result) -> Result {
         let faults = disk.faults
         disk.faults = MemoryDisk.Faults()
         defer { disk.faults = faults }
-        do {
-            let path = MemberPaths(configuration).database
-            let database = try Database(disk: disk, path: path, options: DatabaseOptions(readOnly: true))
-            defer { database.close() }
-            let findings = try Check.findings(in: database)
-            world.recorder.note(.databaseChecked, number)
-            world.recorder.check(findings.isEmpty, "m\(number)'s crash has damaged its database: \(findings)")
-        } catch {
-            world.recorder.violate("m\(number)'s crash has left no database: \(error)")
-        }
+        return body()
     }
 
     /// Starts the member later.
@@ -124,11 +129,34 @@ final class SimulatedMachine {
 
     /// The process is killed. What it had written is on its way to the disk and is not lost.
     func kill() {
-        guard process != nil else { return }
+        guard process != nil || stopping != nil else { return }
         world.recorder.note(.stopped, number)
         endProcess()
         disk.endProcess()
     }
+
+    /// The process closes its ports.
+    func withdraw() {
+        guard let process else { return }
+        stopping = process
+        self.process = nil
+        world.network.breakStreams(of: number)
+        world.announceEnd(of: self)
+        world.observer.ended(self)
+    }
+
+    /// The process has stopped in good order, and is started again.
+    func exit() {
+        kill()
+        if random.one(in: 4) { losePower() }
+        start(after: random.delay(around: 200_000))
+    }
+
+    /// Whether a process is there, also one that stops.
+    var hasProcess: Bool { process != nil || stopping != nil }
+
+    /// Ends a pause of the process.
+    func resume() { (process ?? stopping)?.resume() }
 
     /// The member was removed from the cluster: it stops for good.
     func retire() {
@@ -140,8 +168,8 @@ final class SimulatedMachine {
 
     /// The end of the world: the process is let go, without a note.
     func discard() {
-        process?.end()
-        process = nil
+        (process ?? stopping)?.end()
+        (process, stopping) = (nil, nil)
     }
 
     /// The power goes: what was not synchronised is lost in part.
@@ -161,13 +189,11 @@ final class SimulatedMachine {
     }
 
     private func endProcess() {
-        guard let process else { return }
+        withdraw()
+        guard let process = stopping else { return }
         endedInDefragmentation = endedInDefragmentation || process.backendWork.work.defragmentation != nil
         process.end()
-        self.process = nil
-        world.network.breakStreams(of: number)
-        world.announceEnd(of: self)
-        world.observer.ended(self)
+        stopping = nil
     }
 
     /// The process met an error of its disk that it cannot go on after.

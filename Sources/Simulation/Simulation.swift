@@ -1,13 +1,8 @@
 import EtcdBackend
-import EtcdBolt
 import EtcdMVCC
-import Linearizability
 
 /// One run of a cluster from a seed: trouble for a while, then peace, and a look at what is left.
 public struct Simulation {
-    /// How much the linearizability checker may look at for one set of keys; few histories need more.
-    private static let searchLimit = 20_000
-
     private let seed: UInt64
     private let world: World
     private let faults: Faults
@@ -25,11 +20,12 @@ public struct Simulation {
         func add(_ count: Int, _ make: (Int) -> SimulatedClient) {
             for _ in 0..<count { clients.append(make(clients.count + 1)) }
         }
-        add(settings.registerClients) { RegisterClient(number: $0, world: world) }
-        add(settings.leaseClients) { LeaseClient(number: $0, world: world) }
+        let isSparse = world.workloads.contains(.sparse)
+        add(isSparse ? 0 : settings.registerClients) { RegisterClient(number: $0, world: world) }
+        add(isSparse ? 0 : settings.leaseClients) { LeaseClient(number: $0, world: world) }
         add(settings.watchClients) { WatchClient(number: $0, world: world) }
         add(1) { CompactionClient(number: $0, world: world) }
-        add(settings.bulkClients) { BulkClient(number: $0, world: world) }
+        add(isSparse ? 0 : settings.bulkClients) { BulkClient(number: $0, world: world) }
         world.makeClients(add)
         self.clients = clients
     }
@@ -43,13 +39,12 @@ public struct Simulation {
         let election = heal()
         settle()
         if world.recorder.violation == nil { compareMembers() }
-        let check =
+        let needsLog =
             world.recorder.violation == nil
-            ? HistoryCheck(world.history, limit: Self.searchLimit) : HistoryCheck(History())
-        if let found = check.violations.first { world.recorder.violate("the history is not linearizable: \(found)") }
+            && world.history.check(by: world.observer.model, at: world.simulator.now, world.recorder)
         var report = SimulationReport(seed: seed, recorder: world.recorder)
         report.operations = world.recorder.count(.invoked)
-        report.undecidedHistories = check.undecided.count
+        report.undecidedHistories = needsLog ? 1 : 0
         report.elections = world.recorder.count(.becameLeader)
         report.entries = world.observer.committed.count
         report.electionMilliseconds = election / 1_000
@@ -93,7 +88,7 @@ public struct Simulation {
         }
         let isQuiet = runUntil(SimulationSettings.longestSettling) {
             guard last.allSatisfy({ $0.isDone || $0.machine.retired != nil }) else { return false }
-            guard membersAgree else { return false }
+            guard membersAgree, world.members.allSatisfy({ $0.process?.stopStage == .running }) else { return false }
             let applied = Set(world.members.map { $0.process?.core.appliedIndex ?? 0 })
             guard applied == [UInt64(world.observer.committed.count)] else { return false }
             let revision = world.observer.model.revision
@@ -141,9 +136,7 @@ public struct Simulation {
                     process.core.applier.raisedAlarms == model.alarms.sorted(), "m\(machine.number) has other alarms")
                 world.recorder.check(
                     try process.contents() == expected, "m\(machine.number) holds other keys than the model")
-                try process.commitAll()
-                let findings = try Check.findings(in: process.core.applier.backend.database)
-                world.recorder.check(findings.isEmpty, "m\(machine.number)'s database is damaged: \(findings)")
+                if try process.commitAll() { process.checkStore(when: "end") }
             } catch {
                 world.recorder.violate("m\(machine.number) cannot be read: \(error)")
             }

@@ -10,7 +10,7 @@ public struct SimulationReport: Sendable {
     /// What the register clients asked.
     public var operations = 0
     public var elections = 0
-    /// Sets of keys whose history was too much for the linearizability checker.
+    /// 1 if the clients' history alone was too much for the linearizability checker, so that the log had to decide it.
     public var undecidedHistories = 0
     /// Committed entries.
     public var entries = 0

@@ -10,13 +10,15 @@ public enum Workload: String, CaseIterable, Sendable {
     case longLeases
     /// Members added, moved, promoted and removed, more than otherwise and also while others are down.
     case changingMembers
+    /// In place of the usual writers one that leaves the store empty most of the time, and compacts often.
+    case sparse
 }
 
 extension World {
     /// Draws the workloads of a run: often none, seldom all.
     static func drawWorkloads(_ settings: SimulationSettings, _ random: inout SimulationRandom) -> Set<Workload> {
         if let chosen = settings.workloads { return chosen }
-        return Set(Workload.allCases.filter { _ in random.one(in: 4) })
+        return Set(Workload.allCases.filter { random.one(in: $0 == .sparse ? 10 : 4) })
     }
 
     /// The flags that the workloads of this run want.
@@ -34,6 +36,7 @@ extension World {
 
     /// The clients that the workloads of this run add.
     func makeClients(_ add: (_ count: Int, _ make: (Int) -> SimulatedClient) -> Void) {
+        if workloads.contains(.sparse) { add(1) { SparseClient(number: $0, world: self) } }
         if workloads.contains(.crowding) { add(2) { CrowdingClient(number: $0, world: self) } }
         if workloads.contains(.filling) {
             add(1) { FillingClient(number: $0, world: self) }

@@ -4,7 +4,6 @@ import EtcdDataDirectory
 import EtcdMemberCore
 import EtcdMembership
 import EtcdRaftMessages
-import Linearizability
 
 /// Everything in a simulated run that is not a client: machines, network, and those who watch them.
 final class World {
@@ -18,10 +17,11 @@ final class World {
     let observer: RaftObserver
     let leases: LeaseObserver
     let answers: AnswerObserver
+    let hashes: HashObserver
     let workloads: Set<Workload>
     let admissionLimits: Admission.Limits
     /// What the register clients asked and were told.
-    var history = History()
+    var history = ClientHistory()
     /// What members apply in a turn, in keys: little, so that most large requests take several.
     let workPerTurn: Int
     private(set) lazy var membership = MembershipChanger(world: self)
@@ -50,6 +50,7 @@ final class World {
         observer = RaftObserver(recorder: recorder)
         leases = LeaseObserver(simulator: simulator)
         answers = AnswerObserver(recorder: recorder, log: observer)
+        hashes = HashObserver(recorder: recorder)
         network.deliver = { [unowned self] to, message in deliver(message, to: to) }
         network.unreachable = { [unowned self] from, to in
             machines[from].process?.send(.loop(.unreachable(machines[to].memberID)))
@@ -67,7 +68,7 @@ final class World {
         // Few, so that members that were away need a snapshot.
         let snapshotCount = random.pick([30, 100, 100_000])
         let catchUpEntries = random.pick([1, 10, 50])
-        let more = drawFlags(&random)
+        let more = drawFlags(&random) + DrawnThresholds.flags(&random)
         for number in 0..<(settings.members + settings.spares) {
             let name = "m\(number)"
             let isSpare = number >= settings.members

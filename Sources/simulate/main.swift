@@ -154,7 +154,7 @@ struct Totals {
         print(
             "elections after healing slower than two election timeouts: \(slowElections), "
                 + "the slowest \(slowestElection) ms")
-        print("histories that the linearizability checker gave up on: \(undecided)")
+        print("histories that were checked with the help of the log: \(undecided)")
         print(
             "simulate: \(runs) seeds, \(faults.values.reduce(0, +)) faults, \(operations) operations, "
                 + "\(violations.count) violations, \(different.count) not repeatable, "

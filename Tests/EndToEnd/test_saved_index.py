@@ -69,6 +69,28 @@ def test_an_index_of_an_earlier_state_does_not_count(member, tmp_path):
     assert state(member) == after
 
 
+def test_deleted_keys_stay_deleted_after_a_stop_during_a_compaction(tmp_path):
+    """The compaction is so slow that the stop falls into it."""
+    flags = ("--max-txn-ops", str(BATCH), "--max-request-bytes", str(8 << 20))
+    slow = Member(settings.UNDER_TEST, tmp_path, flags=(*flags, "--compaction-sleep-interval", "1h"))
+    with closing(slow):
+        slow.start()
+        fill(slow, 0, BATCH, value=b"old")
+        fill(slow, 0, KEYS)
+        with closing(Client(slow.endpoint)) as client:
+            client.call("KV.Compact", revision=client.call("KV.Put", key=b"tick").header.revision)
+        state(slow)
+        slow.stop()
+    with closing(Member(settings.UNDER_TEST, tmp_path, flags=flags)) as member:
+        member.start()
+        with closing(Client(member.endpoint)) as client:
+            assert client.call("KV.DeleteRange", key=b"k", range_end=b"l").deleted == KEYS
+            client.call("KV.Compact", revision=client.call("KV.Put", key=b"tick").header.revision, physical=True)
+        member.stop()
+        member.start()
+        assert state(member)[0] == 1
+
+
 def is_cached(file) -> bool:
     with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY) as mapping:
         pages = ctypes.create_string_buffer(len(mapping) // mmap.PAGESIZE)

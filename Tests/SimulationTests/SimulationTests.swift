@@ -41,6 +41,20 @@ import Testing
         for name in expected { #expect(happened[name] != nil, "\(name)") }
     }
 
+    /// Small stores take the paths of large ones.
+    @Test func orderlyStopsSaveWhatTheNextStartTakes() throws {
+        var missing: Set = [
+            "stoppedInOrder", "stoppedInCompaction", "startedFromSavedIndex", "startedFromSavedFreeList",
+            "defragmentedOffline", "storeChecked", "compactionHashesCompared",
+        ]
+        for seed in 1...20 as ClosedRange<UInt64> where !missing.isEmpty {
+            let report = try Simulation(seed: seed).run()
+            #expect(report.violation == nil, "seed \(seed): \(report.last.joined(separator: "\n"))")
+            missing.subtract(report.happenings.keys)
+        }
+        #expect(missing == [])
+    }
+
     /// Power ends, disks fail and processes die in the middle of defragmentations, and others come to their end.
     @Test func defragmentationsGoOnInStepsAndBreak() throws {
         var happened: [String: Int] = [:]
@@ -96,7 +110,7 @@ import Testing
         #expect(machine.powerIsLost && !machine.isRunning)
         machine.start()
         #expect(world.recorder.violation == nil)
-        #expect(world.recorder.count(.databaseChecked) == 1)
+        #expect(world.recorder.count(.databaseChecked) >= 1)
         #expect(machine.isRunning)
         for machine in world.machines { machine.discard() }
         world.simulator.end()

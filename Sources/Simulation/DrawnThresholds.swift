@@ -1,0 +1,36 @@
+import EtcdMemberCore
+
+/// The thresholds of one run of a member. Each is as it ships, or so small that a store of a hundred keys crosses it.
+struct DrawnThresholds {
+    var member = MemberThresholds()
+    var pace = MemberLoop.Pace()
+    /// Small in any case, so that a short run moves through several.
+    var segmentSize: Int
+
+    init(_ random: inout SimulationRandom) {
+        func draw<Value>(_ value: inout Value, _ small: [Value]) {
+            if !random.one(in: 4) { value = random.pick(small) }
+        }
+        draw(&member.store.savedIndex.leastKeys, [0, 0, 10])
+        draw(&member.store.savedIndex.block, [1, 200, 2_000])
+        draw(&member.store.savedFreeListBytes, [0, 0, 60_000])
+        draw(&member.store.dropQueue, [1, 8, 50])
+        if random.one(in: 4) { member.snapshotBytes = random.pick([4_000, 30_000]) }
+        if random.one(in: 3) {
+            member.raft = (random.pick([300, 4_000]), random.pick([1, 500, 10_000]), random.pick([4, 32]))
+        }
+        if random.one(in: 4) { pace.uncommittedBytes = random.pick([2_000, 20_000]) }
+        // Far more often than the server, so that a short run removes files.
+        pace.purge = random.pick([500, 3_000])
+        segmentSize = random.pick([4, 16, 16, 64]) * 1024
+    }
+
+    /// The thresholds that flags set, for all members of a cluster.
+    static func flags(_ random: inout SimulationRandom) -> [String] {
+        let choices = [
+            ("backend-batch-limit", ["5", "100"]), ("backend-batch-interval", ["10ms", "600ms"]),
+            ("compaction-sleep-interval", ["20ms", "100ms"]), ("max-wals", ["1", "2"]), ("max-snapshots", ["1", "2"]),
+        ]
+        return choices.flatMap { flag, values in random.one(in: 2) ? ["--\(flag)", random.pick(values)] : [] }
+    }
+}

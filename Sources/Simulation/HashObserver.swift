@@ -1,0 +1,32 @@
+import EtcdMVCC
+
+/// Holds the hashes of each compaction against each other, whenever and however often members make them.
+final class HashObserver {
+    private struct Span: Hashable {
+        var from: Int64
+        var to: Int64
+    }
+
+    private let recorder: Recorder
+    private var hashes: [Span: UInt32] = [:]
+
+    init(recorder: Recorder) {
+        self.recorder = recorder
+    }
+
+    /// A member has applied a compaction at `revision`; `view` shows its store before that.
+    func compacted(_ view: StoreView, at revision: Int64, on process: MemberProcess) {
+        let machine = process.machine.number
+        do {
+            let found = try view.hashByRevision(revision)
+            let hash = process.spoilt(found, of: view)
+            guard let other = hashes.updateValue(hash, forKey: Span(from: found.compactRevision, to: revision)) else {
+                return
+            }
+            recorder.note(.compactionHashesCompared, machine, UInt64(hash))
+            recorder.check(other == hash, "m\(machine) has another hash of the compaction at \(revision) than others")
+        } catch {
+            recorder.violate("m\(machine) cannot hash its store: \(error)")
+        }
+    }
+}

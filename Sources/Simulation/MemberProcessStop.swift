@@ -1,0 +1,79 @@
+import EtcdApplier
+import EtcdBackend
+import EtcdMVCC
+import EtcdMemberCore
+
+/// An orderly stop, step by step as the server makes it. Time passes between the steps, so any other fault can fall into it.
+extension MemberProcess {
+    enum StopStage {
+        case running
+        case handingOver
+        /// The turns have ended, and the commit that is under way is awaited.
+        case committing
+        /// The log and the backend do what they were ordered to.
+        case draining
+    }
+
+    /// How often it is looked whether the log and the backend are done, in microseconds.
+    private static let drainPoll: Int64 = 500
+
+    /// What a signal does.
+    func terminate() {
+        guard stopStage == .running else { return }
+        stopStage = .handingOver
+        send(
+            .perform { process in
+                process.loop.handOver {
+                    // Clients get some time to finish their calls.
+                    process.later(process.random.pick([0, 300, 20_000])) { process.endTurns() }
+                }
+            })
+    }
+
+    private func endTurns() {
+        guard stopStage == .handingOver else { return }
+        stopStage = .committing
+        machine.withdraw()
+        if let message = loop.lastAppend() { order(.append(message)) }
+        send(.perform { _ in })
+    }
+
+    /// What stands for a turn once the turns have ended.
+    func awaitCommit(_ events: [Event]) {
+        guard stopStage == .committing else { return }
+        for case .loop(.committed(let job, _)) in events { loop.take(.committed(job, nil)) }
+        guard !loop.isCommitting else { return }
+        stopStage = .draining
+        endCalls()
+        drain()
+    }
+
+    private func drain() {
+        backendWork.isStepDue = false
+        guard !logWork.isBusy, logWork.orders.isEmpty, !backendWork.isBusy, backendWork.orders.isEmpty else {
+            return later(Self.drainPoll) { [self] in drain() }
+        }
+        try? opened.log.close()
+        backendWork.work.cancelDefragmentation()
+        let store = core.applier.store
+        do throws(ClosingFailure) {
+            try loop.leaveForNextStart()
+            errAtStop()
+            world.recorder.note(.stoppedInOrder, machine.number, UInt64(store.queuedDrops))
+            if store.compactionPending { world.recorder.note(.stoppedInCompaction, machine.number) }
+            checkStore(when: "stop")
+        } catch {
+            world.recorder.check(
+                machine.diskIsFaulty || machine.powerIsLost, "m\(machine.number) cannot stop in good order: \(error)")
+        }
+        store.backend.close()
+        machine.exit()
+    }
+
+    /// The check of a whole store. It is none of the member's work, so no fault of the disk is spent on it.
+    func checkStore(when: String) {
+        let findings = machine.withoutFaults { core.applier.findings(appliedIndex: core.appliedIndex) }
+        world.recorder.note(.storeChecked, machine.number)
+        world.recorder.check(findings.isEmpty, "m\(machine.number)'s store is not whole at its \(when): \(findings)")
+    }
+}

@@ -1,0 +1,38 @@
+import EtcdBackend
+import EtcdBolt
+import EtcdDataDirectory
+
+/// What an operator does with `etcdutl` to the directory of a member that is down.
+extension SimulatedMachine {
+    /// `etcdutl defrag`, with whatever is wrong with the disk.
+    func defragmentOffline() {
+        let path = MemberPaths(configuration).database
+        guard DataDirectory.exists(configuration, on: disk) else { return }
+        do {
+            let backend = try Backend(disk: disk, path: path)
+            defer { backend.close() }
+            try backend.defragment()
+            world.recorder.note(.defragmentedOffline, number)
+        } catch {
+            world.recorder.check(diskIsFaulty || powerIsLost, "m\(number)'s database cannot be defragmented: \(error)")
+        }
+    }
+
+    /// What `etcdutl check` does to the database: whatever ended the member, it is whole.
+    func checkOffline() {
+        withoutFaults {
+            let paths = MemberPaths(configuration)
+            guard DataDirectory.exists(configuration, on: disk) else { return }
+            do {
+                let options = BackendOptions(database: DatabaseOptions(readOnly: true))
+                let backend = try Backend(disk: disk, path: paths.database, options: options)
+                defer { backend.close() }
+                let findings = OfflineCheck.findings(in: backend, saved: SavedState(beside: paths.snapshots, on: disk))
+                world.recorder.note(.databaseChecked, number)
+                world.recorder.check(findings.isEmpty, "m\(number) has left a damaged database: \(findings)")
+            } catch {
+                world.recorder.violate("m\(number) has left no database: \(error)")
+            }
+        }
+    }
+}
