@@ -50,6 +50,8 @@ public final class Applier {
     public let auth: AuthStore
     /// The members according to the applied entries.
     public internal(set) var cluster: Cluster
+    /// Changes of members up to this index are in ``cluster`` already, because it was read from the backend.
+    package var membersKnownUpTo: UInt64 = 0
     /// The term that response headers name.
     public var raftTerm: UInt64 = 0
 

@@ -12,7 +12,7 @@ extension Applier {
     /// by their keys. The version-2 store is in memory alone, so entries that a restart replays are applied to it
     /// again.
     func applyV2(_ bytes: UnsafeRawBufferPointer, _ entry: Entry) -> Outcome? {
-        guard let request = storeV2Request(in: bytes) else {
+        guard let request = Self.storeV2Request(in: bytes) else {
             stop("it holds no request that this version knows")
             return nil
         }
@@ -35,7 +35,7 @@ extension Applier {
     }
 
     /// The version-2 request in an entry: either the whole entry, or wrapped as all other requests are.
-    private func storeV2Request(in bytes: UnsafeRawBufferPointer) -> StoreV2Request? {
+    package static func storeV2Request(in bytes: UnsafeRawBufferPointer) -> StoreV2Request? {
         guard let entry = try? RaftRequestView(bytes) else { return try? StoreV2Request(decoding: bytes) }
         guard entry.kind == .v2, var request = try? StoreV2Request(decoding: entry.request) else { return nil }
         if request.id == 0 { request.id = entry.id }

@@ -119,11 +119,6 @@ public struct DataDirectory {
         var restored: RestoredLog
         if !isNew {
             restored = try .open(paths, disk: disk, options: surroundings.logOptions)
-            if configuration.forcesNewCluster {
-                try restored.forceNewCluster(applied: backend.consistentIndex)
-            } else {
-                try restored.coverApplied(backend.consistentIndex)
-            }
         } else if let joined {
             restored = try .join(joined.cluster, as: joined.own, paths, disk: disk, options: surroundings.logOptions)
         } else {
@@ -133,6 +128,14 @@ public struct DataDirectory {
             configuration, disk: disk, snapshots: snapshots, database: paths.database, memberID: restored.memberID,
             clusterID: restored.clusterID)
         try restored.takeSentDatabase(stateMachine, backend: &backend)
+        try restored.replaceMissingSnapshot(backend, in: snapshots, servesStoreV2: configuration.v2.isEnabled)
+        if !isNew {
+            if configuration.forcesNewCluster {
+                try restored.forceNewCluster(applied: backend.consistentIndex)
+            } else {
+                try restored.coverApplied(backend.consistentIndex)
+            }
+        }
         try explaining("cannot clear \(paths.snapshots)") {
             _ = try snapshots.removeDatabases(below: restored.snapshot.metadata.index)
         }

@@ -68,7 +68,7 @@ extension RestoredLog {
         }
         // etcd's default. If the member has other URLs, they must be set with `MemberUpdate`.
         let own = Member(id: memberID, peerURLs: ["http://localhost:2380"])
-        let ids = memberIDs()
+        let ids = members.voters.union(members.learners)
         var changes =
             ids.contains(memberID)
             ? [] : [ConfigurationChange(nodeID: memberID, context: MemberJSON.encode(own))]
@@ -91,50 +91,18 @@ extension RestoredLog {
     /// entries, the database would skip the next ones as already applied, and their writes would be lost. In larger
     /// clusters, a member gets the missing entries from the others.
     mutating func coverApplied(_ applied: UInt64) throws(StartError) {
-        guard applied > lastIndex, memberIDs() == [memberID] else { return }
+        guard applied > lastIndex, members.voters == [memberID], members.learners.isEmpty else { return }
         let fillers = try fillers(upTo: applied)
         hardState.commit = applied
         try explaining("cannot continue the write-ahead log") { try append(fillers) }
     }
 
-    /// The index of the last entry, or that of the snapshot if there is none after it.
-    var lastIndex: UInt64 { entries.last?.index ?? snapshot.metadata.index }
-
-    /// More entries than etcd ever has between the end of its log and what its database has applied. A larger gap shows
-    /// that the two do not belong together.
-    private static let largestGap: UInt64 = 1 << 20
-
     private mutating func fillers(upTo index: UInt64) throws(StartError) -> [Entry] {
         let last = lastIndex
         guard index > last else { return [] }
-        guard index - last <= Self.largestGap else {
-            throw StartError(
-                "the database has applied entries up to index \(index), but the write-ahead log \(log.path) ends at "
-                    + "\(last): they do not belong together")
-        }
+        try checkDistance(to: index)
         notes.append(
             "the write-ahead log ends at index \(last), before the \(index) that the database has applied: filled up")
         return (last + 1...index).map { Entry(term: hardState.term, index: $0) }
-    }
-
-    private mutating func append(_ added: [Entry]) throws(WALError) {
-        try log.append(added, hardState: hardState)
-        try log.synchronize()
-        entries += added
-    }
-
-    /// The ids of the cluster's members after the snapshot and all entries.
-    private func memberIDs() -> Set<UInt64> {
-        let configuration = snapshot.metadata.confState
-        var ids = Set(configuration.voters + configuration.learners)
-        for entry in entries where entry.type == .configurationChange {
-            guard let change = try? ConfigurationChange(decoding: entry.data), change.nodeID != 0 else { continue }
-            switch change.type {
-            case .addNode, .addLearnerNode: ids.insert(change.nodeID)
-            case .removeNode: ids.remove(change.nodeID)
-            case .updateNode: break
-            }
-        }
-        return ids
     }
 }

@@ -16,47 +16,80 @@ package struct RestoredLog {
     package var clusterID: UInt64
     package var firstPeers: [Member] = []
     package var notes: [String] = []
+    /// See ``LogStart/recordWithoutFile``.
+    var recordWithoutFile: WALSnapshot?
 
     /// The log in the data directory, from its newest good snapshot on.
     static func open(
         _ paths: MemberPaths, disk: any Disk, options: WriteAheadLog.Options
     ) throws(StartError) -> RestoredLog {
         try explaining("cannot open the write-ahead log \(paths.wal)") {
-            let found = try newestSnapshot(paths, disk: disk)
-            let snapshot = found.snapshot ?? Snapshot()
-            let start = WALSnapshot(index: snapshot.metadata.index, term: snapshot.metadata.term)
+            let start = try LogStart(log: paths.wal, snapshots: SnapshotDirectory(disk: disk, path: paths.snapshots))
             let opened = try WriteAheadLog.openRepairing(
-                disk: disk, directory: paths.wal, at: start, options: options)
+                disk: disk, directory: paths.wal, at: start.place, options: options)
             let ids = try ids(in: opened.contents.metadata)
-            var notes = found.damaged.map { "\($0)" }
+            var notes = start.damaged.map { "\($0)" }
             if let repair = opened.repair {
                 notes.append(
                     "repaired the torn tail of \(repair.file) at byte \(repair.offset); the damaged file is \(repair.copy)"
                 )
             }
             return RestoredLog(
-                log: opened.log, snapshot: snapshot, hardState: opened.contents.hardState,
-                entries: opened.contents.entries, memberID: ids.member, clusterID: ids.cluster, notes: notes)
+                log: opened.log, snapshot: start.snapshot, hardState: opened.contents.hardState,
+                entries: opened.contents.entries, memberID: ids.member, clusterID: ids.cluster, notes: notes,
+                recordWithoutFile: start.recordWithoutFile)
         }
     }
 
-    /// The newest good snapshot that the log has a record of. Mostly that is the newest file, whose record is in the segments that
-    /// are read next anyway; the others, which may hold gigabytes, are read only when it is not.
-    private static func newestSnapshot(_ paths: MemberPaths, disk: any Disk) throws -> SnapshotDirectory.Found {
-        let directory = SnapshotDirectory(disk: disk, path: paths.snapshots)
-        var damaged: [SnapshotError] = []
-        if let newest = try directory.newestName(),
-            let records = try? WriteAheadLog.validSnapshotEntries(disk: disk, directory: paths.wal, from: newest.index),
-            records.contains(where: { $0.index == newest.index && $0.term == newest.term })
-        {
-            let found = try directory.loadNewest(among: [newest])
-            if found.snapshot != nil { return found }
-            damaged = found.damaged
+    /// The index of the last entry, or that of the snapshot if there is none after it.
+    var lastIndex: UInt64 { entries.last?.index ?? snapshot.metadata.index }
+
+    /// The term of the entry at `index`; nil if neither log nor snapshot has it.
+    func term(at index: UInt64) -> UInt64? {
+        let first = snapshot.metadata.index
+        guard index >= first, index <= lastIndex else { return nil }
+        return index == first ? snapshot.metadata.term : entries[Int(index - first - 1)].term
+    }
+
+    /// The members after the snapshot and all entries.
+    var members: (voters: Set<UInt64>, learners: Set<UInt64>) { Self.members(after: snapshot, entries) }
+
+    /// The members after `snapshot` and `entries`, if no change among them is refused.
+    private static func members(
+        after snapshot: Snapshot, _ entries: [Entry]
+    ) -> (voters: Set<UInt64>, learners: Set<UInt64>) {
+        var voters = Set(snapshot.metadata.confState.voters)
+        var learners = Set(snapshot.metadata.confState.learners)
+        for entry in entries where entry.type == .configurationChange {
+            guard let change = try? ConfigurationChange(decoding: entry.data), change.nodeID != 0 else { continue }
+            switch change.type {
+            case .addNode: voters.insert(change.nodeID)
+            case .addLearnerNode: learners.insert(change.nodeID)
+            case .removeNode:
+                voters.remove(change.nodeID)
+                learners.remove(change.nodeID)
+            case .updateNode: break
+            }
         }
-        let records = try WriteAheadLog.validSnapshotEntries(disk: disk, directory: paths.wal)
-        var found = try directory.loadNewest(among: records)
-        found.damaged = damaged + found.damaged
-        return found
+        return (voters, learners.subtracting(voters))
+    }
+
+    /// Appends `added` and the hard state, durably.
+    mutating func append(_ added: [Entry]) throws(WALError) {
+        try log.append(added, hardState: hardState)
+        try log.synchronize()
+        entries += added
+    }
+
+    /// More entries than etcd ever has between the end of its log and what its database has applied.
+    private static let largestGap: UInt64 = 1 << 20
+
+    /// Refuses a database that has applied entries up to `index`, if that is too far ahead to belong to this log.
+    func checkDistance(to index: UInt64) throws(StartError) {
+        guard index > lastIndex, index - lastIndex > Self.largestGap else { return }
+        throw StartError(
+            "the database has applied entries up to index \(index), but the write-ahead log \(log.path) ends at "
+                + "\(lastIndex): they do not belong together")
     }
 
     /// The record at the start of every segment: the ids of the log's member and cluster.

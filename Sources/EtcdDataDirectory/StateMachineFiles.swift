@@ -64,7 +64,7 @@ public struct StateMachineFiles: Sendable {
     /// The state machine in `backend`, with the members that `snapshot` names. Its store publishes through `publisher`
     /// when one is given, from the next publication on.
     package func open(_ backend: Backend, snapshot: Snapshot, publisher: StorePublisher? = nil) throws -> Applier {
-        let keyTree = snapshot.isEmpty ? KeyTree() : try KeyTree(decoding: snapshot.data)
+        let keyTree = try Self.keyTree(of: snapshot, backend)
         let cluster = try Cluster(id: clusterID, in: keyTree)
         for version in [cluster.version, try Applier.storedVersion(backend)] {
             if let refusal = StartError(unlessServed: version) { throw refusal }
@@ -76,8 +76,24 @@ public struct StateMachineFiles: Sendable {
         for (key, lease) in store.takeRestoredLeases() where lessor.contains(lease) {
             try lessor.attach(id: lease, key: key)
         }
-        return try Applier(
+        let applier = try Applier(
             backend: backend, store: store, lessor: lessor, cluster: cluster, keyTree: keyTree, memberID: memberID)
+        if !snapshot.isEmpty && snapshot.data.isEmpty { applier.membersKnownUpTo = backend.consistentIndex }
+        return applier
+    }
+
+    /// The version-2 store of `snapshot`. One from etcd 3.8 has none: the members are then those of its database.
+    private static func keyTree(of snapshot: Snapshot, _ backend: Backend) throws -> KeyTree {
+        if snapshot.isEmpty { return KeyTree() }
+        guard snapshot.data.isEmpty else { return try KeyTree(decoding: snapshot.data) }
+        let cluster = try Cluster(id: 0, storedIn: backend)
+        let (stored, told) = (cluster.confState, snapshot.metadata.confState)
+        guard stored.voters == told.voters.sorted(), stored.learners == told.learners.sorted() else {
+            throw StartError("the snapshot has the members \(told), but its database \(stored)")
+        }
+        let tree = KeyTree()
+        cluster.replaceRecords(in: tree)
+        return tree
     }
 
     /// Beside the folders of snapshots and of the log, where other servers do not look.

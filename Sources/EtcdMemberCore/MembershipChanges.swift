@@ -195,6 +195,7 @@ extension MemberCore {
     /// Makes the change in Raft and in the list of members, or in neither.
     private func carryOut(_ change: ConfigurationChange, _ entry: Entry) -> Cluster.Refusal? {
         do throws(Cluster.Refusal) {
+            guard entry.index > applier.membersKnownUpTo else { throw .malformed("the change is applied already") }
             try applier.cluster.validate(change, maximumLearners: settings.maximumLearners)
             try reconfigure(change)
             let effect = try applier.applyConfigurationChange(change, entry: entry).get()

@@ -65,6 +65,14 @@ extension Cluster {
         }
     }
 
+    /// Makes `tree` describe this cluster, whatever it said of members before.
+    package func replaceRecords(in tree: KeyTree) {
+        for path in [Self.membersPath, Self.removedPath] { _ = try? tree.delete(Array(path.utf8), recursive: true) }
+        for id in removed.sorted() where members[id] == nil { Self.record(.removed(id), in: tree) }
+        for member in sortedMembers { Self.record(.added(member), in: tree) }
+        if let version { Self.record(version, in: tree) }
+    }
+
     /// Records in `tree` what a member published.
     public static func record(_ attributes: PublishedAttributes, of id: UInt64, in tree: KeyTree) {
         _ = try? tree.set(attributesPath(id), value: MemberJSON.encode(attributes))

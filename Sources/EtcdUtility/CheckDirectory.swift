@@ -2,6 +2,7 @@ import EtcdApplier
 import EtcdBackend
 import EtcdBolt
 import EtcdCommandLine
+import EtcdDataDirectory
 import EtcdDisk
 import EtcdJSONMapping
 import EtcdMembership
@@ -61,15 +62,21 @@ struct DirectoryReport {
         let disk = POSIXDisk()
         let path = "\(directory)/member/wal"
         do {
-            let records = try WriteAheadLog.validSnapshotEntries(disk: disk, directory: path)
-            let found = try SnapshotDirectory(disk: disk, path: "\(directory)/member/snap").loadNewest(among: records)
+            let found = try LogStart(
+                log: path, snapshots: SnapshotDirectory(disk: disk, path: "\(directory)/member/snap"))
             for damage in found.damaged { lines.append(("snapshot", "damaged, an older one is used: \(damage)")) }
-            let place = found.snapshot?.metadata
-            let start = place.map { WALSnapshot(index: $0.index, term: $0.term) } ?? WALSnapshot()
+            let start = found.place
             let contents = try WriteAheadLog.read(disk: disk, directory: path, at: start)
             lastIndex = contents.entries.last?.index ?? start.index
             demands = LogDemands(contents.entries)
-            lines.append(("snapshot", place.map { "whole, at index \($0.index)" } ?? "none yet"))
+            if let record = found.recordWithoutFile, found.damaged.isEmpty {
+                lines.append(("snapshot", "at index \(record.index), without a file, as etcd 3.8 leaves it"))
+            } else if found.recordWithoutFile?.index == start.index {
+                isWhole = false
+                lines.append(("snapshot", "damaged: the log does not lead on from an older one"))
+            } else {
+                lines.append(("snapshot", start.index > 0 ? "whole, at index \(start.index)" : "none yet"))
+            }
             let tail = contents.tornTail == nil ? "" : ", and an unfinished record, which the next start removes"
             lines.append(
                 (

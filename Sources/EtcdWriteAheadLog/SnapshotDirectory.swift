@@ -62,6 +62,11 @@ public struct SnapshotDirectory: Sendable {
         try names().last.flatMap { SnapshotName($0) }.map { WALSnapshot(index: $0.index, term: $0.term) }
     }
 
+    /// Whether the file of the snapshot that `record` names was found damaged, now or earlier.
+    package func hasSetAside(_ record: WALSnapshot) -> Bool {
+        disk.exists("\(path)/\(SnapshotName(term: record.term, index: record.index).text).broken")
+    }
+
     /// The newest good snapshot. A damaged file is renamed to `.broken` and the next newest is tried.
     public func loadNewest() throws(SnapshotError) -> Found {
         try loadNewest { _ in true }
