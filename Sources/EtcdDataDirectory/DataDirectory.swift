@@ -130,11 +130,8 @@ public struct DataDirectory {
         try restored.takeSentDatabase(stateMachine, backend: &backend)
         try restored.replaceMissingSnapshot(backend, in: snapshots, servesStoreV2: configuration.v2.isEnabled)
         if !isNew {
-            if configuration.forcesNewCluster {
-                try restored.forceNewCluster(applied: backend.consistentIndex)
-            } else {
-                try restored.coverApplied(backend.consistentIndex)
-            }
+            try restored.coverApplied(backend, snapshots, isForced: configuration.forcesNewCluster)
+            if configuration.forcesNewCluster { try restored.forceNewCluster(applied: backend.consistentIndex) }
         }
         try explaining("cannot clear \(paths.snapshots)") {
             _ = try snapshots.removeDatabases(below: restored.snapshot.metadata.index)

@@ -1,3 +1,4 @@
+import EtcdBackend
 import EtcdConfiguration
 import EtcdDisk
 import EtcdMembership
@@ -59,7 +60,7 @@ extension RestoredLog {
     /// entries up to `applied`, so these are committed. New entries must come after them, because the
     /// database would skip any others as already applied.
     mutating func forceNewCluster(applied: UInt64) throws(StartError) {
-        hardState.commit = max(hardState.commit, applied, snapshot.metadata.index)
+        hardState.commit = min(max(hardState.commit, applied, snapshot.metadata.index), lastIndex)
         if let first = entries.firstIndex(where: { $0.index > hardState.commit }) {
             notes.append(
                 "discarding uncommitted entries from index \(entries[first].index) on: the log has committed up to "
@@ -74,35 +75,34 @@ extension RestoredLog {
             ? [] : [ConfigurationChange(nodeID: memberID, context: MemberJSON.encode(own))]
         // Raft must never be without a voter, so the others are removed only after this one is added.
         changes += ids.subtracting([memberID]).sorted().map { ConfigurationChange(type: .removeNode, nodeID: $0) }
-        let fillers = try fillers(upTo: hardState.commit)
         let added = changes.enumerated().map { position, change in
             Entry(
                 term: hardState.term, index: hardState.commit + UInt64(position) + 1, type: .configurationChange,
                 data: change.encoded())
         }
         hardState.commit += UInt64(added.count)
-        try explaining("cannot force a new cluster") { try append(fillers + added) }
+        try explaining("cannot force a new cluster") { try append(added) }
         notes.append(
             "forcing a new cluster of this member alone: \(ids.subtracting([memberID]).count) others are removed")
     }
 
-    /// Appends entries without effect if this member is the only one of its cluster and its log ends before what its
-    /// database has applied. An etcd that lost its last writes to the log leaves such a directory. Without these
-    /// entries, the database would skip the next ones as already applied, and their writes would be lost. In larger
-    /// clusters, a member gets the missing entries from the others.
-    mutating func coverApplied(_ applied: UInt64) throws(StartError) {
-        guard applied > lastIndex, members.voters == [memberID], members.learners.isEmpty else { return }
-        let fillers = try fillers(upTo: applied)
-        hardState.commit = applied
-        try explaining("cannot continue the write-ahead log") { try append(fillers) }
-    }
-
-    private mutating func fillers(upTo index: UInt64) throws(StartError) -> [Entry] {
-        let last = lastIndex
-        guard index > last else { return [] }
-        try checkDistance(to: index)
-        notes.append(
-            "the write-ahead log ends at index \(last), before the \(index) that the database has applied: filled up")
-        return (last + 1...index).map { Entry(term: hardState.term, index: $0) }
+    /// Lets the log begin at the database's state if it lacks entries that the database has applied, and no other member can
+    /// send them. An etcd that lost its last writes to the log leaves such a directory. Otherwise the database would skip
+    /// the next entries as already applied. The missing ones are not made up, because a new member would get those in place of the
+    /// keys: it gets a snapshot.
+    mutating func coverApplied(_ backend: Backend, _ snapshots: SnapshotDirectory, isForced: Bool) throws(StartError) {
+        let applied = backend.consistentIndex
+        // An entry of an earlier term than the applied one was replaced in the part that is lost.
+        if let logged = term(at: applied), applied <= hardState.commit || logged >= backend.term { return }
+        let gap = "the write-ahead log \(log.path) lacks entries that the database has applied, up to index \(applied)"
+        let stored = try explaining("cannot read \(backend.path)") { try Cluster(id: clusterID, storedIn: backend) }
+        guard isForced || Array(stored.members.keys) == [memberID] else {
+            if members.voters != [memberID] { return }
+            throw StartError(
+                "\(gap), and the database lists other members: if they are gone, start with --force-new-cluster; "
+                    + "otherwise \(Self.replacement)")
+        }
+        try beginAtDatabase(backend, term: max(backend.term, hardState.term, term(at: lastIndex) ?? 0), snapshots)
+        notes.append("\(gap): going on from a snapshot of the database; version-2 keys that they wrote are lost")
     }
 }
