@@ -144,6 +144,7 @@ public struct DataDirectory {
             try stateMachine.open(backend, snapshot: restored.snapshot)
         }
         try restored.checkLog()
+        try restored.commitApplied(backend)
         return DataDirectory(
             paths: paths, snapshots: snapshots, isNew: isNew, isDefragmented: isDefragmented, restored: restored,
             stateMachine: stateMachine, applier: applier)

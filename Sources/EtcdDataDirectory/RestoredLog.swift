@@ -134,6 +134,17 @@ package struct RestoredLog {
         notes.append("put the database of the leader's snapshot at index \(index) in place, as an earlier run began to")
     }
 
+    /// Counts what the database has applied as committed. The log's commit index is not synchronised, so a power loss may take it
+    /// back, and the member would wait for the votes of members that it has removed. An entry of another term than the
+    /// database names may not be the applied one, and is left to the leader.
+    mutating func commitApplied(_ backend: Backend) throws(StartError) {
+        let applied = backend.consistentIndex
+        guard applied > hardState.commit, term(at: applied) == backend.term else { return }
+        if backend.term > hardState.term { (hardState.term, hardState.vote) = (backend.term, 0) }
+        hardState.commit = applied
+        try explaining("cannot continue the write-ahead log") { try append([]) }
+    }
+
     /// Refuses a log from which no member can continue.
     func checkLog() throws(StartError) {
         guard snapshot.isEmpty || snapshot.metadata.confState.isWhole else {
