@@ -118,7 +118,7 @@ public struct DataDirectory {
         try explaining("cannot clear \(paths.snapshots)") { _ = try snapshots.removeUnfinished() }
         var restored: RestoredLog
         if !isNew {
-            restored = try .open(paths, disk: disk, options: surroundings.logOptions)
+            restored = try .open(paths, disk: disk, options: surroundings.logOptions, applied: backend.consistentIndex)
         } else if let joined {
             restored = try .join(joined.cluster, as: joined.own, paths, disk: disk, options: surroundings.logOptions)
         } else {

@@ -19,14 +19,20 @@ package struct RestoredLog {
     /// See ``LogStart/recordWithoutFile``.
     var recordWithoutFile: WALSnapshot?
 
-    /// The log in the data directory, from its newest good snapshot on.
+    /// The log in the data directory, from its newest good snapshot on. The database has applied entries up to `applied`.
     static func open(
-        _ paths: MemberPaths, disk: any Disk, options: WriteAheadLog.Options
+        _ paths: MemberPaths, disk: any Disk, options: WriteAheadLog.Options, applied: UInt64
     ) throws(StartError) -> RestoredLog {
         try explaining("cannot open the write-ahead log \(paths.wal)") {
             let start = try LogStart(log: paths.wal, snapshots: SnapshotDirectory(disk: disk, path: paths.snapshots))
             let opened = try WriteAheadLog.openRepairing(
-                disk: disk, directory: paths.wal, at: start.place, options: options)
+                disk: disk, directory: paths.wal, at: start.place, options: options
+            ) { contents in
+                // A member applies only what is on its own disk, and the only voter commits nothing else.
+                let own = (try? Self.ids(in: contents.metadata))?.member ?? 0
+                return applied > (contents.entries.last?.index ?? start.place.index)
+                    || Self.members(after: start.snapshot, contents.entries).voters == [own]
+            }
             let ids = try ids(in: opened.contents.metadata)
             var notes = start.damaged.map { "\($0)" }
             if let repair = opened.repair {

@@ -51,6 +51,13 @@ extension WriteAheadLog {
     public static func open(
         disk: any Disk, directory path: String, at start: WALSnapshot = WALSnapshot(), options: Options = Options()
     ) throws(WALError) -> (log: WriteAheadLog, contents: LogContents) {
+        try open(disk: disk, directory: path, at: start, options: options) { _ in false }
+    }
+
+    private static func open(
+        disk: any Disk, directory path: String, at start: WALSnapshot, options: Options,
+        commitsAreDurable: (LogContents) -> Bool
+    ) throws(WALError) -> (log: WriteAheadLog, contents: LogContents) {
         let directory = LogDirectory(disk: disk, path: path)
         var segments: [Segment] = []
         var windows: [SegmentWindow] = []
@@ -64,7 +71,17 @@ extension WriteAheadLog {
         try directory.removeUnused()
         let reader = RecordReader(windows)
         var collector = LogCollector(start: start)
-        while let record = try reader.next() { try collector.take(record, path: reader.path) }
+        do {
+            while let record = try reader.next() { try collector.take(record, path: reader.path) }
+        } catch {
+            try collector.tolerateTornTail(error)
+        }
+        if options.synchronizes, commitsAreDurable(collector.contents),
+            try reader.end.commitsFurtherOn(above: max(collector.lastIndex, start.index))
+        {
+            throw .corrupt(file: reader.path, offset: reader.offset, reader.flaw)
+        }
+        if let torn = collector.contents.tornTail { throw torn }
         guard collector.metStart else { throw .snapshotNotFound(directory: path, start) }
         guard let tail = segments.last else { throw .noSegment(directory: path, index: start.index) }
         let shortage = try clearTail(tail.file, from: reader.offset, options: options)
@@ -82,8 +99,21 @@ extension WriteAheadLog {
     public static func openRepairing(
         disk: any Disk, directory path: String, at start: WALSnapshot = WALSnapshot(), options: Options = Options()
     ) throws(WALError) -> (log: WriteAheadLog, contents: LogContents, repair: Repair?) {
+        try openRepairing(disk: disk, directory: path, at: start, options: options) { _ in false }
+    }
+
+    /// The same, but missing sectors are damage if they were once synchronised. The log alone cannot show that, since a crash may
+    /// keep later sectors and lose earlier ones.
+    ///
+    /// - Parameter commitsAreDurable: given what is before the missing sectors, whether the next entry was on this disk if a later
+    ///   record says that it is committed.
+    package static func openRepairing(
+        disk: any Disk, directory path: String, at start: WALSnapshot, options: Options,
+        commitsAreDurable: (LogContents) -> Bool
+    ) throws(WALError) -> (log: WriteAheadLog, contents: LogContents, repair: Repair?) {
         do {
-            let opened = try open(disk: disk, directory: path, at: start, options: options)
+            let opened = try open(
+                disk: disk, directory: path, at: start, options: options, commitsAreDurable: commitsAreDurable)
             return (opened.log, opened.contents, nil)
         } catch {
             guard case .torn = error else { throw error }

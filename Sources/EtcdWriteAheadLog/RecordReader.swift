@@ -22,8 +22,6 @@ struct Record {
 ///
 /// Checksum records are checked here and not handed out.
 final class RecordReader {
-    /// The smallest unit that a disk writes as a whole.
-    private static let sectorSize = 512
     /// No record comes near this size, whatever the request limit; a length field beyond it in the last segment is
     /// damage and must not be mistaken for a write cut short.
     private static let largestRecord = 512 << 20
@@ -35,6 +33,8 @@ final class RecordReader {
     /// The checksum over all records so far.
     private(set) var crc: UInt32 = 0
     private var isFirstRecord = true
+    /// What is wrong where the reading ended, should that be no torn end.
+    private(set) var flaw = WALError.CorruptReason.length(0)
 
     /// A reader of `segments`, which must not be empty.
     init(_ segments: [SegmentWindow]) {
@@ -44,6 +44,9 @@ final class RecordReader {
 
     /// The segment that is being read.
     var path: String { segments[current].path }
+
+    /// What follows the last good record.
+    var end: SegmentEnd { SegmentEnd(segment: segments[current], offset: offset) }
 
     private var isLastSegment: Bool { current == segments.count - 1 }
 
@@ -66,16 +69,21 @@ final class RecordReader {
         let segment = segments[current]
         let bytes = try segment.bytes(at: offset, count: Frame.headerSize)
         if bytes.isEmpty { return nil }
-        guard bytes.count == Frame.headerSize else { throw tornAtEnd(bytes.count) }
+        guard bytes.count == Frame.headerSize else { throw try tornAtEnd(bytes.count) }
         let field = UInt64(littleEndian: bytes.loadUnaligned(as: UInt64.self))
-        if field == 0 { return nil }
+        if field == 0 {
+            guard try end.isUnwritten(from: offset) else { throw .corrupt(file: path, offset: offset, .length(0)) }
+            return nil
+        }
         let length = field & Frame.lengthMask
         let marks = UInt8(field >> 56)
-        guard length > 0, length <= UInt64(Self.largestRecord), marks == 0 || (marks & 0xf8) == 0x80 else {
+        guard length > 0, length <= UInt64(Self.largestRecord), marks == 0 || field == Frame.header(Int(length)) else {
             throw .corrupt(file: path, offset: offset, .length(field))
         }
         let padding = Int(marks & 7)
-        guard Int(length) + padding <= segment.size - offset - Frame.headerSize else { throw tornAtEnd(Int(length)) }
+        guard Int(length) + padding <= segment.size - offset - Frame.headerSize else {
+            throw try tornAtEnd(Int(length))
+        }
         return (Int(length), padding)
     }
 
@@ -83,25 +91,25 @@ final class RecordReader {
     private func record(_ length: (record: Int, padding: Int)) throws(WALError) -> Record? {
         let whole = length.record + length.padding
         let framed = try segments[current].bytes(at: offset + Frame.headerSize, count: whole)
-        guard framed.count == whole else { throw tornAtEnd(length.record) }
+        guard framed.count == whole else { throw try tornAtEnd(length.record) }
         let fields: RecordFields
         do {
             fields = try RecordFields(decoding: UnsafeRawBufferPointer(rebasing: framed[..<length.record]))
         } catch {
-            throw damage(framed, .message(error))
+            throw try damage(whole, .message(error))
         }
-        guard let type = RecordType(rawValue: fields.type) else { throw damage(framed, .recordType(fields.type)) }
+        guard let type = RecordType(rawValue: fields.type) else { throw try damage(whole, .recordType(fields.type)) }
         let start = offset
         if type == .checksum {
             // The first segment that is read continues a log whose beginning may be gone; its checksum is trusted.
             guard isFirstRecord || fields.crc == crc else {
-                throw damage(framed, .checksum(expected: crc, found: fields.crc))
+                throw try damage(whole, .checksum(expected: crc, found: fields.crc))
             }
             crc = fields.crc
         } else {
             let updated = CRC32C.update(crc, fields.data)
             guard updated == fields.crc else {
-                throw damage(framed, .checksum(expected: updated, found: fields.crc))
+                throw try damage(whole, .checksum(expected: updated, found: fields.crc))
             }
             crc = updated
         }
@@ -110,31 +118,23 @@ final class RecordReader {
         return type == .checksum ? nil : Record(type: type, data: fields.data, offset: start)
     }
 
-    private func tornAtEnd(_ length: Int) -> WALError {
+    private func tornAtEnd(_ length: Int) throws(WALError) -> WALError {
+        flaw = .length(UInt64(length))
         // Every segment except the last was synchronised before the next one was created, so it cannot be torn.
-        isLastSegment
-            ? .torn(file: path, offset: offset, .endOfFile(length: length))
-            : .corrupt(file: path, offset: offset, .length(UInt64(length)))
+        guard isLastSegment, try !end.hasWholeRecord(after: crc) else {
+            return .corrupt(file: path, offset: offset, flaw)
+        }
+        return .torn(file: path, offset: offset, .endOfFile(length: length))
     }
 
-    /// The error for a record that cannot be read: torn when it is in the last segment and one of its sectors is all
-    /// zeros.
-    private func damage(_ framed: UnsafeRawBufferPointer, _ reason: WALError.CorruptReason) -> WALError {
-        if isLastSegment && hasUnwrittenSector(framed) {
+    /// The error for a record of `count` bytes that cannot be read: torn when it is in the last segment and one of its sectors is all
+    /// zeros, unless those are only reached by a damaged length.
+    private func damage(_ count: Int, _ reason: WALError.CorruptReason) throws(WALError) -> WALError {
+        flaw = reason
+        if isLastSegment, try end.hasUnwrittenSector(within: count), try !end.hasWholeRecord(after: crc) {
             return .torn(file: path, offset: offset, .unwrittenSector)
         }
         return .corrupt(file: path, offset: offset, reason)
-    }
-
-    private func hasUnwrittenSector(_ framed: UnsafeRawBufferPointer) -> Bool {
-        var position = 0
-        while position < framed.count {
-            let inFile = offset + Frame.headerSize + position
-            let end = min(framed.count, position + Self.sectorSize - inFile % Self.sectorSize)
-            if framed[position..<end].allSatisfy({ $0 == 0 }) { return true }
-            position = end
-        }
-        return false
     }
 }
 

@@ -1,0 +1,125 @@
+import EtcdChecksum
+import EtcdRaftMessages
+import Glibc
+
+/// The last segment from where its good records end, which tells a torn end from damage.
+///
+/// A crash leaves each sector as it was after some write, in any order. So what is missing reads as zeros up to the end of its
+/// sector, and a length field is either right or zero.
+struct SegmentEnd {
+    /// The smallest unit that a disk writes as a whole.
+    private static let sectorSize = 512
+    /// How far records are looked for behind the last one found: beyond the usual limit of a request, and little to read at a start.
+    private static let longestHole = 4 << 20
+    private static let zeros = [UInt8](repeating: 0, count: 4096)
+
+    let segment: SegmentWindow
+    /// Where the first frame that is not good begins.
+    let offset: Int
+
+    /// Whether the segment has only zeros from `position` to the end of that sector.
+    func isUnwritten(from position: Int) throws(WALError) -> Bool {
+        try isZero(at: position, count: Self.sectorSize - position % Self.sectorSize)
+    }
+
+    /// Whether a sector is missing among the `count` bytes behind the length field.
+    func hasUnwrittenSector(within count: Int) throws(WALError) -> Bool {
+        let start = offset + Frame.headerSize
+        var position = start
+        while position < start + count {
+            if try isUnwritten(from: position) { return true }
+            position += Self.sectorSize - position % Self.sectorSize
+        }
+        return false
+    }
+
+    /// Whether a whole record that continues the checksum `crc` is there, whatever its length field says.
+    func hasWholeRecord(after crc: UInt32) throws(WALError) -> Bool {
+        guard let head = try head(at: offset) else { return false }
+        return try checkedData(of: head, at: offset, after: crc) != nil
+    }
+
+    /// Whether a hard state further on commits an entry above `index`, and another record was begun behind it.
+    func commitsFurtherOn(above index: UInt64) throws(WALError) -> Bool {
+        var (position, lastFound) = (offset, offset)
+        var previous: UInt32?
+        var commits = false
+        while position + Frame.headerSize <= segment.size, position - lastFound < Self.longestHole {
+            guard let head = try head(at: position), try field(at: position) == Frame.header(head.length) else {
+                (previous, commits) = (nil, false)
+                position += try isZero(at: position, count: Self.zeros.count) ? Self.zeros.count : Frame.alignment
+                continue
+            }
+            if commits { return true }
+            if head.type == .state, let previous, let data = try checkedData(of: head, at: position, after: previous) {
+                commits = ((try? HardState(decoding: data))?.commit ?? 0) > index
+            }
+            previous = head.crc
+            position += Frame.headerSize + head.length + Frame.padding(head.length)
+            lastFound = position
+        }
+        return false
+    }
+
+    private func bytes(at position: Int, count: Int) throws(WALError) -> UnsafeRawBufferPointer {
+        let start = min(position, segment.size)
+        return try segment.bytes(at: start, count: min(count, segment.size - start))
+    }
+
+    private func isZero(at position: Int, count: Int) throws(WALError) -> Bool {
+        let bytes = try bytes(at: position, count: count)
+        return bytes.baseAddress.map { memcmp($0, Self.zeros, bytes.count) == 0 } ?? true
+    }
+
+    private func field(at position: Int) throws(WALError) -> UInt64? {
+        let bytes = try bytes(at: position, count: Frame.headerSize)
+        return bytes.count == Frame.headerSize ? UInt64(littleEndian: bytes.loadUnaligned(as: UInt64.self)) : nil
+    }
+
+    private func head(at position: Int) throws(WALError) -> RecordHead? {
+        RecordHead(try bytes(at: position + Frame.headerSize, count: RecordHead.longest))
+    }
+
+    /// The data of the record in the frame at `position`, if they continue the checksum `crc`.
+    private func checkedData(
+        of head: RecordHead, at position: Int, after crc: UInt32
+    ) throws(WALError) -> UnsafeRawBufferPointer? {
+        let data = try bytes(at: position + Frame.headerSize + head.data.lowerBound, count: head.data.count)
+        return data.count == head.data.count && CRC32C.update(crc, data) == head.crc ? data : nil
+    }
+}
+
+/// What the first bytes of a record with data say of it, as every writer lays them out.
+private struct RecordHead {
+    /// Three tags, the type, and two numbers of 32 bits.
+    static let longest = 3 + 1 + 2 * 5
+
+    let type: RecordType
+    let crc: UInt32
+    /// Where the data are in the record, which ends with them.
+    let data: Range<Int>
+    var length: Int { data.upperBound }
+
+    init?(_ bytes: UnsafeRawBufferPointer) {
+        var position = 0
+        func number(after tag: UInt8) -> UInt32? {
+            guard position < bytes.count, bytes[position] == tag else { return nil }
+            var value: UInt64 = 0
+            for shift in stride(from: 0, to: 35, by: 7) {
+                position += 1
+                guard position < bytes.count else { return nil }
+                value |= UInt64(bytes[position] & 0x7f) << shift
+                guard bytes[position] < 0x80 else { continue }
+                position += 1
+                return UInt32(exactly: value)
+            }
+            return nil
+        }
+        guard let kind = number(after: 1 << 3), let type = RecordType(rawValue: Int64(kind)),
+            let crc = number(after: 2 << 3), let size = number(after: 3 << 3 | 2), size > 0
+        else { return nil }
+        self.type = type
+        self.crc = crc
+        data = position..<position + Int(size)
+    }
+}
