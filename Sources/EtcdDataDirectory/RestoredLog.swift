@@ -163,6 +163,12 @@ package struct RestoredLog {
                 "the write-ahead log \(log.path) ends at index \(lastIndex), but says that entries up to "
                     + "\(hardState.commit) are committed; \(Self.replacement)")
         }
+        // No checksum covers a record's type. A hard state that is read as an entry has its vote as the term.
+        let terms = 1...max(1, hardState.term)
+        if let odd = entries.first(where: { $0.type != .normal && $0.data.isEmpty && !terms.contains($0.term) }) {
+            throw StartError(
+                "the write-ahead log \(log.path) has a damaged entry at index \(odd.index); \(Self.replacement)")
+        }
         guard max(lastIndex, hardState.term) <= Self.largestNumber else {
             throw StartError(
                 "the write-ahead log \(log.path) names an index or a term that no cluster comes to; \(Self.replacement)"

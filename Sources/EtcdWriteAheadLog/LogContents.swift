@@ -45,9 +45,12 @@ struct LogCollector {
         case .entry:
             try take(record.decoded(from: path) { bytes throws(WireError) in try Entry(decoding: bytes) }, record, path)
         case .state:
-            contents.hardState = try record.decoded(from: path) { bytes throws(WireError) in
-                try HardState(decoding: bytes)
+            let state = try record.decoded(from: path) { bytes throws(WireError) in try HardState(decoding: bytes) }
+            // No checksum covers a record's type. An entry that is read as a hard state has its type as the term, and commits itself.
+            if state.term < contents.hardState.term && state.commit > lastIndex {
+                throw .corrupt(file: path, offset: record.offset, .message(WireError(.badValue(field: 1), offset: 0)))
             }
+            contents.hardState = state
         case .metadata: try takeMetadata(record, path)
         case .snapshot:
             let snapshot = try record.decoded(from: path) { bytes throws(WireError) in
