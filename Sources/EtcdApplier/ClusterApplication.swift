@@ -75,7 +75,9 @@ extension Applier {
     private func publish(_ attributes: PublishedAttributes, for id: UInt64, _ entry: Entry) {
         guard let member = cluster.publish(attributes, for: id) else { return }
         Cluster.record(attributes, of: id, in: keyTree)
-        if isNew(entry) { save(member) }
+        guard isNew(entry) else { return }
+        save(member)
+        correctStoredMembers()
     }
 
     /// Returns the response for the client that asked for the downgrade.
@@ -94,6 +96,7 @@ extension Applier {
         cluster.version = version
         Cluster.record(version, in: keyTree)
         guard isNew(entry) else { return }
+        correctStoredMembers()
         backend.put(.cluster, Self.versionKey, Array(version.description.utf8))
         if version >= .storageVersions && version > storageVersion ?? .minimum { setStorageVersion(version) }
     }

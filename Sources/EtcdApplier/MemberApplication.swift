@@ -38,6 +38,26 @@ extension Applier {
         return records.compactMap { MemberJSON.member($0.value) }
     }
 
+    /// Makes the backend list the cluster's members, and no others: etcd goes by that list from 3.6 on. A restore by 3.4 leaves
+    /// the former cluster's members in it, and early patches of 3.5 did not store promotions. Only for a new entry, when
+    /// ``cluster`` is as far as the backend.
+    func correctStoredMembers() {
+        guard !cluster.members.isEmpty, let records = try? backend.all(.members) else { return }
+        var unlisted = Dictionary(
+            uniqueKeysWithValues: cluster.sortedMembers.map { (Array(Identity.text($0.id).utf8), $0) })
+        for (key, _) in (try? backend.all(.membersRemoved)) ?? [] where unlisted[key] != nil {
+            backend.delete(.membersRemoved, key)
+        }
+        for (key, value) in records {
+            guard let member = unlisted.removeValue(forKey: key) else {
+                backend.delete(.members, key)
+                continue
+            }
+            if MemberJSON.member(value)?.isLearner != member.isLearner { save(member) }
+        }
+        for member in unlisted.values { save(member) }
+    }
+
     func save(_ member: Member) {
         backend.put(.members, Array(Identity.text(member.id).utf8), MemberJSON.encode(member))
     }
