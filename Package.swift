@@ -214,7 +214,7 @@ let package = Package(
             [
                 "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
                 "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdJSONMapping", "EtcdMembership",
-                "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdWriteAheadLog",
+                "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",
             ]),
         library(
             "EtcdGateway",

@@ -153,7 +153,7 @@ public struct DataDirectory {
 
 /// Creates the directory `path` with its missing parents and makes each new name durable. Otherwise files synchronised
 /// inside would be lost together with the name of a directory around them.
-private func createDurably(_ path: String, _ disk: any Disk) throws(DiskError) {
+func createDurably(_ path: String, _ disk: any Disk) throws(DiskError) {
     if disk.exists(path) { return }
     let parent = parentDirectory(of: path)
     if parent != "/" && parent != "." { try createDurably(parent, disk) }
@@ -173,7 +173,7 @@ private func makeNamesDurable(_ paths: MemberPaths, _ disk: any Disk) throws(Dis
     }
 }
 
-private func parentDirectory(of path: String) -> String {
+func parentDirectory(of path: String) -> String {
     guard let slash = path.lastIndex(of: "/") else { return "." }
     return slash == path.startIndex ? "/" : String(path[..<slash])
 }

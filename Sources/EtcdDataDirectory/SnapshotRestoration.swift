@@ -19,6 +19,8 @@ public struct SnapshotRestoration {
     /// How far the store's revision is raised. Clients that saw later revisions than the snapshot's then never see one go back. What
     /// is older counts as compacted, so that their watches end and their caches are read anew.
     public var revisionBump: Int64 = 0
+    /// How names among the peer URLs are resolved.
+    package var comparison = URLComparison()
     /// Told how many bytes of how many have been copied.
     public var progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
 
@@ -30,10 +32,12 @@ public struct SnapshotRestoration {
     /// The length of a checksum, and of what a database consists of at least.
     private static let (checksumSize, sectorSize) = (32, 512)
     private static let copiedAtOnce = 1 << 20
+    /// A raised revision leaves room for more writes than any cluster makes.
+    private static let highestRevision = Int64.max - (1 << 48)
 
-    /// Makes the data directory that `configuration` names, which must be empty or absent.
+    /// Makes the data directory that `configuration` names, which must be empty or absent. After an error it is so again.
     public func restore(_ configuration: MemberConfiguration, on disk: any Disk) throws(StartError) {
-        try explaining("") { try configuration.checkInitialCluster() }
+        try explaining("") { try configuration.checkInitialCluster(comparison) }
         let paths = MemberPaths(configuration)
         let present = try? disk.list(paths.data)
         guard present.map(\.isEmpty) ?? !disk.exists(paths.data) else {
@@ -42,10 +46,32 @@ public struct SnapshotRestoration {
         guard configuration.walDirectory.isEmpty || !disk.exists(paths.wal) else {
             throw StartError("wal-dir \"\(paths.wal)\" exists")
         }
-        try explaining("") {
-            try disk.createDirectory(paths.snapshots)
-            try copyDatabase(to: paths.database, disk)
+        let around = [paths.wal, paths.member].flatMap { Self.missingDirectories(around: $0, disk) }
+        do {
+            try write(configuration, paths, disk)
+        } catch {
+            for path in [paths.wal, paths.member] where disk.exists(path) { try? disk.remove(path) }
+            // Another restoration may have begun beside this one meanwhile.
+            for path in around where (try? disk.list(path)) == [] { try? disk.remove(path) }
+            throw error
         }
+    }
+
+    /// The directories that have to be made before `path` can be, the innermost first.
+    private static func missingDirectories(around path: String, _ disk: any Disk) -> [String] {
+        let parent = parentDirectory(of: path)
+        return parent == path || disk.exists(parent) ? [] : [parent] + missingDirectories(around: parent, disk)
+    }
+
+    private func write(_ configuration: MemberConfiguration, _ paths: MemberPaths, _ disk: any Disk) throws(StartError)
+    {
+        try explaining("") {
+            try createDurably(paths.snapshots, disk)
+            try createDurably(parentDirectory(of: paths.wal), disk)
+            try copyDatabase(to: paths.database, disk)
+            try disk.synchronizeDirectory(paths.snapshots)
+        }
+        try explaining("\(snapshot) is no whole snapshot") { try checkDatabase(paths.database, disk) }
         // The log comes last: without it, the directory is no member's, and the restoration can be done again.
         let initial = try explaining("") { try configuration.initialCluster() }
         let members = initial.members(token: configuration.initialClusterToken)
@@ -77,6 +103,7 @@ public struct SnapshotRestoration {
             throw StartError("snapshot missing hash but --skip-hash-check=false")
         }
         let length = hasChecksum ? size - Self.checksumSize : size
+        guard length > 0 else { throw StartError("\(snapshot) is empty, and no snapshot") }
         let target = try disk.open(path, .create)
         defer { target.close() }
         var hash = SHA256()
@@ -100,6 +127,21 @@ public struct SnapshotRestoration {
         try target.synchronize()
     }
 
+    /// Refuses what is no database of etcd. Without a checksum only its pages can show that a copy is cut short or damaged.
+    private func checkDatabase(_ path: String, _ disk: any Disk) throws {
+        let database = try Database(disk: disk, path: path, options: DatabaseOptions(readOnly: true))
+        defer { database.close() }
+        let transaction = try database.beginRead()
+        defer { transaction.close() }
+        // A page that is merely lost does no harm.
+        if !checksIntegrity, let damage = Check.findings(in: transaction).first(where: { $0.problem != .lost }) {
+            throw StartError("\(damage)")
+        }
+        guard try transaction.bucket(BackendBucket.key.name) != nil else {
+            throw StartError("it has no bucket of keys")
+        }
+    }
+
     /// Makes the database that of a new cluster: with its members, and with nothing applied but their addition.
     private func rewrite(
         _ path: String, _ members: [Member], _ place: SnapshotMetadata, _ disk: any Disk
@@ -115,6 +157,11 @@ public struct SnapshotRestoration {
         Applier.save(place.confState, in: backend)
         if revisionBump > 0 {
             let newest = try Self.newestRevision(backend)
+            guard newest <= Self.highestRevision - revisionBump else {
+                throw StartError(
+                    "--bump-revision is too large: the revision \(newest) may be raised to \(Self.highestRevision) at most"
+                )
+            }
             let raised = RevisionKey(main: newest + revisionBump, sub: 0)
             backend.appendKeyValue(raised, [])
             backend.put(.meta, MetaKey.scheduledCompactRevision, raised.bytes)

@@ -26,8 +26,8 @@ enum Defragment {
             backend.finishDefragmentation(defragmentation)
             progress.finish()
             complain(
-                "defragmented \(path): \(NumberText.size(before)) became \(NumberText.size(backend.fileSize)) in "
-                    + GoDurationText.of(.now - began))
+                "finished defragmenting directory \(directory): \(NumberText.size(before)) became "
+                    + "\(NumberText.size(backend.fileSize)) in \(GoDurationText.of(.now - began))")
         } catch {
             throw CommandFailure(.error, "Failed to defragment etcd data[\(directory)] (\(error))")
         }

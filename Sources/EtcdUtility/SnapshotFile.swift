@@ -5,7 +5,9 @@ import EtcdCommandLine
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdDisk
+import EtcdMembership
 import EtcdMessages
+import EtcdSockets
 
 /// `etcdutl snapshot`. etcd's `etcdctl` has had the same commands until 3.5.
 package enum SnapshotFile {
@@ -141,8 +143,16 @@ package enum SnapshotFile {
         var progress = ProgressLine { NumberText.size($0) }
         defer { progress.finish() }
         restoration.progress = { progress.update($0, of: $1) }
-        try restoration.restore(try configuration(invocation, directory), on: POSIXDisk())
+        let member = try configuration(invocation, directory)
+        for host in URLComparison.namesToResolve(try member.ownInitialPeerURLs(), member.initialAdvertisePeerURLs) {
+            restoration.comparison.addresses[host] = firstAddress(of: host).address
+        }
+        try restoration.restore(member, on: POSIXDisk())
         progress.finish()
+        for added in try member.initialCluster().members(token: member.initialClusterToken) {
+            complain(
+                "added member \(Identity.text(added.id)) (\(added.name)) at \(added.peerURLs.joined(separator: ","))")
+        }
         complain("restored \(invocation.arguments[0]) to \(directory)")
     }.with {
         $0.details = """

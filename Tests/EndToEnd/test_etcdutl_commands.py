@@ -123,9 +123,21 @@ def test_a_raised_revision(member_with, tool):
 def test_defragmentation(stopped, tool):
     """A stopped member's database becomes no larger, and holds the same. Up to etcd 3.5, `etcdctl` did this, too."""
     before = ours("hashkv", stopped.data_dir / "member/snap/db")
-    assert "defragmented" in run(tool, "defrag", "--data-dir", stopped.data_dir).stderr
+    assert "finished defragmenting directory" in run(tool, "defrag", "--data-dir", stopped.data_dir).stderr
     assert ours("hashkv", stopped.data_dir / "member/snap/db") == before
     assert json.loads(ours("check", stopped.data_dir, "-w", "json"))["whole"]
+
+
+def test_a_restore_resolves_names_and_says_whom_it_added(member_with):
+    """The system's resolver takes `127.1` for 127.0.0.1, so this name needs no hosts file."""
+    member = member_with(settings.UNDER_TEST).start()
+    member.stop()
+    done = run(
+        settings.ETCDUTL_UNDER_TEST, "snapshot", "restore", member.data_dir / "member/snap/db", "--skip-hash-check",
+        "--data-dir", member.directory / "restored", "--initial-advertise-peer-urls=http://127.1:2380",
+        "--initial-cluster=default=http://127.0.0.1:2380,other=http://127.0.0.1:2381",
+    )
+    assert done.returncode == 0 and done.stderr.count("added member") == 2, done.stderr
 
 
 def test_damage_is_found(stopped):

@@ -1,5 +1,6 @@
 import Crypto
 import EtcdBackend
+import EtcdBolt
 import EtcdConfiguration
 import EtcdDisk
 import EtcdMVCC
@@ -73,18 +74,84 @@ import Testing
         try saveSnapshot(withChecksum: false)
         let restoration = SnapshotRestoration(snapshot: "/snapshot")
         #expect(throws: StartError.self) { try restoration.restore(try configuration(), on: disk) }
-        try disk.remove("/restored")
         try saveSnapshot()
         try disk.open("/snapshot", .write).write([1], at: 5_000)
         #expect { try restoration.restore(try configuration(), on: disk) } throws: {
             "\($0)".hasPrefix("expected sha256 [")
         }
-        try disk.remove("/restored")
         var trusting = restoration
         trusting.checksIntegrity = false
         try saveSnapshot(withChecksum: false)
         try trusting.restore(try configuration(), on: disk)
         #expect(try open().applier.store.keyCount == 1)
+    }
+
+    enum BadInput: CaseIterable {
+        case missing, empty, checksumAlone, text, zeros, cutShort, damagedPages, foreignDatabase, hugeBump
+    }
+
+    /// The next attempt finds the directories as they were: absent with their parents, or empty.
+    @Test(arguments: BadInput.allCases, [false, true])
+    func badInputIsRefusedAndLeavesNothing(input: BadInput, directoryExists: Bool) throws {
+        try saveSnapshot(withChecksum: false)
+        if directoryExists { try disk.createDirectory("/new/restored") }
+        let file = try disk.open("/snapshot", .read)
+        let good = try file.read(at: 0, count: file.size())
+        func write(_ bytes: [UInt8]) throws { try disk.open("/bad", .create).write(bytes, at: 0) }
+        var restoration = SnapshotRestoration(snapshot: "/bad")
+        restoration.checksIntegrity = false
+        switch input {
+        case .missing: break
+        case .empty: _ = try disk.open("/bad", .create)
+        case .checksumAlone: try write(Array(SHA256.hash(data: [UInt8]())))
+        case .text: try write(Array("<html>404</html>".utf8))
+        case .zeros: try write([UInt8](repeating: 0, count: good.count))
+        case .cutShort: try write(Array(good.prefix(3 * 4096)))
+        case .damagedPages:
+            try write(Array(good.prefix(2 * 4096)) + [UInt8](repeating: 7, count: good.count - 2 * 4096))
+        case .foreignDatabase: try Database(disk: disk, path: "/bad").close()
+        case .hugeBump:
+            try write(good)
+            restoration.revisionBump = .max
+        }
+        let member = try configuration("--data-dir=/new/restored", "--wal-dir=/logs/of/restored")
+        let before = try disk.list("/")
+        #expect(throws: StartError.self) { try restoration.restore(member, on: disk) }
+        #expect(try disk.list("/") == before)
+        if directoryExists { #expect(try disk.list("/new/restored") == []) }
+        (restoration.snapshot, restoration.revisionBump) = ("/snapshot", 0)
+        try restoration.restore(member, on: disk)
+    }
+
+    /// After a failed operation nothing is left; a restoration that has ended outlasts a power loss.
+    @Test func aRestorationIsDoneWholeOrNotAtAll() throws {
+        try saveSnapshot()
+        let restoration = SnapshotRestoration(snapshot: "/snapshot")
+        let member = try configuration()
+        var failures = 0
+        for operation in 1... {
+            disk.faults.failing = (operation, 5)
+            let failed = (try? restoration.restore(member, on: disk)) == nil
+            if disk.faults.failing != nil { break }
+            if failed { failures += 1 } else { try disk.remove("/restored") }
+            #expect(!disk.exists("/restored"), "operation \(operation)")
+        }
+        #expect(failures > 20)
+        var random = SplitMix64(seed: 1)
+        disk.crash(random: &random)
+        let directory = try open()
+        #expect(!directory.isNew && directory.applier.store.keyCount == 1)
+    }
+
+    @Test func aNameAndItsAddressAreTheSameMember() throws {
+        try saveSnapshot()
+        let member = try configuration(
+            "--initial-advertise-peer-urls=http://node.example:2380", "--initial-cluster=default=http://127.0.0.1:2380")
+        var restoration = SnapshotRestoration(snapshot: "/snapshot")
+        #expect(throws: StartError.self) { try restoration.restore(member, on: disk) }
+        restoration.comparison.addresses = ["node.example": "127.0.0.1"]
+        try restoration.restore(member, on: disk)
+        #expect(try open().applier.cluster.sortedMembers.map(\.peerURLs) == [["http://127.0.0.1:2380"]])
     }
 
     @Test func nothingIsOverwritten() throws {

@@ -1,6 +1,5 @@
 import EtcdMembership
 import EtcdSockets
-import Glibc
 import Logging
 
 /// Resolves host names with the system's resolver.
@@ -14,7 +13,7 @@ enum HostResolver {
         var found: [String: String] = [:]
         for attempt in 0..<attempts {
             for name in names where found[name] == nil {
-                let (address, problem) = await Task.detached { lookup(name) }.value
+                let (address, problem) = await Task.detached { firstAddress(of: name) }.value
                 found[name] = address
                 guard let problem else { continue }
                 logger.warning(
@@ -29,20 +28,6 @@ enum HostResolver {
 
     /// An address of `name`, or nil when it has none now.
     static func address(of name: String) async -> String? {
-        await Task.detached { lookup(name).address }.value
-    }
-
-    private static func lookup(_ name: String) -> (address: String?, problem: String?) {
-        var hints = addrinfo()
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        var list: UnsafeMutablePointer<addrinfo>?
-        let result = lookUpAddresses(name, nil, &hints, &list)
-        defer { if let list { freeaddrinfo(list) } }
-        guard result == 0, let first = list else { return (nil, String(cString: gai_strerror(result))) }
-        var text = [CChar](repeating: 0, count: Int(NI_MAXHOST))
-        let named = getnameinfo(
-            first.pointee.ai_addr, first.pointee.ai_addrlen, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST)
-        guard named == 0 else { return (nil, String(cString: gai_strerror(named))) }
-        return (String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self), nil)
+        await Task.detached { firstAddress(of: name).address }.value
     }
 }
