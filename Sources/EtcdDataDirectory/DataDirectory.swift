@@ -119,12 +119,7 @@ public struct DataDirectory {
         try explaining("cannot clear \(paths.snapshots)") { _ = try snapshots.removeUnfinished() }
         var restored: RestoredLog
         if !isNew {
-            restored = try .open(paths, disk: disk, options: surroundings.logOptions)
-            if configuration.forcesNewCluster {
-                try restored.forceNewCluster(applied: backend.consistentIndex)
-            } else {
-                try restored.coverApplied(backend.consistentIndex)
-            }
+            restored = try .open(paths, disk: disk, options: surroundings.logOptions, applied: backend.consistentIndex)
         } else if let joined {
             restored = try .join(joined.cluster, as: joined.own, paths, disk: disk, options: surroundings.logOptions)
         } else {
@@ -135,6 +130,11 @@ public struct DataDirectory {
             clusterID: restored.clusterID)
         stateMachine.thresholds = surroundings.thresholds
         try restored.takeSentDatabase(stateMachine, backend: &backend)
+        try restored.replaceMissingSnapshot(backend, in: snapshots, servesStoreV2: configuration.v2.isEnabled)
+        if !isNew {
+            try restored.coverApplied(backend, snapshots, isForced: configuration.forcesNewCluster)
+            if configuration.forcesNewCluster { try restored.forceNewCluster(applied: backend.consistentIndex) }
+        }
         try explaining("cannot clear \(paths.snapshots)") {
             _ = try snapshots.removeDatabases(below: restored.snapshot.metadata.index)
         }
@@ -151,6 +151,7 @@ public struct DataDirectory {
                     + "\(paths.database); take a new backup, since older ones of this member may have them")
         }
         try restored.checkLog()
+        try restored.commitApplied(backend)
         return DataDirectory(
             paths: paths, snapshots: snapshots, isNew: isNew, isDefragmented: isDefragmented, restored: restored,
             stateMachine: stateMachine, applier: applier)
@@ -159,7 +160,7 @@ public struct DataDirectory {
 
 /// Creates the directory `path` with its missing parents and makes each new name durable. Otherwise files synchronised
 /// inside would be lost together with the name of a directory around them.
-private func createDurably(_ path: String, _ disk: any Disk) throws(DiskError) {
+func createDurably(_ path: String, _ disk: any Disk) throws(DiskError) {
     if disk.exists(path) { return }
     let parent = parentDirectory(of: path)
     if parent != "/" && parent != "." { try createDurably(parent, disk) }
@@ -179,7 +180,7 @@ private func makeNamesDurable(_ paths: MemberPaths, _ disk: any Disk) throws(Dis
     }
 }
 
-private func parentDirectory(of path: String) -> String {
+func parentDirectory(of path: String) -> String {
     guard let slash = path.lastIndex(of: "/") else { return "." }
     return slash == path.startIndex ? "/" : String(path[..<slash])
 }

@@ -16,47 +16,86 @@ package struct RestoredLog {
     package var clusterID: UInt64
     package var firstPeers: [Member] = []
     package var notes: [String] = []
+    /// See ``LogStart/recordWithoutFile``.
+    var recordWithoutFile: WALSnapshot?
 
-    /// The log in the data directory, from its newest good snapshot on.
+    /// The log in the data directory, from its newest good snapshot on. The database has applied entries up to `applied`.
     static func open(
-        _ paths: MemberPaths, disk: any Disk, options: WriteAheadLog.Options
+        _ paths: MemberPaths, disk: any Disk, options: WriteAheadLog.Options, applied: UInt64
     ) throws(StartError) -> RestoredLog {
         try explaining("cannot open the write-ahead log \(paths.wal)") {
-            let found = try newestSnapshot(paths, disk: disk)
-            let snapshot = found.snapshot ?? Snapshot()
-            let start = WALSnapshot(index: snapshot.metadata.index, term: snapshot.metadata.term)
+            let start = try LogStart(log: paths.wal, snapshots: SnapshotDirectory(disk: disk, path: paths.snapshots))
             let opened = try WriteAheadLog.openRepairing(
-                disk: disk, directory: paths.wal, at: start, options: options)
+                disk: disk, directory: paths.wal, at: start.place, options: options
+            ) { contents in
+                // A member applies only what is on its own disk, and the only voter commits nothing else.
+                let own = (try? Self.ids(in: contents.metadata))?.member ?? 0
+                return applied > (contents.entries.last?.index ?? start.place.index)
+                    || Self.members(after: start.snapshot, contents.entries).voters == [own]
+            }
             let ids = try ids(in: opened.contents.metadata)
-            var notes = found.damaged.map { "\($0)" }
+            var notes = start.damaged.map { "\($0)" }
             if let repair = opened.repair {
                 notes.append(
                     "repaired the torn tail of \(repair.file) at byte \(repair.offset); the damaged file is \(repair.copy)"
                 )
             }
             return RestoredLog(
-                log: opened.log, snapshot: snapshot, hardState: opened.contents.hardState,
-                entries: opened.contents.entries, memberID: ids.member, clusterID: ids.cluster, notes: notes)
+                log: opened.log, snapshot: start.snapshot, hardState: opened.contents.hardState,
+                entries: opened.contents.entries, memberID: ids.member, clusterID: ids.cluster, notes: notes,
+                recordWithoutFile: start.recordWithoutFile)
         }
     }
 
-    /// The newest good snapshot that the log has a record of. Mostly that is the newest file, whose record is in the segments that
-    /// are read next anyway; the others, which may hold gigabytes, are read only when it is not.
-    private static func newestSnapshot(_ paths: MemberPaths, disk: any Disk) throws -> SnapshotDirectory.Found {
-        let directory = SnapshotDirectory(disk: disk, path: paths.snapshots)
-        var damaged: [SnapshotError] = []
-        if let newest = try directory.newestName(),
-            let records = try? WriteAheadLog.validSnapshotEntries(disk: disk, directory: paths.wal, from: newest.index),
-            records.contains(where: { $0.index == newest.index && $0.term == newest.term })
-        {
-            let found = try directory.loadNewest(among: [newest])
-            if found.snapshot != nil { return found }
-            damaged = found.damaged
+    /// The index of the last entry, or that of the snapshot if there is none after it.
+    var lastIndex: UInt64 { entries.last?.index ?? snapshot.metadata.index }
+
+    /// The term of the entry at `index`; nil if neither log nor snapshot has it.
+    func term(at index: UInt64) -> UInt64? {
+        let first = snapshot.metadata.index
+        guard index >= first, index <= lastIndex else { return nil }
+        return index == first ? snapshot.metadata.term : entries[Int(index - first - 1)].term
+    }
+
+    /// The members after the snapshot and all entries.
+    var members: (voters: Set<UInt64>, learners: Set<UInt64>) { Self.members(after: snapshot, entries) }
+
+    /// The members after `snapshot` and `entries`, if no change among them is refused.
+    private static func members(
+        after snapshot: Snapshot, _ entries: [Entry]
+    ) -> (voters: Set<UInt64>, learners: Set<UInt64>) {
+        var voters = Set(snapshot.metadata.confState.voters)
+        var learners = Set(snapshot.metadata.confState.learners)
+        for entry in entries where entry.type == .configurationChange {
+            guard let change = try? ConfigurationChange(decoding: entry.data), change.nodeID != 0 else { continue }
+            switch change.type {
+            case .addNode: voters.insert(change.nodeID)
+            case .addLearnerNode: learners.insert(change.nodeID)
+            case .removeNode:
+                voters.remove(change.nodeID)
+                learners.remove(change.nodeID)
+            case .updateNode: break
+            }
         }
-        let records = try WriteAheadLog.validSnapshotEntries(disk: disk, directory: paths.wal)
-        var found = try directory.loadNewest(among: records)
-        found.damaged = damaged + found.damaged
-        return found
+        return (voters, learners.subtracting(voters))
+    }
+
+    /// Appends `added` and the hard state, durably.
+    mutating func append(_ added: [Entry]) throws(WALError) {
+        try log.append(added, hardState: hardState)
+        try log.synchronize()
+        entries += added
+    }
+
+    /// More entries than etcd ever has between the end of its log and what its database has applied.
+    private static let largestGap: UInt64 = 1 << 20
+
+    /// Refuses a database that has applied entries up to `index`, if that is too far ahead to belong to this log.
+    func checkDistance(to index: UInt64) throws(StartError) {
+        guard index > lastIndex, index - lastIndex > Self.largestGap else { return }
+        throw StartError(
+            "the database has applied entries up to index \(index), but the write-ahead log \(log.path) ends at "
+                + "\(lastIndex): they do not belong together")
     }
 
     /// The record at the start of every segment: the ids of the log's member and cluster.
@@ -101,6 +140,17 @@ package struct RestoredLog {
         notes.append("put the database of the leader's snapshot at index \(index) in place, as an earlier run began to")
     }
 
+    /// Counts what the database has applied as committed. The log's commit index is not synchronised, so a power loss may take it
+    /// back, and the member would wait for the votes of members that it has removed. An entry of another term than the
+    /// database names may not be the applied one, and is left to the leader.
+    mutating func commitApplied(_ backend: Backend) throws(StartError) {
+        let applied = backend.consistentIndex
+        guard applied > hardState.commit, term(at: applied) == backend.term else { return }
+        if backend.term > hardState.term { (hardState.term, hardState.vote) = (backend.term, 0) }
+        hardState.commit = applied
+        try explaining("cannot continue the write-ahead log") { try append([]) }
+    }
+
     /// Refuses a log from which no member can continue.
     func checkLog() throws(StartError) {
         guard snapshot.isEmpty || snapshot.metadata.confState.isWhole else {
@@ -112,6 +162,12 @@ package struct RestoredLog {
             throw StartError(
                 "the write-ahead log \(log.path) ends at index \(lastIndex), but says that entries up to "
                     + "\(hardState.commit) are committed; \(Self.replacement)")
+        }
+        // No checksum covers a record's type. A hard state that is read as an entry has its vote as the term.
+        let terms = 1...max(1, hardState.term)
+        if let odd = entries.first(where: { $0.type != .normal && $0.data.isEmpty && !terms.contains($0.term) }) {
+            throw StartError(
+                "the write-ahead log \(log.path) has a damaged entry at index \(odd.index); \(Self.replacement)")
         }
         guard max(lastIndex, hardState.term) <= Self.largestNumber else {
             throw StartError(
