@@ -16,6 +16,9 @@ public struct BackendView: Sendable {
     let frozen: RevisionLogView
     let active: RevisionLogView
 
+    /// The damage that was met in the file.
+    package var damage: DamageRecord { file.damage }
+
     /// Calls `body` with the stored bytes of the change at the revision, valid during the call, and returns whether there
     /// is one. Deletions are not found.
     public func withValue(
@@ -40,7 +43,7 @@ public struct BackendView: Sendable {
                 try file.keyBucket.get(key, near: &place.leaf)
             }
         } catch {
-            throw .bolt(error)
+            throw damage.noting(.bolt(error))
         }
         guard let found else { return false }
         body(found)
@@ -83,7 +86,7 @@ public struct BackendView: Sendable {
                 item = try cursor.next()
             }
         } catch {
-            throw .bolt(error)
+            throw damage.noting(.bolt(error))
         }
         return true
     }

@@ -32,9 +32,9 @@ public final class CommitJob: Sendable {
             }
             try transaction.commit()
         } catch {
-            throw .bolt(error)
+            throw current.damage.noting(.bolt(error))
         }
-        let view = try FileView(database, path: path)
+        let view = try FileView(database, path: path, damage: current.damage)
         let result = CommitOutcome(view: view, fileSize: database.fileSize, sizeInUse: database.sizeInUse)
         outcome.withLock { $0 = result }
     }

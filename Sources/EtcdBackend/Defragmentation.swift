@@ -75,7 +75,7 @@ public final class Defragmentation: @unchecked Sendable {
             if isComplete { try rename() }
         } catch {
             cancel()
-            throw DefragmentationError(reason: error, isFatal: false)
+            throw DefragmentationError(reason: current.damage.noting(error), isFatal: false)
         }
         guard isComplete else { return .copying }
         do throws(BackendError) {
@@ -97,6 +97,8 @@ public final class Defragmentation: @unchecked Sendable {
     }
 
     private func copyPiece() throws(BackendError) -> Bool {
+        // In the copy, what the damage has hidden would be gone without a trace.
+        if let damage = current.damage.first { throw .corrupt(path: path, what: damage) }
         let copy = try begun()
         let changes = behind
         behind = []
@@ -137,7 +139,7 @@ public final class Defragmentation: @unchecked Sendable {
     /// Gives the copy the file's name. Nothing that can fail comes between this and the use of the new file.
     private func rename() throws(BackendError) {
         guard let copy else { invariantFailure("a copy that is complete was begun") }
-        let view = try FileView(copy.target, path: path)
+        let view = try FileView(copy.target, path: path, damage: current.damage)
         try onDisk { () throws(DiskError) in try disk.rename(temporary, to: path) }
         self.view = view
         ownsTemporary = false
@@ -149,8 +151,8 @@ public final class Defragmentation: @unchecked Sendable {
         self.copy = nil
         // Done before the next commit, which would be lost if a power loss brought the old file back.
         try onDisk { () throws(DiskError) in try disk.synchronizeDirectory(directory) }
-        // The old file's lock may last as long as its last reader, and another process may be waiting for that lock.
-        try onFile { () throws(BoltError) in try old.invalidate() }
+        // Its bytes stay as they are: it may have another name, or be open in a program that copies it.
+        old.retire()
     }
 
     /// A view of the new file as of the exchange.
@@ -191,6 +193,7 @@ public struct RetiredFile: Sendable {
 /// replaces it.
 final class CurrentDatabase: Sendable {
     private let current: Mutex<Database>
+    let damage = DamageRecord()
 
     init(_ database: Database) {
         current = Mutex(database)

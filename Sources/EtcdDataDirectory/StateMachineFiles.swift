@@ -74,6 +74,14 @@ public struct StateMachineFiles: Sendable {
             restoring: backend, saved: saved.index, leases: leases, publisher: publisher, cluster: cluster,
             keyTree: keyTree, memberID: memberID)
         applier.store.dropQueueLimit = thresholds.dropQueue
+        backend.snapshotCheck = { [weak store = applier.store] in
+            let view = store?.view()
+            return { snapshot in
+                try Applier.check(snapshot)
+                // Only the index knows which compacted revisions must be there.
+                try view?.checkStored()
+            }
+        }
         if !snapshot.isEmpty && snapshot.data.isEmpty { applier.membersKnownUpTo = backend.consistentIndex }
         return applier
     }

@@ -57,6 +57,7 @@ public final class Store {
         if let found { restored = found } else { restored = try Restoration.run(backend) }
         hasSavedIndex = found != nil
         self.backend = backend
+        backend.removesKnownChanges = true
         index = restored.index
         currentRevision = restored.currentRevision
         compactedRevision = restored.compactedRevision
