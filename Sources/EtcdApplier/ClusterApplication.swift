@@ -12,7 +12,7 @@ extension Applier {
     /// by their keys. The version-2 store is in memory alone, so entries that a restart replays are applied to it
     /// again.
     func applyV2(_ bytes: UnsafeRawBufferPointer, _ entry: Entry) -> Outcome? {
-        guard let request = storeV2Request(in: bytes) else {
+        guard let request = Self.storeV2Request(in: bytes) else {
             stop("it holds no request that this version knows")
             return nil
         }
@@ -35,7 +35,7 @@ extension Applier {
     }
 
     /// The version-2 request in an entry: either the whole entry, or wrapped as all other requests are.
-    private func storeV2Request(in bytes: UnsafeRawBufferPointer) -> StoreV2Request? {
+    package static func storeV2Request(in bytes: UnsafeRawBufferPointer) -> StoreV2Request? {
         guard let entry = try? RaftRequestView(bytes) else { return try? StoreV2Request(decoding: bytes) }
         guard entry.kind == .v2, var request = try? StoreV2Request(decoding: entry.request) else { return nil }
         if request.id == 0 { request.id = entry.id }
@@ -75,7 +75,9 @@ extension Applier {
     private func publish(_ attributes: PublishedAttributes, for id: UInt64, _ entry: Entry) {
         guard let member = cluster.publish(attributes, for: id) else { return }
         Cluster.record(attributes, of: id, in: keyTree)
-        if isNew(entry) { save(member) }
+        guard isNew(entry) else { return }
+        save(member)
+        correctStoredMembers()
     }
 
     /// Returns the response for the client that asked for the downgrade.
@@ -94,6 +96,7 @@ extension Applier {
         cluster.version = version
         Cluster.record(version, in: keyTree)
         guard isNew(entry) else { return }
+        correctStoredMembers()
         backend.put(.cluster, Self.versionKey, Array(version.description.utf8))
         if version >= .storageVersions && version > storageVersion ?? .minimum { setStorageVersion(version) }
     }

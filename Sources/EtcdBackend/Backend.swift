@@ -54,6 +54,8 @@ public final class Backend {
     /// hold half of the entry, and after a crash the entry would be applied again on top of that.
     public var isWithinEntry = false
 
+    /// Whether nothing may be committed.
+    package var isReadOnly: Bool { options.database.readOnly }
     /// The damage that was met in the file.
     package var damage: DamageRecord { current.damage }
     /// Makes, on the owner's thread, the check that a snapshot of this moment must pass before it is handed out.
@@ -72,22 +74,39 @@ public final class Backend {
 
     /// Opens the database file at `path`, creating it and its buckets where they are absent. When another process holds
     /// the file, `waitingForLock` is called once and the call waits.
-    public init(
+    public convenience init(
         disk: any Disk, path: String, options: BackendOptions = .init(), waitingForLock: (() -> Void)? = nil
     ) throws(BackendError) {
-        self.disk = disk
-        self.path = path
-        self.options = options
+        try self.init(disk: disk, path: path, options: options, saved: nil, waitingForLock: waitingForLock)
+    }
+
+    /// The same, with the place where the file's free pages may have been saved when it was last closed.
+    package convenience init(
+        disk: any Disk, path: String, options: BackendOptions = .init(), saved: SavedFreeList?,
+        waitingForLock: (() -> Void)?
+    ) throws(BackendError) {
         let database: Database
         do throws(BoltError) {
             database = try Database(
-                disk: disk, path: path, options: options.database, waitingForLock: waitingForLock)
+                disk: disk, path: path, options: options.database, saved: saved, waitingForLock: waitingForLock)
             if !options.database.readOnly { try Self.createBuckets(database) }
         } catch {
             throw .bolt(error)
         }
+        try self.init(database, on: disk, options: options)
+    }
+
+    /// The backend in a file that is open already. Nothing may be committed.
+    package convenience init(reading database: Database, on disk: any Disk) throws(BackendError) {
+        try self.init(database, on: disk, options: BackendOptions(database: DatabaseOptions(readOnly: true)))
+    }
+
+    private init(_ database: Database, on disk: any Disk, options: BackendOptions) throws(BackendError) {
+        self.disk = disk
+        self.options = options
+        path = database.path
         current = CurrentDatabase(database)
-        file = try FileView(database, path: path, damage: current.damage)
+        file = try FileView(database, path: database.path, damage: current.damage)
         fileSize = database.fileSize
         sizeInUse = database.sizeInUse
         consistentIndex = 0
@@ -273,6 +292,11 @@ public final class Backend {
         }
     }
 
+    /// What is wrong with the file's pages and with the list of those that are free, in words. No commit may be under way.
+    package func pageFindings() throws(BackendError) -> [String] {
+        try onFile { () throws(BoltError) in try Check.findings(in: database).map(\.description) }
+    }
+
     // MARK: Committing
 
     /// Whether the file holds all that was written here.
@@ -312,12 +336,10 @@ public final class Backend {
         finishCommit(job)
     }
 
-    /// A smaller file is walked in a moment.
-    private static let leastListedBytes = 64 << 20
-
-    /// Makes the next opening of a large file quick. Everything is committed, and only ``close()`` may follow.
+    /// Stores the list of free pages in a large file, which makes its next opening quick for those who believe that list
+    /// (`synchronizesFreelist`). Everything is committed, and only ``close()`` may follow.
     public func leaveForNextOpening() throws(BackendError) {
-        guard hasCommittedAll, fileSize >= Self.leastListedBytes else { return }
+        guard hasCommittedAll, fileSize >= SavedFreeList.usualLeastBytes else { return }
         do throws(BoltError) { try database.storeFreeList() } catch { throw .bolt(error) }
     }
 

@@ -36,6 +36,7 @@ public struct DataDirectory {
         public var waitingForLock: (String) -> Void
         /// How the write-ahead log is kept; a simulated disk wants smaller segments.
         public var logOptions = WriteAheadLog.Options()
+        package var thresholds = StoreThresholds()
 
         public init(disk: any Disk, waitingForLock: @escaping (String) -> Void) {
             self.disk = disk
@@ -104,7 +105,7 @@ public struct DataDirectory {
         }
         var backend = try explaining("cannot open the database \(paths.database)") {
             try Backend(
-                disk: disk, path: paths.database,
+                disk: disk, path: paths.database, saved: SavedState(beside: paths.snapshots, on: disk).freeList,
                 waitingForLock: { surroundings.waitingForLock(paths.database) })
         }
         if isNew && backend.consistentIndex > 0 {
@@ -118,21 +119,22 @@ public struct DataDirectory {
         try explaining("cannot clear \(paths.snapshots)") { _ = try snapshots.removeUnfinished() }
         var restored: RestoredLog
         if !isNew {
-            restored = try .open(paths, disk: disk, options: surroundings.logOptions)
-            if configuration.forcesNewCluster {
-                try restored.forceNewCluster(applied: backend.consistentIndex)
-            } else {
-                try restored.coverApplied(backend.consistentIndex)
-            }
+            restored = try .open(paths, disk: disk, options: surroundings.logOptions, applied: backend.consistentIndex)
         } else if let joined {
             restored = try .join(joined.cluster, as: joined.own, paths, disk: disk, options: surroundings.logOptions)
         } else {
             restored = try .create(configuration, paths, disk: disk, options: surroundings.logOptions)
         }
-        let stateMachine = StateMachineFiles(
+        var stateMachine = StateMachineFiles(
             configuration, disk: disk, snapshots: snapshots, database: paths.database, memberID: restored.memberID,
             clusterID: restored.clusterID)
+        stateMachine.thresholds = surroundings.thresholds
         try restored.takeSentDatabase(stateMachine, backend: &backend)
+        try restored.replaceMissingSnapshot(backend, in: snapshots, servesStoreV2: configuration.v2.isEnabled)
+        if !isNew {
+            try restored.coverApplied(backend, snapshots, isForced: configuration.forcesNewCluster)
+            if configuration.forcesNewCluster { try restored.forceNewCluster(applied: backend.consistentIndex) }
+        }
         try explaining("cannot clear \(paths.snapshots)") {
             _ = try snapshots.removeDatabases(below: restored.snapshot.metadata.index)
         }
@@ -143,7 +145,13 @@ public struct DataDirectory {
         let applier = try explaining("cannot restore the database") {
             try stateMachine.open(backend, snapshot: restored.snapshot)
         }
+        if applier.store.removedLeftovers > 0 {
+            restored.notes.append(
+                "removed \(applier.store.removedLeftovers) compacted records that an earlier version had left in "
+                    + "\(paths.database); take a new backup, since older ones of this member may have them")
+        }
         try restored.checkLog()
+        try restored.commitApplied(backend)
         return DataDirectory(
             paths: paths, snapshots: snapshots, isNew: isNew, isDefragmented: isDefragmented, restored: restored,
             stateMachine: stateMachine, applier: applier)
@@ -152,7 +160,7 @@ public struct DataDirectory {
 
 /// Creates the directory `path` with its missing parents and makes each new name durable. Otherwise files synchronised
 /// inside would be lost together with the name of a directory around them.
-private func createDurably(_ path: String, _ disk: any Disk) throws(DiskError) {
+func createDurably(_ path: String, _ disk: any Disk) throws(DiskError) {
     if disk.exists(path) { return }
     let parent = parentDirectory(of: path)
     if parent != "/" && parent != "." { try createDurably(parent, disk) }
@@ -172,7 +180,7 @@ private func makeNamesDurable(_ paths: MemberPaths, _ disk: any Disk) throws(Dis
     }
 }
 
-private func parentDirectory(of path: String) -> String {
+func parentDirectory(of path: String) -> String {
     guard let slash = path.lastIndex(of: "/") else { return "." }
     return slash == path.startIndex ? "/" : String(path[..<slash])
 }

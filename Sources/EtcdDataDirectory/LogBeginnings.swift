@@ -1,3 +1,4 @@
+import EtcdBackend
 import EtcdConfiguration
 import EtcdDisk
 import EtcdMembership
@@ -59,7 +60,7 @@ extension RestoredLog {
     /// entries up to `applied`, so these are committed. New entries must come after them, because the
     /// database would skip any others as already applied.
     mutating func forceNewCluster(applied: UInt64) throws(StartError) {
-        hardState.commit = max(hardState.commit, applied, snapshot.metadata.index)
+        hardState.commit = min(max(hardState.commit, applied, snapshot.metadata.index), lastIndex)
         if let first = entries.firstIndex(where: { $0.index > hardState.commit }) {
             notes.append(
                 "discarding uncommitted entries from index \(entries[first].index) on: the log has committed up to "
@@ -68,73 +69,40 @@ extension RestoredLog {
         }
         // etcd's default. If the member has other URLs, they must be set with `MemberUpdate`.
         let own = Member(id: memberID, peerURLs: ["http://localhost:2380"])
-        let ids = memberIDs()
+        let ids = members.voters.union(members.learners)
         var changes =
             ids.contains(memberID)
             ? [] : [ConfigurationChange(nodeID: memberID, context: MemberJSON.encode(own))]
         // Raft must never be without a voter, so the others are removed only after this one is added.
         changes += ids.subtracting([memberID]).sorted().map { ConfigurationChange(type: .removeNode, nodeID: $0) }
-        let fillers = try fillers(upTo: hardState.commit)
         let added = changes.enumerated().map { position, change in
             Entry(
                 term: hardState.term, index: hardState.commit + UInt64(position) + 1, type: .configurationChange,
                 data: change.encoded())
         }
         hardState.commit += UInt64(added.count)
-        try explaining("cannot force a new cluster") { try append(fillers + added) }
+        try explaining("cannot force a new cluster") { try append(added) }
         notes.append(
             "forcing a new cluster of this member alone: \(ids.subtracting([memberID]).count) others are removed")
     }
 
-    /// Appends entries without effect if this member is the only one of its cluster and its log ends before what its
-    /// database has applied. An etcd that lost its last writes to the log leaves such a directory. Without these
-    /// entries, the database would skip the next ones as already applied, and their writes would be lost. In larger
-    /// clusters, a member gets the missing entries from the others.
-    mutating func coverApplied(_ applied: UInt64) throws(StartError) {
-        guard applied > lastIndex, memberIDs() == [memberID] else { return }
-        let fillers = try fillers(upTo: applied)
-        hardState.commit = applied
-        try explaining("cannot continue the write-ahead log") { try append(fillers) }
-    }
-
-    /// The index of the last entry, or that of the snapshot if there is none after it.
-    var lastIndex: UInt64 { entries.last?.index ?? snapshot.metadata.index }
-
-    /// More entries than etcd ever has between the end of its log and what its database has applied. A larger gap shows
-    /// that the two do not belong together.
-    private static let largestGap: UInt64 = 1 << 20
-
-    private mutating func fillers(upTo index: UInt64) throws(StartError) -> [Entry] {
-        let last = lastIndex
-        guard index > last else { return [] }
-        guard index - last <= Self.largestGap else {
+    /// Lets the log begin at the database's state if it lacks entries that the database has applied, and no other member can
+    /// send them. An etcd that lost its last writes to the log leaves such a directory. Otherwise the database would skip
+    /// the next entries as already applied. The missing ones are not made up, because a new member would get those in place of the
+    /// keys: it gets a snapshot.
+    mutating func coverApplied(_ backend: Backend, _ snapshots: SnapshotDirectory, isForced: Bool) throws(StartError) {
+        let applied = backend.consistentIndex
+        // An entry of an earlier term than the applied one was replaced in the part that is lost.
+        if let logged = term(at: applied), applied <= hardState.commit || logged >= backend.term { return }
+        let gap = "the write-ahead log \(log.path) lacks entries that the database has applied, up to index \(applied)"
+        let stored = try explaining("cannot read \(backend.path)") { try Cluster(id: clusterID, storedIn: backend) }
+        guard isForced || Array(stored.members.keys) == [memberID] else {
+            if members.voters != [memberID] { return }
             throw StartError(
-                "the database has applied entries up to index \(index), but the write-ahead log \(log.path) ends at "
-                    + "\(last): they do not belong together")
+                "\(gap), and the database lists other members: if they are gone, start with --force-new-cluster; "
+                    + "otherwise \(Self.replacement)")
         }
-        notes.append(
-            "the write-ahead log ends at index \(last), before the \(index) that the database has applied: filled up")
-        return (last + 1...index).map { Entry(term: hardState.term, index: $0) }
-    }
-
-    private mutating func append(_ added: [Entry]) throws(WALError) {
-        try log.append(added, hardState: hardState)
-        try log.synchronize()
-        entries += added
-    }
-
-    /// The ids of the cluster's members after the snapshot and all entries.
-    private func memberIDs() -> Set<UInt64> {
-        let configuration = snapshot.metadata.confState
-        var ids = Set(configuration.voters + configuration.learners)
-        for entry in entries where entry.type == .configurationChange {
-            guard let change = try? ConfigurationChange(decoding: entry.data), change.nodeID != 0 else { continue }
-            switch change.type {
-            case .addNode, .addLearnerNode: ids.insert(change.nodeID)
-            case .removeNode: ids.remove(change.nodeID)
-            case .updateNode: break
-            }
-        }
-        return ids
+        try beginAtDatabase(backend, term: max(backend.term, hardState.term, term(at: lastIndex) ?? 0), snapshots)
+        notes.append("\(gap): going on from a snapshot of the database; version-2 keys that they wrote are lost")
     }
 }

@@ -40,6 +40,7 @@ public struct StateMachineFiles: Sendable {
     private let leases: LeaseConfiguration
     private let memberID: UInt64
     private let clusterID: UInt64
+    package var thresholds = StoreThresholds()
 
     /// The files of the member `memberID`, whose database is at the path `database`; those that leaders send are in
     /// `snapshots`.
@@ -64,16 +65,16 @@ public struct StateMachineFiles: Sendable {
     /// The state machine in `backend`, with the members that `snapshot` names. Its store publishes through `publisher`
     /// when one is given, from the next publication on.
     package func open(_ backend: Backend, snapshot: Snapshot, publisher: StorePublisher? = nil) throws -> Applier {
-        let keyTree = snapshot.isEmpty ? KeyTree() : try KeyTree(decoding: snapshot.data)
+        let keyTree = try Self.keyTree(of: snapshot, backend)
         let cluster = try Cluster(id: clusterID, in: keyTree)
         for version in [cluster.version, try Applier.storedVersion(backend)] {
             if let refusal = StartError(unlessServed: version) { throw refusal }
         }
-        // Leases come before the store, because keys are attached to them.
-        let lessor = Lessor(configuration: leases, storage: BackendLeases(backend))
-        try lessor.restore(try backend.all(.lease))
-        let store = try Store(backend: backend, publisher: publisher, saved: savedIndex)
-        backend.snapshotCheck = { [weak store] in
+        let applier = try Applier(
+            restoring: backend, saved: saved.index, leases: leases, publisher: publisher, cluster: cluster,
+            keyTree: keyTree, memberID: memberID)
+        applier.store.dropQueueLimit = thresholds.dropQueue
+        backend.snapshotCheck = { [weak store = applier.store] in
             let view = store?.view()
             return { snapshot in
                 try Applier.check(snapshot)
@@ -81,22 +82,25 @@ public struct StateMachineFiles: Sendable {
                 try view?.checkStored()
             }
         }
-        for (key, lease) in store.takeRestoredLeases() where lessor.contains(lease) {
-            try lessor.attach(id: lease, key: key)
+        if !snapshot.isEmpty && snapshot.data.isEmpty { applier.membersKnownUpTo = backend.consistentIndex }
+        return applier
+    }
+
+    /// The version-2 store of `snapshot`. One from etcd 3.8 has none: the members are then those of its database.
+    private static func keyTree(of snapshot: Snapshot, _ backend: Backend) throws -> KeyTree {
+        if snapshot.isEmpty { return KeyTree() }
+        guard snapshot.data.isEmpty else { return try KeyTree(decoding: snapshot.data) }
+        let cluster = try Cluster(id: 0, storedIn: backend)
+        let (stored, told) = (cluster.confState, snapshot.metadata.confState)
+        guard stored.voters == told.voters.sorted(), stored.learners == told.learners.sorted() else {
+            throw StartError("the snapshot has the members \(told), but its database \(stored)")
         }
-        return try Applier(
-            backend: backend, store: store, lessor: lessor, cluster: cluster, keyTree: keyTree, memberID: memberID)
+        let tree = KeyTree()
+        cluster.replaceRecords(in: tree)
+        return tree
     }
 
-    /// Beside the folders of snapshots and of the log, where other servers do not look.
-    private var savedIndex: SavedIndex {
-        let folder = snapshots.path.split(separator: "/", omittingEmptySubsequences: false).dropLast()
-        return SavedIndex(disk: disk, path: (folder + ["index"]).joined(separator: "/"))
-    }
-
-    /// Saves the key index, so that the next start need not make it anew. The database is committed and will not change until
-    /// then.
-    package func saveIndex(of applier: Applier) throws { try savedIndex.save(applier.store) }
+    package var saved: SavedState { SavedState(beside: snapshots.path, on: disk, thresholds) }
 
     /// Whether the database that a leader sent with its snapshot at `index` is here.
     func hasSentDatabase(index: UInt64) -> Bool { disk.exists(snapshots.databasePath(index: index)) }
@@ -129,22 +133,5 @@ public struct StateMachineFiles: Sendable {
             throw SnapshotInstallationError(
                 description: "the leader's snapshot at index \(index) cannot be installed: \(error)")
         }
-    }
-}
-
-/// The `lease` bucket, as the lessor writes it.
-private final class BackendLeases: LeaseStorage {
-    private let backend: Backend
-
-    init(_ backend: Backend) {
-        self.backend = backend
-    }
-
-    func put(id: Int64, record: [UInt8]) {
-        backend.put(.lease, LeaseRecord.key(of: id), record)
-    }
-
-    func delete(id: Int64) {
-        backend.delete(.lease, LeaseRecord.key(of: id))
     }
 }

@@ -50,7 +50,7 @@ struct Restoration {
         return marks
     }
 
-    private static func mark(_ backend: Backend, _ key: [UInt8]) throws(BackendError) -> Int64? {
+    static func mark(_ backend: Backend, _ key: [UInt8]) throws(BackendError) -> Int64? {
         guard let bytes = try backend.get(.meta, key) else { return nil }
         guard let revision = bytes.withUnsafeBytes({ RevisionKey($0) }), revision.main <= HistoryCheck.largestRevision
         else {

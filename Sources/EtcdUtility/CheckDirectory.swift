@@ -2,6 +2,7 @@ import EtcdApplier
 import EtcdBackend
 import EtcdBolt
 import EtcdCommandLine
+import EtcdDataDirectory
 import EtcdDisk
 import EtcdJSONMapping
 import EtcdMembership
@@ -28,7 +29,8 @@ enum CheckDirectory {
         $0.argumentCount = 1
         $0.details = """
             Reads the data directory of a member of any version from 3.4 on, and changes nothing. Says whether log, snapshot and
-            database are whole and belong together, what they hold, and which versions of etcd can use them. Ends with 1 if
+            database are whole and belong together, whether the key index, the free pages and the leases that a start would
+            use agree with every record, what the directory holds, and which versions of etcd can use it. Ends with 1 if
             something is damaged.
             """
     }
@@ -50,7 +52,8 @@ struct DirectoryReport {
         let database = try DatabaseAccess.openReading(path, invocation)
         defer { database.close() }
         do {
-            try readDatabase(database)
+            let saved = SavedState(beside: "\(directory)/member/snap", on: POSIXDisk())
+            try readDatabase(database, saved)
         } catch {
             isWhole = false
             lines.append(("database", "damaged: \(error)"))
@@ -61,15 +64,21 @@ struct DirectoryReport {
         let disk = POSIXDisk()
         let path = "\(directory)/member/wal"
         do {
-            let records = try WriteAheadLog.validSnapshotEntries(disk: disk, directory: path)
-            let found = try SnapshotDirectory(disk: disk, path: "\(directory)/member/snap").loadNewest(among: records)
+            let found = try LogStart(
+                log: path, snapshots: SnapshotDirectory(disk: disk, path: "\(directory)/member/snap"))
             for damage in found.damaged { lines.append(("snapshot", "damaged, an older one is used: \(damage)")) }
-            let place = found.snapshot?.metadata
-            let start = place.map { WALSnapshot(index: $0.index, term: $0.term) } ?? WALSnapshot()
+            let start = found.place
             let contents = try WriteAheadLog.read(disk: disk, directory: path, at: start)
             lastIndex = contents.entries.last?.index ?? start.index
             demands = LogDemands(contents.entries)
-            lines.append(("snapshot", place.map { "whole, at index \($0.index)" } ?? "none yet"))
+            if let record = found.recordWithoutFile, found.damaged.isEmpty {
+                lines.append(("snapshot", "at index \(record.index), without a file, as etcd 3.8 leaves it"))
+            } else if found.recordWithoutFile?.index == start.index {
+                isWhole = false
+                lines.append(("snapshot", "damaged: the log does not lead on from an older one"))
+            } else {
+                lines.append(("snapshot", start.index > 0 ? "whole, at index \(start.index)" : "none yet"))
+            }
             let tail = contents.tornTail == nil ? "" : ", and an unfinished record, which the next start removes"
             lines.append(
                 (
@@ -87,7 +96,7 @@ struct DirectoryReport {
         }
     }
 
-    private mutating func readDatabase(_ database: Database) throws {
+    private mutating func readDatabase(_ database: Database, _ saved: SavedState) throws {
         let contents = try SnapshotFile.Contents(database)
         let transaction = try database.beginRead()
         defer { transaction.close() }
@@ -101,6 +110,15 @@ struct DirectoryReport {
                 "database",
                 "whole: \(contents.keys) keys at revision \(contents.revision), \(NumberText.size(contents.size)) of which "
                     + "\(share) % are in use, applied up to index \(applied)"
+            ))
+        let findings = OfflineCheck.findings(in: try Backend(reading: database, on: POSIXDisk()), saved: saved)
+        isWhole = isWhole && findings.isEmpty
+        lines.append(
+            (
+                "store",
+                findings.isEmpty
+                    ? "whole: index, free pages and leases agree with every record"
+                    : "damaged: \(findings.joined(separator: "; "))"
             ))
         for member in try members(transaction) { lines.append(("member", member)) }
         let format =
