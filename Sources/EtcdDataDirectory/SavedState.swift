@@ -27,7 +27,8 @@ package struct SavedState {
 
     /// Saves what is worth it. The database of `store` will not change until it is opened again.
     package func save(_ store: Store) throws {
-        guard store.backend.hasCommittedAll else { return }
+        // After damage the next start is to read everything, and not to forget it.
+        guard store.backend.hasCommittedAll, store.backend.damage.first == nil else { return }
         try freeList.save(store.backend.database)
         try index.save(store)
     }

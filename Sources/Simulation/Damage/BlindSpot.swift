@@ -60,8 +60,11 @@ enum BlindSpot {
                     continue
                 }
                 guard !damaged.segments.contains(where: { $0 > path }) else { return nil }
-                let isLast = record.range == records.last?.range
-                return isLast || after.dropFirst(first).allSatisfy { $0 == 0 } ? .endOfLog(kept: kept) : nil
+                let isLastEntry = !records.contains { $0.index != nil && $0.range.lowerBound > first }
+                let isUnwritten = after.indices.dropFirst(first).allSatisfy { place in
+                    after[place] == 0 || (isLastEntry && place < before.count && after[place] == before[place])
+                }
+                return isUnwritten ? .endOfLog(kept: kept) : nil
             }
         }
         return nil

@@ -70,6 +70,11 @@ final class SweepMember {
             disk: removal, randomNumber: { $0 / 2 }, unixMilliseconds: UInt64(now), waitingForLock: { _ in },
             raftLog: nil)
         surroundings.logOptions.segmentSize = 16 << 10
+        if style.isLarge {
+            surroundings.thresholds.store.savedIndex.leastKeys = 0
+            surroundings.thresholds.store.savedIndex.block = 256
+            surroundings.thresholds.store.savedFreeListBytes = 0
+        }
         do {
             let opened = try OpenedMember.open(configuration, surroundings, joining: joining)
             var pace = MemberLoop.Pace()
@@ -92,10 +97,7 @@ final class SweepMember {
                 for case .committed(let job, _) in process.events { process.loop.take(.committed(job, nil)) }
                 if let message = process.loop.lastAppend() { try write([.append(message)], process.opened) }
                 try process.opened.log.close()
-                let applier = process.loop.core.applier
-                try applier.backend.commitNow()
-                try applier.backend.leaveForNextOpening()
-                try process.loop.core.stateMachine.saveIndex(of: applier)
+                try process.loop.leaveForNextStart()
             } catch {
                 refusal = "\(error)"
             }
