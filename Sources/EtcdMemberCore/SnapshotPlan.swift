@@ -43,6 +43,9 @@ extension MemberCore {
         return SnapshotMetadata(confState: confState, index: appliedIndex, term: term)
     }
 
+    /// The index of the newest snapshot that was saved here or installed, or 0.
+    var savedSnapshotIndex: UInt64 { (try? log.snapshot().metadata.index) ?? 0 }
+
     /// `snapshot` is saved. Drops the entries far enough before it, except those that a member receiving a snapshot
     /// will need next.
     public func snapshotSaved(_ snapshot: Snapshot) {

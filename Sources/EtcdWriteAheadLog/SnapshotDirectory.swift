@@ -106,7 +106,15 @@ public struct SnapshotDirectory: Sendable {
     /// the Bolt files that came with leaders' snapshots stay too.
     @discardableResult
     public func purge(keeping kept: Int = keptSnapshots) throws(SnapshotError) -> [String] {
-        let removed = (try names().dropLast(kept) + (try databaseNames().dropLast(kept))).map { "\(path)/\($0)" }
+        try purge(keeping: kept, below: .max)
+    }
+
+    /// The same, but files of the snapshot at `index` and of later ones stay in any case: a start needs the one, and the others
+    /// are still to be recorded in the log or to be installed.
+    package func purge(keeping kept: Int, below index: UInt64) throws(SnapshotError) -> [String] {
+        let snapshots = try names().dropLast(kept).filter { SnapshotName($0)?.index ?? 0 < index }
+        let databases = try databaseNames().dropLast(kept).filter { Self.databaseIndex($0) ?? 0 < index }
+        let removed = (snapshots + databases).map { "\(path)/\($0)" }
         for file in removed { try onSnapshotDisk { () throws(DiskError) in try disk.remove(file) } }
         if !removed.isEmpty {
             try onSnapshotDisk { () throws(DiskError) in try disk.synchronizeDirectory(path) }

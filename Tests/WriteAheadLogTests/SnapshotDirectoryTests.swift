@@ -81,6 +81,16 @@ import Testing
         #expect(try disk.list("snap") == ["db"])
     }
 
+    @Test func filesThatAreStillNeededStayHoweverFewAreKept() throws {
+        for index: UInt64 in 1...4 {
+            try directory.save(snapshot(index))
+            _ = try disk.open(directory.databasePath(index: index), .create)
+        }
+        #expect(
+            try directory.purge(keeping: 1, below: 2)
+                == ["snap/0000000000000001-0000000000000001.snap", "snap/0000000000000001.snap.db"])
+    }
+
     @Test func whatAnEarlierRunHadNotFinishedIsRemoved() throws {
         try directory.save(snapshot(1))
         let unfinished = ["0000000000000001-0000000000000005.snap.tmp", "db.tmp", "db.tmp123", "tmp456"]

@@ -21,7 +21,8 @@ public final class BackendWork {
         case removeSentDatabases(below: UInt64)
         /// Defragments between the orders that follow.
         case defragment(Defragmentation)
-        case purge
+        /// Removes old files. The snapshot at this index is the newest that is both recorded in the log and in use.
+        case purge(snapshotIndex: UInt64)
     }
 
     /// What an order has come to so far, for its owner to measure.
@@ -102,13 +103,13 @@ public final class BackendWork {
             // The segment is made when it is needed then, and may find room by that time.
             do { try log.prepareNextSegment() } catch { reached(.postponed(.segment, error)) }
         case .defragment(let work): defragmentation = work
-        case .purge:
+        case .purge(let index):
             if kept.segments > 0 {
                 removing(reached) {
                     try WriteAheadLog.purge(disk: disk, directory: walDirectory, keeping: kept.segments)
                 }
             }
-            if kept.snapshots > 0 { removing(reached) { try snapshots.purge(keeping: kept.snapshots) } }
+            if kept.snapshots > 0 { removing(reached) { try snapshots.purge(keeping: kept.snapshots, below: index) } }
         }
     }
 

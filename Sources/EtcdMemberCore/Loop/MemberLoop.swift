@@ -286,7 +286,7 @@ public final class MemberLoop {
             case .leases:
                 pending.expiredLeases += core.attendToLeases(now: now)
                 pending.attendsToLeases = true
-            case .purge: pending.backendWork.append(.purge)
+            case .purge: pending.backendWork.append(.purge(snapshotIndex: core.savedSnapshotIndex))
             case .compaction: return
             }
         }
