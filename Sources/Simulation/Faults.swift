@@ -14,6 +14,10 @@ final class Faults {
         case brokenStop
         /// A database file is rewritten while its member is down.
         case offlineDefragmentation
+        /// Beside the run, a backup is made and restored.
+        case backup
+        /// Beside the run, a new cluster is forced from a copy of a member's directory.
+        case forcedNewCluster
         /// A machine loses power; what was not synchronised is lost in part.
         case powerLoss
         /// Power goes in the middle of one of the next calls to the disk.
@@ -104,6 +108,12 @@ final class Faults {
         case .offlineDefragmentation:
             machine.defragmentsOffline = true
             if random.one(in: 3) { stop(machine) { $0.kill() } } else { machine.process?.terminate() }
+        case .backup:
+            let drill = RecoveryDrill(world: world, random: random.fork())
+            machine.process?.send(.perform { drill.restoreBackup(of: $0) })
+        case .forcedNewCluster:
+            var drill = RecoveryDrill(world: world, random: random.fork())
+            drill.forceNewCluster(from: machine)
         case .powerLoss: stop(machine) { $0.losePower() }
         case .powerLossInCall: machine.disk.faults.powerLoss = 1 + random.below(30)
         case .powerLossOfAll: for machine in world.members { stop(machine) { $0.losePower() } }

@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdAuth
+import EtcdMVCC
 import EtcdRaftMessages
 import EtcdWireFormat
 
@@ -244,4 +245,16 @@ struct KeyValueModel {
     }
 
     static func text(_ bytes: [UInt8]) -> String { String(decoding: bytes, as: UTF8.self) }
+}
+
+extension Store {
+    /// All keys and values, as the model has them.
+    func contents() throws -> [String: String] {
+        var found: [String: String] = [:]
+        _ = try view().range(key: [0], end: [0]) { pair in
+            guard let view = try? KeyValueView(pair.encoded) else { return }
+            found[String(decoding: view.key, as: UTF8.self)] = String(decoding: view.value, as: UTF8.self)
+        }
+        return found
+    }
 }

@@ -397,16 +397,6 @@ final class MemberProcess {
 
     // MARK: What the end of a run looks at
 
-    /// All keys and values.
-    func contents() throws -> [String: String] {
-        var found: [String: String] = [:]
-        _ = try core.applier.store.view().range(key: [0], end: [0]) { pair in
-            guard let view = try? KeyValueView(pair.encoded) else { return }
-            found[String(decoding: view.key, as: UTF8.self)] = String(decoding: view.value, as: UTF8.self)
-        }
-        return found
-    }
-
     /// Commits what is pending, unless a commit is under way, and says whether it did.
     func commitAll() throws -> Bool {
         guard loop.isBackendIdle else { return false }

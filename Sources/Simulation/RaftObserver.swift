@@ -93,6 +93,10 @@ final class RaftObserver {
         recorder.check(
             consistent <= committed.count, "m\(machine): the database holds entry \(consistent), which is not committed"
         )
+        recorder.check(
+            consistent <= state.commit,
+            "m\(machine) has applied entry \(consistent), and does not know that it is committed")
+        log.revision = core.applier.store.currentRevision
         log.term = state.term
         log.durableTerm = state.term
         log.durableVote = state.vote
@@ -109,6 +113,9 @@ final class RaftObserver {
                 new.entry(index)?.term == term, "m\(machine) lost entry \(index) of term \(term) that was on its disk")
         }
     }
+
+    /// The revision that a member's database had at its last start.
+    func startedAt(_ machine: SimulatedMachine) -> Int64 { logs[machine.number]?.revision ?? 1 }
 
     func ended(_ machine: SimulatedMachine) {
         logs[machine.number]?.wasLeader = false

@@ -4,7 +4,7 @@ final class Recorder {
     enum Kind: UInt8, CaseIterable {
         case started, stopped, powerLost, paused, resumed, diskFailed, startFailed
         case stoppedInOrder, stoppedInCompaction, startedFromSavedIndex, startedFromSavedFreeList, storeChecked
-        case defragmentedOffline, compactionHashesCompared
+        case defragmentedOffline, backupRestored, newClusterForced, compactionHashesCompared
         case sent, delivered, dropped, connectionReset
         case logWritten, logSynchronized, backendCommitted, snapshotSaved, snapshotSent, snapshotInstalled
         case becameLeader, lostLeader, committed, applied, answered, readAnswered, failed

@@ -110,11 +110,11 @@ final class SimulatedMachine {
     }
 
     /// Runs `body`, which only looks at the disk, as if nothing were wrong with that.
-    func withoutFaults<Result>(_ body: () -> Result) -> Result {
+    func withoutFaults<Result>(_ body: () throws -> Result) rethrows -> Result {
         let faults = disk.faults
         disk.faults = MemoryDisk.Faults()
         defer { disk.faults = faults }
-        return body()
+        return try body()
     }
 
     /// Starts the member later.

@@ -135,7 +135,7 @@ public struct Simulation {
                 world.recorder.check(
                     process.core.applier.raisedAlarms == model.alarms.sorted(), "m\(machine.number) has other alarms")
                 world.recorder.check(
-                    try process.contents() == expected, "m\(machine.number) holds other keys than the model")
+                    try store.contents() == expected, "m\(machine.number) holds other keys than the model")
                 if try process.commitAll() { process.checkStore(when: "end") }
             } catch {
                 world.recorder.violate("m\(machine.number) cannot be read: \(error)")

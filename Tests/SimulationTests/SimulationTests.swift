@@ -45,7 +45,7 @@ import Testing
     @Test func orderlyStopsSaveWhatTheNextStartTakes() throws {
         var missing: Set = [
             "stoppedInOrder", "stoppedInCompaction", "startedFromSavedIndex", "startedFromSavedFreeList",
-            "defragmentedOffline", "storeChecked", "compactionHashesCompared",
+            "defragmentedOffline", "storeChecked", "compactionHashesCompared", "backupRestored", "newClusterForced",
         ]
         for seed in 1...20 as ClosedRange<UInt64> where !missing.isEmpty {
             let report = try Simulation(seed: seed).run()

@@ -32,7 +32,7 @@ final class SweepMember {
     }
 
     let disk = MemoryDisk()
-    let configuration: MemberConfiguration
+    var configuration: MemberConfiguration
     var joining: (cluster: RunningCluster, own: Member)?
     /// Why it did not start, or has ended.
     private(set) var refusal: String?

@@ -1,0 +1,103 @@
+import EtcdBackend
+import EtcdDataDirectory
+import EtcdDisk
+import EtcdMVCC
+import EtcdMemberCore
+import EtcdMembership
+
+/// What an operator does when a cluster is lost, rehearsed beside the run at any moment of it: a new cluster is made from one
+/// member's backup, or from its directory with `--force-new-cluster`. It must hold what the model had at some revision, no older than
+/// what that member had for certain, and hand the same to a member that joins.
+struct RecoveryDrill {
+    /// Later than any run ends, in milliseconds, so that requests get new ids.
+    private static let laterTime: Int64 = 10_000_000
+
+    unowned let world: World
+    var random: SimulationRandom
+
+    /// `etcdctl snapshot save`, and `etcdutl snapshot restore` on another machine.
+    func restoreBackup(of process: MemberProcess) {
+        let floor = process.core.applier.store.currentRevision
+        process.loop.afterNextCommit { [self] in
+            var backup: [UInt8] = []
+            do {
+                try process.machine.withoutFaults { try process.core.applier.backend.snapshot().write { backup += $0 } }
+            } catch {
+                return world.recorder.check(process.machine.powerIsLost, "a backup fails: \(error)")
+            }
+            var drill = self
+            drill.rehearse("a backup of m\(process.machine.number)", noting: .backupRestored, floor: floor) { member in
+                try member.disk.plant(backup, at: "backup", modifiedAt: nil)
+                var restoration = SnapshotRestoration(snapshot: "backup")
+                restoration.checksIntegrity = false
+                try restoration.restore(member.configuration, on: member.disk)
+            }
+        }
+    }
+
+    /// The directory is as a kill would leave it, or the member is down already. Operators take one of the first members: a later one
+    /// may be a learner, or have an empty log.
+    mutating func forceNewCluster(from machine: SimulatedMachine) {
+        guard machine.number < world.settings.members, !machine.powerIsLost,
+            let image = try? machine.withoutFaults({ try DirectoryImage(machine.disk) }),
+            !image.segments.isEmpty
+        else { return }
+        rehearse(
+            "a new cluster forced from m\(machine.number)", noting: .newClusterForced,
+            floor: world.observer.startedAt(machine)
+        ) { member in
+            try image.plant(on: member.disk)
+            member.configuration.forcesNewCluster = true
+        }
+    }
+
+    private mutating func rehearse(
+        _ what: String, noting kind: Recorder.Kind, floor: Int64, prepare: (SweepMember) throws -> Void
+    ) {
+        do {
+            let trial = try SweepTrial(
+                SweepMember.Style(isLarge: true), possible: [], at: Self.laterTime, random.fork())
+            let member = trial.member
+            try prepare(member)
+            do {
+                try trial.start()
+                try checkAgainstModel(trial, floor: floor)
+                member.configuration.forcesNewCluster = false
+                member.stop(random.pick(SweepMember.Stop.allCases), &random)
+                try trial.start()
+                try checkNewMember(trial)
+            } catch is SweepTrial.Refused {
+                throw SweepViolation(description: "it ends: \(member.refusal ?? "")")
+            }
+            world.recorder.note(kind, 0)
+        } catch {
+            world.recorder.violate("\(what) does not work: \(error)")
+        }
+    }
+
+    private func checkAgainstModel(_ trial: SweepTrial, floor: Int64) throws {
+        guard let core = trial.member.core else { throw SweepTrial.Refused() }
+        let (store, model) = (core.applier.store, world.observer.model)
+        let revision = store.currentRevision
+        try trial.require(
+            (floor...model.revision).contains(revision), "it is at revision \(revision), and had \(floor) before")
+        try trial.require(
+            try store.contents() == model.contents(at: revision), "it has other keys than the model at \(revision)")
+        try trial.require(
+            Array(core.applier.cluster.members.keys) == [core.settings.memberID], "it has other members than itself")
+    }
+
+    private func checkNewMember(_ trial: SweepTrial) throws {
+        let other = try trial.addMember()
+        other.start(at: trial.cluster.now)
+        let hasCaughtUp = trial.cluster.run {
+            other.isReady && other.core?.appliedIndex == trial.member.core?.appliedIndex
+        }
+        guard hasCaughtUp, let own = trial.member.core, let new = other.core else {
+            throw SweepViolation(description: "a new member does not catch up: \(other.refusal ?? "")")
+        }
+        try trial.require(
+            try own.applier.store.view().hashByRevision(0) == new.applier.store.view().hashByRevision(0),
+            "a new member gets other keys")
+    }
+}
