@@ -121,6 +121,25 @@ def test_directories_are_exchanged(cluster_with, kinds):
     assert_same_everywhere(cluster)
 
 
+def test_a_quorum_is_enough(cluster_with):
+    """Patroni's lock is a key with a time to live. It must expire and be taken while a member is dead, also for members that
+    have started since and never saw the dead one."""
+    cluster = cluster_with(OURS, OURS, OURS, **{"enable-v2": True})
+    dead = cluster.leader()
+    assert V2(dead).put("/lock", "first", ttl="1").status == 201
+    dead.kill()
+    for restarts in (False, True):
+        survivors = cluster.running()
+        if restarts:
+            cluster.kill_all()
+            cluster.each(lambda member: member.start(), survivors)
+        cluster.leader()
+        for member in survivors:
+            v2 = V2(member)
+            wait_until(lambda v2=v2: v2.get("/lock", quorum="true").status == 404, "the lock to expire")
+            assert v2.put("/lock", member.name, ttl="1", prevExist="false").status == 201
+
+
 def test_a_lone_directory_goes_there_and_back(member_with):
     """Ours takes up a directory of etcd 3.4 with its version-2 keys, restarts with it, and gives it back."""
     flags = ("--enable-v2", "--snapshot-count", "20")

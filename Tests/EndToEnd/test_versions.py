@@ -34,8 +34,8 @@ def test_the_last_member_of_a_new_cluster_comes_late(directory: Path, kind):
             member.launch("--enable-v2")
         first.wait_healthy()
         assert version(first)["etcdcluster"] == "3.0.0"
-        answer = V2(first).put("/x", "1")
-        assert answer.status == 500 and "may be of etcd 3.6 or newer" in answer.json()["cause"]
+        if kind not in NEWER:
+            assert V2(first).put("/early", "1").status == 201
         late.start()
         first.put("a", "1")
         assert late.get("a") == "1"

@@ -45,6 +45,8 @@ final class LoopTranscript {
     private var lines: [String] = []
     private var isWaiting = false
     private var hasEnded = false
+    /// The errands that were ordered and are not done.
+    private(set) var errands: [Errand] = []
     /// The orders of the current half of a turn.
     private var orders: [String] = []
 
@@ -86,6 +88,25 @@ final class LoopTranscript {
         }
         let text = actual.joined(separator: "\n\n")
         if text != script { Issue.record("the transcript is now:\n\(text)\n", sourceLocation: sourceLocation) }
+    }
+
+    /// Runs one step of a script, and returns the answers to clients in it.
+    @discardableResult
+    func play(_ commands: [String]) throws -> [String] {
+        for command in commands { try run(command.split(separator: " ").map(String.init)) }
+        if !hasEnded { try turn() }
+        defer { lines = [] }
+        let orders = lines.flatMap { $0.drop { $0 != " " }.dropFirst().split(separator: ", ") }
+        return orders.filter { $0.hasPrefix("answer") }.map(String.init)
+    }
+
+    /// Ends all open errands with what `outcome` says, and returns the answers to clients that follow.
+    @discardableResult
+    func finishErrands(_ outcome: (Errand.Work) -> Errand.Outcome) throws -> [String] {
+        let open = errands
+        errands = []
+        for errand in open { loop.finishErrand(errand.ticket, outcome(errand.work)) }
+        return try play([])
     }
 
     // MARK: What happens
@@ -309,7 +330,11 @@ final class LoopTranscript {
         for renewal in given.renewals {
             orders.append("answer \(names[renewal.ticket] ?? "") (\(renewal.outcome))")
         }
-        for body in given.callbacks { body() }
+        for errand in given.errands {
+            if case .ask(_, let question, _) = errand.work { orders.append("ask for \(question)") }
+        }
+        errands += given.errands
+        for body in given.replies + given.callbacks { body() }
         if given.stopsAsRemoved { orders.append("stop") }
         if let end = given.end { orders.append("end: \(end.what)") }
         if !given.asksVersions.isEmpty { events.append(.versions(given.asksVersions.map { _ in .server })) }

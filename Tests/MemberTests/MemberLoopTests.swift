@@ -75,7 +75,7 @@ import Testing
             """)
     }
 
-    /// A renewal comes back at once: the server asks the leader then, which alone counts leases down.
+    /// A renewal goes to the leader's peer port: the leader alone counts leases down.
     @Test func aFollowerAsksTheLeader() throws {
         try LoopTranscript(leader: "b").check(
             """
@@ -84,7 +84,7 @@ import Testing
             renew 7
             ----
             advance: propose to b, readIndex to b
-            settle: answer renew 7 (notPrimary)
+            settle: ask for renewal(lease: 7)
 
             b
             ----
@@ -183,7 +183,7 @@ import Testing
     }
 
     /// A leader that hears no quorum for an election timeout steps down. Its successor may know the lease.
-    @Test func readsAndRenewalsFailWithTheLeader() throws {
+    @Test func readsFailWithTheLeaderAndRenewalsWaitForTheNext() throws {
         try LoopTranscript().check(
             """
             read x
@@ -193,7 +193,7 @@ import Testing
 
             wait 2000
             ----
-            settle: answer read x (etcdserver: leader changed), answer renew 7 (notPrimary)
+            settle: answer read x (etcdserver: leader changed)
             """)
     }
 

@@ -11,6 +11,8 @@ public struct Renewal: Sendable {
         case client(origin: Int, ticket: UInt32)
         /// Another member, which has checked its client.
         case member(@Sendable (RenewalOutcome) -> Void)
+        /// The loop itself, which was forwarding the renewal when this member became the leader.
+        case forwarded(ticket: UInt64)
     }
 
     public var lease: Int64
@@ -31,7 +33,7 @@ public enum RenewalOutcome: Sendable {
     case renewed(ttl: Int64)
     /// The lease does not exist, or has run out.
     case gone
-    /// Another member counts the leases down; it is to be asked.
+    /// Another member counts the leases down. Clients never hear this: the loop asks that member for them.
     case notPrimary
     /// The client may not renew the lease.
     case refused(EtcdError)
@@ -45,6 +47,7 @@ public struct RenewalAnswer: Sendable {
     public var ticket: UInt32
     public var lease: Int64
     public var outcome: RenewalOutcome
+    package var wasForwarded = false
 }
 
 /// Renewals that are made, and answered once the log has forgotten the checkpoints recorded for their leases.
@@ -72,12 +75,15 @@ extension MemberLoop {
         wait(for: .renewals(renewals, deadline: now + core.settings.requestTimeout))
     }
 
-    /// Renews `lease` for another member, or for a client of this one that was sent here again.
+    /// Renews `lease` for another member.
     public func renew(_ lease: Int64, _ done: @escaping @Sendable (RenewalOutcome) -> Void) {
         guard core.isLeader else { return done(.notPrimary) }
-        wait(
-            for: .renewals(
-                [Renewal(lease: lease, caller: nil, reply: .member(done))], deadline: now + Self.applyTimeout))
+        renewAsLeader(lease, .member(done))
+    }
+
+    /// For a client whose permissions were checked before.
+    func renewAsLeader(_ lease: Int64, _ reply: Renewal.Reply) {
+        wait(for: .renewals([Renewal(lease: lease, caller: nil, reply: reply)], deadline: now + Self.applyTimeout))
     }
 
     /// It is known whether this member still leads.
@@ -148,9 +154,11 @@ extension MemberLoop {
     private func answer(_ renewal: Renewal, _ outcome: RenewalOutcome) {
         switch renewal.reply {
         case .client(let origin, let ticket):
+            if case .notPrimary = outcome { return forwardRenewal(of: renewal.lease, origin: origin, ticket: ticket) }
             pending.renewals.append(
                 RenewalAnswer(origin: origin, ticket: ticket, lease: renewal.lease, outcome: outcome))
         case .member(let body): pending.callbacks.append { body(outcome) }
+        case .forwarded(let ticket): finishErrand(ticket, .renewal(outcome))
         }
     }
 
@@ -224,7 +232,7 @@ extension MemberLoop {
         }
     }
 
-    private func refusal(_ check: () throws(EtcdError) -> Void) -> EtcdError? {
+    func refusal(_ check: () throws(EtcdError) -> Void) -> EtcdError? {
         guard core.applier.auth.state.isEnabled else { return nil }
         do throws(EtcdError) {
             try check()

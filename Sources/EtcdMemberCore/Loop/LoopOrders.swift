@@ -62,6 +62,9 @@ extension MemberLoop {
         public var renewals: [RenewalAnswer] = []
         /// To be called in order.
         public var callbacks: [() -> Void] = []
+        /// The replies to ``MemberRequest``s, to be called in order.
+        package var replies: [() -> Void] = []
+        package var errands: [Errand] = []
         /// Set once, when the member may serve clients.
         public var becomesReady = false
         /// Set when this member was removed from the cluster and is to stop.
@@ -101,6 +104,9 @@ public enum MemberNote {
     case movedLeader(from: UInt64, to: UInt64, EtcdError?)
     /// A leader that stops finds nobody to hand over to.
     case noSuccessor
+    /// This leader has promoted a learner, or has not.
+    case promotion(failure: MembershipChangeError?)
+    case hashCheck(HashCheckNote)
     case removed
     case disk(DiskNotice, hasFailed: Bool)
     /// The member ends for this reason once another member leads.

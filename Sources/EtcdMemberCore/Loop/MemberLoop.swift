@@ -15,7 +15,7 @@ import EtcdRaftMessages
 /// Synchronous, with one owner and no clock, thread or socket. The owner collects events and lets turns pass:
 ///
 ///     loop.wake(at: now)
-///     for event in events { loop.take(event) }
+///     for event in events { loop.take(event) }   // also requests, and errands that are done
 ///     carry out loop.advance()      // other members and the log, which work while this member goes on
 ///     carry out loop.settle()       // answers, and everything else that follows from what was applied
 ///     carry out loop.nextCommit()
@@ -70,6 +70,8 @@ public final class MemberLoop {
     package var pace: Pace
     /// Requests for the log that wait outside this loop; they count against the limit on waiting requests.
     public var requestsElsewhere = 0
+    /// The time in nanoseconds since 1970, by which version-2 keys expire while this member leads.
+    package var timeOfDay: () -> Int64 = { 0 }
     /// The time of the current turn, in milliseconds.
     public private(set) var now: Int64
     /// The same moment by the owner's finer clock. The loop only notes it with each request it proposes.
@@ -86,6 +88,13 @@ public final class MemberLoop {
     var requests = RequestQueue()
     var reads = ReadWaiters()
     var renewals = RenewalWaiters()
+    var errands = Errands()
+    var logged = LoggedRequests()
+    var leaseForwarding = LeaseForwarding()
+    var hashChecks: HashChecks
+    var storeV2: StoreV2Requests
+    /// Whether ``finish()`` has given the last orders.
+    private(set) var hasFinished = false
     var membership = MembershipCalls()
     var defragmentations = DefragmentationCalls()
     /// What waits for this member, whose disk has failed, to lead no more.
@@ -122,6 +131,8 @@ public final class MemberLoop {
             PublishedAttributes(name: configuration.name, clientURLs: configuration.advertiseClientURLs), now: now)
         firstElection = FirstElection(mayBeAdvanced: configuration.advancesFirstElection, startedAt: now)
         autoCompactor = AutoCompactor(configuration.autoCompaction)
+        hashChecks = HashChecks(configuration.corruptionChecks)
+        storeV2 = StoreV2Requests(isServed: configuration.v2.isEnabled)
     }
 
     // MARK: What comes in
@@ -171,8 +182,10 @@ public final class MemberLoop {
 
     /// Why no request for the log is taken now; nil when it is.
     public var refusesRequests: EtcdError? {
-        core.admission.refusal(waiting: waitingRequests + requestsElsewhere)
+        core.admission.refusal(waiting: waitingRequests + waitingOutsideQueue)
     }
+
+    private var waitingOutsideQueue: Int { requestsElsewhere + logged.count + storeV2.count }
 
     /// To be called when the core was asked for something outside a turn.
     public func asksForTurn() { wantsTurn = true }
@@ -186,11 +199,12 @@ public final class MemberLoop {
     public func advance() -> Dispatch {
         wantsTurn = false
         runTimers()
+        endDuePauses()
         stopIfRemoved()
         publication.proposeIfDue(core, now: now)
         pending.asksVersions = versions.question(core, now: now)
         requests.propose(
-            to: core, now: now, stamp: stamp, elsewhere: requestsElsewhere, uncommittedLimit: pace.uncommittedBytes,
+            to: core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, uncommittedLimit: pace.uncommittedBytes,
             &pending.answers)
         var output = core.process(now: now)
         if !hasBegun { begin() }
@@ -226,10 +240,13 @@ public final class MemberLoop {
         requests.answerRefused(core, now: now, &pending.answers)
         finishReads(output)
         finishRenewals(output)
+        finishLogged(output)
+        followStoreV2(output)
         noteDisk(output.diskNotices)
         if output.wantsCommit { schedule.want() }
         if versions.note(core, &pending.notes) { wantsTurn = true }
         pending.becomesReady = publication.becomesReady(core, after: output)
+        if pending.becomesReady { startHashChecks() }
         // What is called may ask the core for something.
         if !pending.callbacks.isEmpty { wantsTurn = true }
         swap(&pending.applied, &output)
@@ -262,7 +279,7 @@ public final class MemberLoop {
         if core.hasMoreToApply || wantsTurn { return 0 }
         return min(
             timers.deadline(compacts: core.applier.store.compactionPending), schedule.deadline(of: core),
-            membership.stopsAt ?? .max, deferral.deadline)
+            membership.stopsAt ?? .max, deferral.deadline, errands.deadline)
     }
 
     /// The only voter need not wait out an election timeout to find that nobody else leads.
@@ -284,6 +301,7 @@ public final class MemberLoop {
             case .leases:
                 pending.expiredLeases += core.attendToLeases(now: now)
                 pending.attendsToLeases = true
+                expireStoreV2Keys()
             case .purge: pending.backendWork.append(.purge)
             case .compaction: return
             }
@@ -302,6 +320,8 @@ public final class MemberLoop {
         pending.timedOutRequests += requests.expire(core, now: now, &pending.answers)
         expireReads()
         expireRenewals()
+        expireLogged()
+        tickStoreV2()
         guard core.leader != 0 else { return }
         let revision = autoCompactor.due(
             now: now, revision: core.applier.store.currentRevision, isLeader: core.isLeader)
@@ -355,7 +375,13 @@ public final class MemberLoop {
 
     /// The member stops: everything that waits is answered.
     public func finish() -> Orders {
+        defer { hasFinished = true }
         requests.end(&pending.answers)
+        // First what the end of an errand would set going.
+        endStoreV2()
+        endUnsentRenewals()
+        endErrands()
+        endLogged()
         endReads()
         endRenewals()
         endMembership()

@@ -69,6 +69,9 @@ extension MemberLoop {
         wait(for: .call(body, deadline: now + timeout))
     }
 
+    /// The same with the errors of a client's linearizable read, which the core gives up by itself.
+    func whenCurrent(_ body: @escaping (EtcdError?) -> Void) { wait(for: .call(body, deadline: .max)) }
+
     func finishReads(_ output: MemberCore.Output) {
         for token in output.readyReads { if let waiting = reads.take(token) { finish(waiting, nil) } }
         for (token, error) in output.failedReads { if let waiting = reads.take(token) { finish(waiting, error) } }

@@ -147,8 +147,7 @@ struct RequestQueue {
             switch outcome.reply {
             case .message(let message), .whenCompacted(_, let message): waiter.answer(.success(message), &answers)
             case .failure(let error): waiter.answer(.failure(error), &answers)
-            case .storeV2:
-                waiter.answer(.failure(EtcdError(.internal, "etcdserver: an answer of another kind")), &answers)
+            case .storeV2: waiter.answer(.failure(.answerOfAnotherKind), &answers)
             }
         }
         for id in output.patientRequests { proposed[id]?.deadline = .max }

@@ -5,14 +5,14 @@ import Glibc
 
 /// `/debug/vars`: variables of the process in the form of Go's package `expvar`.
 enum DebugVariables {
-    static func text(_ member: MemberThread) -> String {
+    static func text(_ status: EtcdRaft.Status) -> String {
         let arguments = withoutSecrets((try? ProcessArguments.read()) ?? []).map { JSONString.quoted($0) }.joined(
             separator: ",")
         var limit = rlimit()
         getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
         let lines = [
             "\"cmdline\": [\(arguments)]", "\"file_descriptor_limit\": \(limit.rlim_cur)",
-            "\"memstats\": {\(memory())}", "\"raft.status\": \(raft(member.core.raft.status))",
+            "\"memstats\": {\(memory())}", "\"raft.status\": \(raft(status))",
         ]
         return "{\n" + lines.joined(separator: ",\n") + "\n}\n"
     }

@@ -4,6 +4,7 @@ import EtcdConfiguration
 import EtcdJSONGateway
 import EtcdJSONMapping
 import EtcdLogOutput
+import EtcdMemberCore
 import EtcdMetrics
 import EtcdRPC
 import NIOCore
@@ -105,22 +106,22 @@ final class HTTPService: Sendable {
 
     private func variables(_ call: HTTPCall) {
         guard call.request.method == "GET" else { return call.respond(.methodNotAllowed("GET")) }
-        member.perform { [member] _ in
-            let text = DebugVariables.text(member)
-            call.respond(
-                HTTPResponse(
-                    status: 200, headers: [("Content-Type", "application/json; charset=utf-8")],
-                    body: Array(text.utf8)))
-        }
+        member.ask(
+            .raftStatus { status in
+                call.respond(
+                    HTTPResponse(
+                        status: 200, headers: [("Content-Type", "application/json; charset=utf-8")],
+                        body: Array(DebugVariables.text(status).utf8)))
+            })
     }
 
     private func version(_ call: HTTPCall) {
         guard call.request.method == "GET" else { return call.respond(.methodNotAllowed("GET")) }
-        member.perform { member in
-            call.respond(
-                HTTPResponse(
-                    status: 200, headers: [("Content-Type", "application/json")], body: member.versions))
-        }
+        member.ask(
+            .overview {
+                call.respond(
+                    HTTPResponse(status: 200, headers: [("Content-Type", "application/json")], body: $0.versions))
+            })
     }
 
     private func metrics(_ call: HTTPCall) {

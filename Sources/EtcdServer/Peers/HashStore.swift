@@ -16,15 +16,12 @@ import Synchronization
 final class HashStore: Sendable {
     /// The path under which a member answers with its hash at a revision.
     static let path = "/members/hashkv"
-    /// How many compactions' hashes are kept, as in etcd.
-    private static let keptLimit = 10
     /// How many compactions may wait to be hashed; each pins the store as it was. Compactions beyond that are not
     /// compared.
     private static let waitingLimit = 2
 
     private struct State {
-        /// In the order of their revisions.
-        var kept: [RevisionHash] = []
+        var kept = CompactionHashes()
         var waiting = 0
         /// The requested hashes that wait for the thread.
         var requested = 0
@@ -45,7 +42,7 @@ final class HashStore: Sendable {
     }
 
     /// The kept hashes of compactions, the newest first.
-    var compactions: [RevisionHash] { state.withLock { $0.kept.reversed() } }
+    var compactions: [RevisionHash] { state.withLock { $0.kept.newestFirst } }
 
     /// Hashes the store as `view` has it, before a compaction at `revision`.
     func noteCompaction(_ view: StoreView, at revision: Int64) {
@@ -61,9 +58,7 @@ final class HashStore: Sendable {
             state.withLock { state in
                 state.waiting -= 1
                 guard case .success(let hash?) = hash else { return }
-                let place = state.kept.firstIndex { $0.revision >= hash.revision } ?? state.kept.count
-                state.kept.insert(hash, at: place)
-                if state.kept.count > Self.keptLimit { state.kept.removeFirst() }
+                state.kept.keep(hash)
             }
             if case .failure(let error) = hash {
                 logger.warning("failed to hash before a compaction", metadata: ["error": .string("\(error)")])
@@ -102,8 +97,7 @@ final class HashStore: Sendable {
         let view = publisher.latest()
         request { [self] in
             // Looked up on this thread, after the compactions that were queued to be hashed before.
-            if revision > 0, var kept = state.withLock({ state in state.kept.first { $0.revision == revision } }) {
-                kept.currentRevision = view.currentRevision
+            if let kept = state.withLock({ $0.kept.hash(at: revision, currentRevision: view.currentRevision) }) {
                 return answer(.success(kept))
             }
             answer(Result { () throws(StoreError) in try self.hash(view, at: revision) })

@@ -1,9 +1,40 @@
 import EtcdAPI
+import EtcdMemberCore
 import EtcdWireFormat
 
-/// The messages by which members ask the leader for the time that a lease has left (`leasepb.LeaseInternalRequest` and
-/// `LeaseInternalResponse`). Each contains the client's message in field 1.
+/// The messages by which members ask the leader about leases. A renewal is the client's own message. A question for the time
+/// that is left and its answer (`leasepb.LeaseInternalRequest` and `LeaseInternalResponse`) contain the client's in field 1.
 enum LeaseInternal {
+    static let renewalPath = "/leases"
+    static let questionPath = "/leases/internal"
+
+    static func renewal(of lease: Int64) -> [UInt8] {
+        var writer = WireWriter()
+        writer.int64(1, lease)
+        return writer.bytes
+    }
+
+    /// The TTL in the answer to a renewal, in seconds; nil if `body` is not an answer to the renewal of `lease`.
+    static func renewedTTL(in body: [UInt8], of lease: Int64) -> Int64? {
+        body.withUnsafeBytes { bytes in
+            var reader = WireReader(bytes)
+            var id: Int64 = 0
+            var ttl: Int64 = 0
+            do throws(WireError) {
+                while let tag = try reader.next() {
+                    switch tag.field {
+                    case 2: id = try reader.int64(tag)
+                    case 3: ttl = try reader.int64(tag)
+                    default: try reader.skip(tag)
+                    }
+                }
+            } catch {
+                return nil
+            }
+            return id == lease ? ttl : nil
+        }
+    }
+
     static func request(lease: Int64, keys: Bool) -> [UInt8] {
         var inner = WireWriter()
         inner.int64(1, lease)

@@ -3,14 +3,14 @@ import EtcdMembership
 import EtcdPeerTransport
 import EtcdWireFormat
 
-/// How the leader answers the requests about leases that other members send with ``LeaseForwarder``.
+/// How the leader answers the requests about leases that other members forward.
 extension PeerService {
     /// Renews the lease that `call` names.
     func renewLease(_ call: PeerCall) {
         if refuseAllBut(["POST"], call) { return }
         guard let lease = Self.renewedLease(call.request.body) else { return Self.refuseUnreadable(call) }
-        member.perform { member in
-            member.loop.renew(lease) { outcome in
+        member.ask(
+            .renewForPeer(lease: lease) { outcome in
                 switch outcome {
                 case .renewed(let ttl):
                     // etcd leaves the header out.
@@ -22,16 +22,15 @@ extension PeerService {
                 case .notPrimary: call.respond(PeerResponse(status: 400, text: "not a primary lessor\n"))
                 case .refused, .failed: Self.respondLate(call)
                 }
-            }
-        }
+            })
     }
 
     /// Answers with the time that the lease in `call` has left.
     func leaseTimeToLive(_ call: PeerCall) {
         if refuseAllBut(["POST"], call) { return }
         guard let question = LeaseInternal.question(in: call.request.body) else { return Self.refuseUnreadable(call) }
-        member.perform { member in
-            member.timeToLive(of: question.lease, keys: question.keys) { answer in
+        member.ask(
+            .timeToLiveForPeer(lease: question.lease, keys: question.keys) { answer in
                 switch answer {
                 case .success(let found?):
                     Self.respond(call, LeaseInternal.response(lease: question.lease, found))
@@ -39,8 +38,7 @@ extension PeerService {
                 case .failure(.notPrimary): call.respond(PeerResponse(status: 400, text: "not a primary lessor\n"))
                 case .failure(.timedOut): Self.respondLate(call)
                 }
-            }
-        }
+            })
     }
 
     private static func renewedLease(_ body: [UInt8]) -> Int64? {

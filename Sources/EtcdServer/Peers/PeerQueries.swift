@@ -21,7 +21,7 @@ struct PeerQueries {
     }
 
     /// How long one question may take: etcd's timeout of a connection and an election.
-    private static let timeout = TimeAmount.seconds(2)
+    static let timeout = TimeAmount.seconds(2)
 
     private let peers: PeerTransport
     private let logger: Logger
@@ -48,9 +48,10 @@ struct PeerQueries {
         var etcdcluster: String?
     }
 
-    private func version(of member: Member) async -> Versions? {
+    /// The versions that `member` reports; nil if it does not answer.
+    func version(of member: Member, timeout: TimeAmount = Self.timeout) async -> Versions? {
         do {
-            let response = try await get("/version", at: member.peerURLs, timeout: Self.timeout)
+            let response = try await get("/version", at: member.peerURLs, timeout: timeout)
             let answer = try JSONDecoder().decode(VersionAnswer.self, from: Data(response.body))
             return Versions(
                 server: ClusterVersion(answer.etcdserver ?? ""), cluster: ClusterVersion(answer.etcdcluster ?? ""),

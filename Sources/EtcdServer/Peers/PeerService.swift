@@ -1,18 +1,21 @@
+import EtcdMemberCore
 import EtcdMembership
 import EtcdPeerTransport
+import Logging
 
 /// Answers what other members ask on the peer port, apart from Raft's traffic.
 ///
-/// This folder contains both sides of these requests: the senders, such as ``LeaseForwarder``, ``Promotion`` and
-/// ``CorruptionMonitor``, and the answers, as extensions of this class. Begin with ``answer(_:)``, which lists the
-/// requests by path.
+/// This folder contains both sides of these requests: the senders, ``ErrandRunner`` and ``PeerQueries``, and the answers, as
+/// extensions of this class. Begin with ``answer(_:)``, which lists the requests by path.
 final class PeerService: Sendable {
     let member: MemberThread
     private let batchers: RequestBatchers
     let status: MemberStatus
     let hashes: HashStore
+    let logger: Logger
 
-    init(member: MemberThread, batchers: RequestBatchers, status: MemberStatus, hashes: HashStore) {
+    init(member: MemberThread, batchers: RequestBatchers, status: MemberStatus, hashes: HashStore, logger: Logger) {
+        self.logger = logger
         self.member = member
         self.batchers = batchers
         self.status = status
@@ -25,8 +28,8 @@ final class PeerService: Sendable {
         case "/version": version(call)
         case "/members": members(call)
         case HashStore.path: hashKV(call)
-        case LeaseForwarder.renewalPath: renewLease(call)
-        case LeaseForwarder.questionPath: leaseTimeToLive(call)
+        case LeaseInternal.renewalPath: renewLease(call)
+        case LeaseInternal.questionPath: leaseTimeToLive(call)
         case let path where path.hasPrefix(Promotion.path): promote(call)
         case "/downgrade/enabled": downgradeEnabled(call)
         default: call.respond(PeerResponse(status: 404, text: "404 page not found\n"))
@@ -44,13 +47,14 @@ final class PeerService: Sendable {
 
     private func version(_ call: PeerCall) {
         if refuseAllBut(["GET", "HEAD"], call) { return }
-        member.perform { member in
-            call.respond(
-                PeerResponse(
-                    status: 200,
-                    headers: [("content-type", "application/json"), ("server", PeerQueries.Versions.ownProduct)],
-                    body: member.versions))
-        }
+        member.ask(
+            .overview { overview in
+                call.respond(
+                    PeerResponse(
+                        status: 200,
+                        headers: [("content-type", "application/json"), ("server", PeerQueries.Versions.ownProduct)],
+                        body: overview.versions))
+            })
     }
 
     /// Answers whether the cluster is being downgraded. New members ask this before they join.
@@ -60,13 +64,14 @@ final class PeerService: Sendable {
         batchers.readLinearizably { [member] view in
             switch view {
             case .success:
-                member.perform { member in
-                    let isEnabled = member.core.applier.cluster.downgradeTarget != nil
-                    call.respond(
-                        PeerResponse(
-                            status: 200, headers: headers + [("content-type", "text/plain")],
-                            body: Array("\(isEnabled)".utf8)))
-                }
+                member.ask(
+                    .overview { overview in
+                        let isEnabled = overview.cluster.downgradeTarget != nil
+                        call.respond(
+                            PeerResponse(
+                                status: 200, headers: headers + [("content-type", "text/plain")],
+                                body: Array("\(isEnabled)".utf8)))
+                    })
             case .failure(let error):
                 call.respond(
                     PeerResponse(status: 500, headers: headers, body: Array("failed linearized read: \(error)\n".utf8)))
@@ -76,13 +81,16 @@ final class PeerService: Sendable {
 
     private func members(_ call: PeerCall) {
         if refuseAllBut(["GET", "HEAD"], call) { return }
-        member.perform { member in
-            let cluster = member.core.applier.cluster
-            call.respond(
-                PeerResponse(
-                    status: 200,
-                    headers: [("content-type", "application/json"), ("x-etcd-cluster-id", Identity.text(cluster.id))],
-                    body: MemberJSON.encode(cluster.sortedMembers) + Array("\n".utf8)))
-        }
+        member.ask(
+            .overview { overview in
+                let cluster = overview.cluster
+                call.respond(
+                    PeerResponse(
+                        status: 200,
+                        headers: [
+                            ("content-type", "application/json"), ("x-etcd-cluster-id", Identity.text(cluster.id)),
+                        ],
+                        body: MemberJSON.encode(cluster.sortedMembers) + Array("\n".utf8)))
+            })
     }
 }

@@ -37,6 +37,16 @@ extension UnaryCall {
         eventLoop.execute { respond(encode()) }
     }
 
+    /// Answers with the error of `result`, or with its value, which `encode` encodes on the event loop. Any thread.
+    func reply<Value: Sendable>(
+        _ result: Result<Value, EtcdError>, encoding encode: @escaping @Sendable (Value) -> [UInt8]
+    ) {
+        switch result {
+        case .success(let value): eventLoop.execute { respond(encode(value)) }
+        case .failure(let error): reply(error)
+        }
+    }
+
     /// Answers with an error. Any thread.
     func reply(_ error: EtcdError) {
         eventLoop.execute { fail(Status(error)) }

@@ -9,12 +9,10 @@ import SwiftProtobuf
 final class ClusterService: Sendable {
     private let batchers: RequestBatchers
     private let member: MemberThread
-    private let promotion: Promotion
 
-    init(batchers: RequestBatchers, member: MemberThread, promotion: Promotion) {
+    init(batchers: RequestBatchers, member: MemberThread) {
         self.batchers = batchers
         self.member = member
-        self.promotion = promotion
     }
 
     var methods: [String: Method] {
@@ -32,19 +30,13 @@ final class ClusterService: Sendable {
             let request = try Etcdserverpb_MemberAddRequest(serializedBytes: message)
             let urls = try Self.peerURLs(request.peerUrls)
             let seconds = Int64(Clock.unixMilliseconds / 1_000)
-            member.perform { [self] member in
-                member.loop.change { core, now throws(MembershipChangeError) in
-                    try core.addMember(peerURLs: urls, isLearner: request.isLearner, unixSeconds: seconds, now: now)
-                } _: { [self] result in
-                    answer(call, result) { header, members in
-                        var response = Etcdserverpb_MemberAddResponse()
-                        response.header = header
-                        response.members = members
-                        // No other member has the same URLs.
-                        if let added = members.first(where: { $0.peerUrls == urls }) { response.member = added }
-                        return response
-                    }
-                }
+            change(.add(peerURLs: urls, isLearner: request.isLearner, unixSeconds: seconds), call) { header, members in
+                var response = Etcdserverpb_MemberAddResponse()
+                response.header = header
+                response.members = members
+                // No other member has the same URLs.
+                if let added = members.first(where: { $0.peerUrls == urls }) { response.member = added }
+                return response
             }
         }
     }
@@ -52,17 +44,11 @@ final class ClusterService: Sendable {
     private func remove(_ call: UnaryCall, _ message: [UInt8]) {
         call.answering {
             let request = try Etcdserverpb_MemberRemoveRequest(serializedBytes: message)
-            member.perform { [self] member in
-                member.loop.change { core, now throws(MembershipChangeError) in
-                    try core.removeMember(request.id, now: now)
-                } _: { [self] result in
-                    answer(call, result) { header, members in
-                        var response = Etcdserverpb_MemberRemoveResponse()
-                        response.header = header
-                        response.members = members
-                        return response
-                    }
-                }
+            change(.remove(request.id), call) { header, members in
+                var response = Etcdserverpb_MemberRemoveResponse()
+                response.header = header
+                response.members = members
+                return response
             }
         }
     }
@@ -72,17 +58,11 @@ final class ClusterService: Sendable {
             let request = try Etcdserverpb_MemberUpdateRequest(serializedBytes: message)
             // etcd accepts any text here, and its members stop at invalid URLs.
             let urls = try Self.peerURLs(request.peerUrls)
-            member.perform { [self] member in
-                member.loop.change { core, now in
-                    core.updateMember(request.id, peerURLs: urls, now: now)
-                } _: { [self] result in
-                    answer(call, result) { header, members in
-                        var response = Etcdserverpb_MemberUpdateResponse()
-                        response.header = header
-                        response.members = members
-                        return response
-                    }
-                }
+            change(.update(request.id, peerURLs: urls), call) { header, members in
+                var response = Etcdserverpb_MemberUpdateResponse()
+                response.header = header
+                response.members = members
+                return response
             }
         }
     }
@@ -90,13 +70,11 @@ final class ClusterService: Sendable {
     private func promote(_ call: UnaryCall, _ message: [UInt8]) {
         call.answering {
             let request = try Etcdserverpb_MemberPromoteRequest(serializedBytes: message)
-            Task { [self] in
-                answer(call, await promotion.promote(request.id)) { header, members in
-                    var response = Etcdserverpb_MemberPromoteResponse()
-                    response.header = header
-                    response.members = members
-                    return response
-                }
+            change(.promote(request.id), call) { header, members in
+                var response = Etcdserverpb_MemberPromoteResponse()
+                response.header = header
+                response.members = members
+                return response
             }
         }
     }
@@ -118,30 +96,32 @@ final class ClusterService: Sendable {
     }
 
     private func answerList(_ call: UnaryCall) {
-        member.perform { member in
-            var response = Etcdserverpb_MemberListResponse()
-            response.header = Self.header(member)
-            response.members = member.core.applier.cluster.sortedMembers.map { Etcdserverpb_Member($0) }
-            call.reply(response)
-        }
+        member.ask(
+            .overview { overview in
+                var response = Etcdserverpb_MemberListResponse()
+                response.header = Self.header(overview.header)
+                response.members = overview.cluster.sortedMembers.map { Etcdserverpb_Member($0) }
+                call.reply(response)
+            })
     }
 
-    private func answer<Response: SwiftProtobuf.Message & Sendable>(
-        _ call: UnaryCall, _ result: Result<[Member], MembershipChangeError>,
+    private func change<Response: SwiftProtobuf.Message & Sendable>(
+        _ change: MemberChange, _ call: UnaryCall,
         _ response: @escaping @Sendable (Etcdserverpb_ResponseHeader, [Etcdserverpb_Member]) -> Response
     ) {
-        switch result {
-        case .success(let members):
-            member.perform { member in
-                call.reply(response(Self.header(member), members.map { Etcdserverpb_Member($0) }))
-            }
-        case .failure(let error): call.reply(error.clientError)
-        }
+        member.ask(
+            .changeMembers(change) { result in
+                switch result {
+                case .success(let members):
+                    call.reply(response(Self.header(members.header), members.value.map { Etcdserverpb_Member($0) }))
+                case .failure(let error): call.reply(error.clientError)
+                }
+            })
     }
 
     /// etcd leaves the revision out of these headers: the list is not in the store.
-    private static func header(_ member: MemberThread) -> Etcdserverpb_ResponseHeader {
-        var header = member.header()
+    private static func header(_ header: ResponseHeader) -> Etcdserverpb_ResponseHeader {
+        var header = header
         header.revision = 0
         return Etcdserverpb_ResponseHeader(header)
     }

@@ -313,16 +313,16 @@ final class KeyValueService: Sendable {
             }
             handling(call) {
                 let caller = try authority.caller(of: call) ?? .nobody
-                member.perform { [self] member in
-                    let refusal = member.loop.refusal(of: caller, attachingTo: leases)
-                    call.eventLoop.execute { [self] in
-                        handling(call) {
-                            if let refusal { throw refusal }
-                            try propose(kind, request, cost: cost, call, answer: answer)
-                            batcher(call).flush()
+                member.ask(
+                    .checkAttaching(leases: leases, caller: caller) { [self] refusal in
+                        call.eventLoop.execute { [self] in
+                            handling(call) {
+                                if let refusal { throw refusal }
+                                try propose(kind, request, cost: cost, call, answer: answer)
+                                batcher(call).flush()
+                            }
                         }
-                    }
-                }
+                    })
             }
         }
     }

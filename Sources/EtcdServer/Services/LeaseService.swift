@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdApplier
 import EtcdAuth
 import EtcdLease
+import EtcdMemberCore
 import EtcdRPC
 import EtcdWireFormat
 import NIOCore
@@ -12,14 +13,9 @@ final class LeaseService: Sendable {
     private let batchers: RequestBatchers
     private let member: MemberThread
     private let status: MemberStatus
-    private let forwarder: LeaseForwarder
     private let requestLimit: Int
 
-    init(
-        batchers: RequestBatchers, member: MemberThread, status: MemberStatus, forwarder: LeaseForwarder,
-        requestLimit: Int
-    ) {
-        self.forwarder = forwarder
+    init(batchers: RequestBatchers, member: MemberThread, status: MemberStatus, requestLimit: Int) {
         self.batchers = batchers
         self.member = member
         self.status = status
@@ -61,81 +57,40 @@ final class LeaseService: Sendable {
             let request = try Etcdserverpb_LeaseTimeToLiveRequest(serializedBytes: message)
             let authority = batchers.authority
             let caller = request.keys && authority.isEnabled ? try authority.caller(of: call) ?? .nobody : nil
-            member.perform { [self] member in
-                if let caller, let refusal = member.loop.refusal(of: caller, readingKeysOf: [request.id]) {
-                    return call.reply(refusal)
-                }
-                member.timeToLive(of: request.id, keys: request.keys) { [self] answer in
-                    switch answer {
-                    case .success(let found): reply(call, request.id, found, caller)
-                    case .failure(.timedOut): call.reply(EtcdError.timeoutWaitAppliedIndex)
-                    case .failure(.notPrimary): askLeader(call, request, caller)
-                    }
-                }
-            }
+            member.ask(
+                .timeToLive(lease: request.id, keys: request.keys, caller: caller) { result in
+                    call.reply(result) { Self.timeToLiveResponse($0.header, lease: request.id, $0.value) }
+                })
         }
     }
 
-    private func askLeader(_ call: UnaryCall, _ request: Etcdserverpb_LeaseTimeToLiveRequest, _ caller: Caller?) {
-        Task {
-            switch await forwarder.timeToLive(of: request.id, keys: request.keys) {
-            case .success(let found): reply(call, request.id, found, caller)
-            case .failure(let error): call.reply(error)
-            }
-        }
-    }
-
-    /// Answers with `found`. A caller that asked for keys must be allowed to read every key in the answer: the leader
-    /// may know more keys than this member did when the request arrived.
-    private func reply(_ call: UnaryCall, _ lease: Int64, _ found: LeaseReport?, _ caller: Caller?) {
-        let authority = batchers.authority
-        member.perform { member in
-            do throws(EtcdError) {
-                if let caller {
-                    try authority.confirm(caller.revision)
-                    let state = authority.publisher.latest
-                    if !state.isRoot(caller) {
-                        try found?.forEachKey { key throws(EtcdError) in try state.check(caller, .read, key) }
-                    }
-                }
-            } catch {
-                return call.reply(error)
-            }
-            let header = member.header()
-            call.reply {
-                var writer = WireWriter()
-                header.encodeField(into: &writer)
-                writer.int64(2, lease)
-                // A lease that is gone is not an error: its time is minus one.
-                writer.int64(3, found?.remainingTTL ?? -1)
-                writer.int64(4, found?.grantedTTL ?? 0)
-                if let found { writer.bytes += found.encodedKeys.bytes }
-                return writer.bytes
-            }
-        }
+    private static func timeToLiveResponse(_ header: ResponseHeader, lease: Int64, _ found: LeaseReport?) -> [UInt8] {
+        var writer = WireWriter()
+        header.encodeField(into: &writer)
+        writer.int64(2, lease)
+        // A lease that is gone is not an error: its time is minus one.
+        writer.int64(3, found?.remainingTTL ?? -1)
+        writer.int64(4, found?.grantedTTL ?? 0)
+        if let found { writer.bytes += found.encodedKeys.bytes }
+        return writer.bytes
     }
 
     private func leases(_ call: UnaryCall, _ message: [UInt8]) {
         guard call.accepts(Etcdserverpb_LeaseLeasesRequest.self, message) else { return }
         let authority = batchers.authority
         let caller = authority.isEnabled ? try? authority.caller(of: call) : nil
-        member.perform { member in
-            let granted = member.core.applier.lessor.leases()
-            if let refusal = member.loop.refusal(of: caller ?? .nobody, readingKeysOf: granted) {
-                return call.reply(refusal)
-            }
-            let header = member.header()
-            call.reply {
-                var writer = WireWriter()
-                header.encodeField(into: &writer)
-                for id in granted {
-                    // `leases` (field 2), each a `LeaseStatus` with an id.
-                    writer.delimiter(2, length: WireSize.int64(1, id))
-                    writer.int64(1, id)
-                }
-                return writer.bytes
-            }
+        member.ask(.leases(caller: caller ?? .nobody) { call.reply($0, encoding: Self.leasesResponse) })
+    }
+
+    private static func leasesResponse(_ granted: WithHeader<[Int64]>) -> [UInt8] {
+        var writer = WireWriter()
+        granted.header.encodeField(into: &writer)
+        for id in granted.value {
+            // `leases` (field 2), each a `LeaseStatus` with an id.
+            writer.delimiter(2, length: WireSize.int64(1, id))
+            writer.int64(1, id)
         }
+        return writer.bytes
     }
 
     /// The answer to one renewal; a lease that is gone has no time to live.

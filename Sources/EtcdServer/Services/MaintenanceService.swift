@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdApplier
 import EtcdBackend
 import EtcdMVCC
+import EtcdMemberCore
 import EtcdMetrics
 import EtcdRPC
 import NIOCore
@@ -61,60 +62,57 @@ final class MaintenanceService: Sendable {
 
     private func status(_ call: UnaryCall, _ message: [UInt8]) {
         guard call.accepts(Etcdserverpb_StatusRequest.self, message) else { return }
-        let quota = self.quota
-        member.perform { member in
-            let core = member.core
-            var response = Etcdserverpb_StatusResponse()
-            response.header = Etcdserverpb_ResponseHeader(member.header())
-            response.version = EtcdVersion.server
-            member.noteSize()
-            response.dbSize = Int64(core.applier.backend.fileSize)
-            response.dbSizeInUse = Int64(core.applier.backend.sizeInUse)
-            response.dbSizeQuota = quota
-            response.leader = core.leader
-            response.raftIndex = core.committedIndex
-            response.raftTerm = core.term
-            response.raftAppliedIndex = core.appliedIndex
-            response.isLearner = core.applier.cluster.members[core.settings.memberID]?.isLearner ?? false
-            response.storageVersion = core.applier.toldStorageVersion.description
-            response.downgradeInfo = Etcdserverpb_DowngradeInfo()
-            if let target = core.applier.cluster.downgradeTarget {
-                response.downgradeInfo.enabled = true
-                response.downgradeInfo.targetVersion = target.description
-            }
-            if core.leader == 0 { response.errors.append(EtcdError.noLeader.message) }
-            for alarm in core.applier.raisedAlarms {
-                let name = alarm.kind == .noSpace ? "NOSPACE" : "CORRUPT"
-                // As Go's protobuf library writes the message, without fields that are zero.
-                let member = alarm.memberID == 0 ? "" : "memberID:\(alarm.memberID) "
-                response.errors.append("\(member)alarm:\(name) ")
-            }
-            call.reply(response)
+        member.ask(.overview { [quota] in call.reply(Self.statusResponse($0, quota: quota)) })
+    }
+
+    private static func statusResponse(_ overview: MemberOverview, quota: Int64) -> Etcdserverpb_StatusResponse {
+        var response = Etcdserverpb_StatusResponse()
+        response.header = Etcdserverpb_ResponseHeader(overview.header)
+        response.version = EtcdVersion.server
+        response.dbSize = Int64(overview.fileSize)
+        response.dbSizeInUse = Int64(overview.sizeInUse)
+        response.dbSizeQuota = quota
+        response.leader = overview.leader
+        response.raftIndex = overview.committedIndex
+        response.raftTerm = overview.header.raftTerm
+        response.raftAppliedIndex = overview.appliedIndex
+        response.isLearner = overview.cluster.members[overview.header.memberID]?.isLearner ?? false
+        response.storageVersion = overview.storageVersion.description
+        response.downgradeInfo = Etcdserverpb_DowngradeInfo()
+        if let target = overview.cluster.downgradeTarget {
+            response.downgradeInfo.enabled = true
+            response.downgradeInfo.targetVersion = target.description
         }
+        if overview.leader == 0 { response.errors.append(EtcdError.noLeader.message) }
+        for alarm in overview.alarms {
+            let name = alarm.kind == .noSpace ? "NOSPACE" : "CORRUPT"
+            // As Go's protobuf library writes the message, without fields that are zero.
+            let member = alarm.memberID == 0 ? "" : "memberID:\(alarm.memberID) "
+            response.errors.append("\(member)alarm:\(name) ")
+        }
+        return response
     }
 
     private func defragment(_ call: UnaryCall, _ message: [UInt8]) {
         guard call.accepts(Etcdserverpb_DefragmentRequest.self, message) else { return }
         let notice = notice
         notice.defragmentationBegins()
-        member.perform { member in
-            member.loop.defragment { error in
+        member.ask(
+            .defragment { error in
                 notice.defragmentationEnds()
                 // etcd's answer has no header.
                 if let error { call.reply(error) } else { call.reply(Etcdserverpb_DefragmentResponse()) }
-            }
-        }
+            })
     }
 
     private func moveLeader(_ call: UnaryCall, _ message: [UInt8]) {
         call.answering {
             let request = try Etcdserverpb_MoveLeaderRequest(serializedBytes: message)
-            member.perform { member in
-                member.loop.moveLeader(to: request.targetID) { error in
+            member.ask(
+                .moveLeader(to: request.targetID) { error in
                     // etcd's answer has no header.
                     if let error { call.reply(error) } else { call.reply(Etcdserverpb_MoveLeaderResponse()) }
-                }
-            }
+                })
         }
     }
 
@@ -122,45 +120,43 @@ final class MaintenanceService: Sendable {
         guard call.accepts(Etcdserverpb_HashRequest.self, message) else { return }
         let hashes = self.hashes
         let durations = metrics.store.hashes
-        member.perform { member in
-            member.loop.afterNextCommit {
-                let header = member.header()
-                let snapshot = Result { try member.core.applier.backend.snapshot() }
+        member.ask(
+            .database { copy in
                 hashes.request {
                     do {
                         var response = Etcdserverpb_HashResponse()
-                        response.header = Etcdserverpb_ResponseHeader(header)
+                        response.header = Etcdserverpb_ResponseHeader(copy.header)
                         let start = Clock.nanoseconds
-                        response.hash = try snapshot.get().hash()
+                        response.hash = try copy.snapshot.get().hash()
                         durations.observe(nanoseconds: Clock.nanoseconds - start)
                         call.reply(response)
                     } catch {
                         call.reply(EtcdError(.unknown, "\(error)"))
                     }
                 }
-            }
-        }
+            })
     }
 
     private func hashKV(_ call: UnaryCall, _ message: [UInt8]) {
         call.answering {
             let request = try Etcdserverpb_HashKVRequest(serializedBytes: message)
             let hashes = self.hashes
-            member.perform { member in
-                let header = member.header()
-                hashes.hash(at: request.revision) { result in
-                    switch result {
-                    case .success(let hash):
-                        var response = Etcdserverpb_HashKVResponse()
-                        response.header = Etcdserverpb_ResponseHeader(header)
-                        response.hash = hash.hash
-                        response.compactRevision = hash.compactRevision
-                        response.hashRevision = hash.revision
-                        call.reply(response)
-                    case .failure(let error): call.reply(EtcdError(error))
+            member.ask(
+                .overview { overview in
+                    let header = overview.header
+                    hashes.hash(at: request.revision) { result in
+                        switch result {
+                        case .success(let hash):
+                            var response = Etcdserverpb_HashKVResponse()
+                            response.header = Etcdserverpb_ResponseHeader(header)
+                            response.hash = hash.hash
+                            response.compactRevision = hash.compactRevision
+                            response.hashRevision = hash.revision
+                            call.reply(response)
+                        case .failure(let error): call.reply(EtcdError(error))
+                        }
                     }
-                }
-            }
+                })
         }
     }
 }

@@ -22,8 +22,6 @@ struct Services {
         var large: LargeReads
         var hashes: HashStore
         var watch: WatchThread
-        var leases: LeaseForwarder
-        var promotion: Promotion
         var passwords: PasswordPool
         var releases: PeerReleases
         var configuration: MemberConfiguration
@@ -49,8 +47,7 @@ struct Services {
             limits: .init(requestBytes: requestLimit, txnOperations: needs.configuration.maxTxnOperations),
             reads: needs.observation.reads, releases: needs.releases)
         let leases = LeaseService(
-            batchers: needs.batchers, member: needs.member, status: needs.status, forwarder: needs.leases,
-            requestLimit: requestLimit)
+            batchers: needs.batchers, member: needs.member, status: needs.status, requestLimit: requestLimit)
         let maintenance = MaintenanceService(
             batchers: needs.batchers, member: needs.member, status: needs.status,
             hashes: needs.hashes, quota: needs.configuration.quotaBackendBytes, requestLimit: requestLimit,
@@ -65,12 +62,12 @@ struct Services {
                 watch: needs.watch, publisher: needs.publisher, authority: needs.batchers.authority,
                 audit: needs.audit
             ).methods,
-            ClusterService(batchers: needs.batchers, member: needs.member, promotion: needs.promotion).methods,
+            ClusterService(batchers: needs.batchers, member: needs.member).methods,
             AuthService(
                 batchers: needs.batchers, status: needs.status, passwords: needs.passwords, releases: needs.releases,
                 requestLimit: requestLimit
             ).methods,
-            DowngradeService(batchers: needs.batchers, member: needs.member, status: needs.status).methods,
+            DowngradeService(member: needs.member).methods,
             LockService(waiting: waiting).methods,
             ElectionService(waiting: waiting).methods,
         ]

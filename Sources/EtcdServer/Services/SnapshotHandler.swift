@@ -2,6 +2,7 @@ import Crypto
 import EtcdAPI
 import EtcdAuth
 import EtcdBackend
+import EtcdMemberCore
 import EtcdMembership
 import EtcdMetrics
 import EtcdRPC
@@ -61,17 +62,14 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
             end(Status(.resourceExhausted, EtcdError.tooManyRequests.message))
             return
         }
-        member.perform { [self] member in
-            member.loop.afterNextCommit { [self] in
-                let snapshot = Result { try member.core.applier.backend.snapshot() }
-                // A file from before 3.6 does not say which version's layout it has.
-                let version = member.core.applier.storageVersion?.description ?? ""
+        member.ask(
+            .database { [self] copy in
+                let (snapshot, version) = (copy.snapshot, copy.storageVersion?.description ?? "")
                 // A slow client would hold one of the readers for long, so each snapshot has a thread of its own.
                 if !ServiceThread.detach("etcd-snapshot", { [self] in run(snapshot, version, place) }) {
                     end(Status(.resourceExhausted, "etcdserver: the system gives no thread for a snapshot"))
                 }
-            }
-        }
+            })
     }
 
     func halfClosed() {

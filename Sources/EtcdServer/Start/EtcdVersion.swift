@@ -1,3 +1,5 @@
+import EtcdMemberCore
+
 /// The version that this member tells.
 package enum EtcdVersion {
     /// The etcd version whose API this server has.
@@ -6,13 +8,12 @@ package enum EtcdVersion {
     package static let server = "3.7.1"
 }
 
-extension MemberThread {
+extension MemberOverview {
     /// The answer of `/version` on the client ports and on the peer ports.
     var versions: [UInt8] {
-        let applier = core.applier
-        let cluster = applier.cluster.version?.description ?? "not_decided"
+        let agreed = cluster.version?.description ?? "not_decided"
         return Array(
-            "{\"etcdserver\":\"\(EtcdVersion.server)\",\"etcdcluster\":\"\(cluster)\",\"storage\":\"\(applier.toldStorageVersion)\"}"
+            "{\"etcdserver\":\"\(EtcdVersion.server)\",\"etcdcluster\":\"\(agreed)\",\"storage\":\"\(storageVersion)\"}"
                 .utf8)
     }
 }

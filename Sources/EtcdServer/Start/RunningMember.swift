@@ -49,7 +49,6 @@ package final class RunningMember: @unchecked Sendable {
     let clients: Server
     private let http: HTTPService
     private let peers: PeerTransport
-    private let corruption: CorruptionMonitor
     private let notice: ServingNotice
     private let audit: AuditTrail?
 
@@ -97,7 +96,10 @@ package final class RunningMember: @unchecked Sendable {
         member.exporter?.start()
         for peer in opened.directory.firstPeers { member.peers.setPeer(peer.id, urls: peer.peerURLs) }
         let others = opened.core.applier.storedMembers.filter { $0.id != opened.memberID }
-        try await member.corruption.checkBeforeServing(others: others.map { ($0.id, $0.peerURLs) })
+        if configuration.corruptionChecks.initial {
+            let timeout = opened.core.settings.requestTimeout
+            try await member.parts.errands.checkBeforeServing(others: others, timeout: timeout)
+        }
         for socket in peerSockets {
             try await member.peers.accept(from: socket.take(), tls: tls.forPeers(socket.url))
         }
@@ -105,7 +107,6 @@ package final class RunningMember: @unchecked Sendable {
         try await listeners.serveMonitoring(member.clients, member.http, tls, logger: logger)
         await ready.wait()
         if isRemoved.load(ordering: .acquiring) { return member }
-        member.corruption.start()
         willServe()
         logger.info("ready to serve client requests")
         try await listeners.serve(member.clients, member.http, tls, logger: logger)
@@ -180,16 +181,21 @@ package final class RunningMember: @unchecked Sendable {
             Array(group.makeIterator()), authority: authority,
             needs: RequestBatchers.Needs(
                 member: member, status: status, memory: memory, stages: metrics.stages, slow: observation.slow))
+        let storeV2 = configuration.v2.isEnabled ? StoreV2Observation(metrics.storeV2) : nil
         http = HTTPService(
             batchers: batchers, member: member, status: status, metrics: metrics, settings: configuration.http,
             auth: authority.publisher,
-            v2: StoreV2Service(
-                configuration, member: member, status: status, large: large, metrics: metrics.storeV2),
+            v2: storeV2.map {
+                StoreV2Service(
+                    configuration, member: member, status: status, large: large, metrics: metrics.storeV2,
+                    observation: $0)
+            },
             audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup)
         let hashes = HashStore(
             hashers: hashers, publisher: publisher, logger: logger, metrics: metrics.store)
         self.hashes = hashes
-        let peerService = PeerService(member: member, batchers: batchers, status: status, hashes: hashes)
+        let peerService = PeerService(
+            member: member, batchers: batchers, status: status, hashes: hashes, logger: logger)
         peers = PeerTransport(
             group: group,
             settings: PeerTransport.Settings(
@@ -203,11 +209,6 @@ package final class RunningMember: @unchecked Sendable {
                 gone: { member.send(.loop(.gone($0))) },
                 snapshotReported: { member.send(.loop(.snapshotReported(to: $0, succeeded: $1))) },
                 removed: { member.send(.loop(.removedByPeers)) }, request: { peerService.answer($0) }))
-        let leases = LeaseForwarder(
-            member: member, peers: peers, requestTimeout: opened.core.settings.requestTimeout)
-        corruption = CorruptionMonitor(
-            configuration.corruptionChecks, hashes: hashes, member: member, peers: peers, status: status,
-            requestTimeout: opened.core.settings.requestTimeout, logger: logger)
         let releases = PeerReleases(peers, logger: logger)
         let leaders = LeaderRequirement(
             status: status, electionMilliseconds: Int64(configuration.electionMilliseconds))
@@ -215,8 +216,7 @@ package final class RunningMember: @unchecked Sendable {
             Services.Needs(
                 batchers: batchers, member: member, status: status, publisher: publisher,
                 large: large,
-                hashes: hashes, watch: watch, leases: leases,
-                promotion: Promotion(member: member, peers: peers), passwords: passwords, releases: releases,
+                hashes: hashes, watch: watch, passwords: passwords, releases: releases,
                 configuration: configuration, logger: logger,
                 observation: observation, audit: audit))
         notice = services.notice
@@ -231,11 +231,11 @@ package final class RunningMember: @unchecked Sendable {
         parts = MemberThread.Parts(
             loop: MemberLoop(opened.core, configuration, now: Clock.milliseconds), log: threads.log,
             backend: threads.backend, watch: watch, peers: peers, batchers: batchers, status: status, leaders: leaders,
-            leases: leases,
+            errands: ErrandRunner(peers: peers, hashes: hashes, status: status, logger: logger),
             hashes: hashes, metrics: metrics, slow: observation.slow,
             askVersions: { [peers] in await PeerQueries(peers, logger: logger).versions(of: $0).map { $0?.server } },
             releases: releases,
-            storeV2Readers: StoreV2Readers { [peers] in await PeerQueries(peers, logger: logger).versions(of: $0) },
+            storeV2: storeV2,
             logger: logger)
     }
 
@@ -249,17 +249,15 @@ package final class RunningMember: @unchecked Sendable {
 
     /// Hands the leadership over, stops serving, finishes what is under way, and closes the files.
     package func stop() async {
-        corruption.stop()
         notice.memberStops()
         await withCheckedContinuation { continuation in
-            threads.member.perform { $0.loop.handOver { continuation.resume() } }
+            threads.member.ask(.prepareToStop { continuation.resume(returning: $0) })
         }
         await close(within: Self.shutdownLimit, isLost: false)
     }
 
     /// Takes down what is left of a member that cannot go on. What it has not committed stays in the log.
     package func abandon() async {
-        corruption.stop()
         notice.memberStops()
         await close(within: .zero, isLost: true)
     }

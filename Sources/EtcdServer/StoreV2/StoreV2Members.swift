@@ -13,64 +13,60 @@ extension StoreV2Service {
         case "POST": add(call)
         case "DELETE":
             guard let id = memberID(rest, call) else { return }
-            change(call, id) { core, now throws(MembershipChangeError) in try core.removeMember(id, now: now) }
+            change(call, id, .remove(id))
         default:
             guard let id = memberID(rest, call), let urls = peerURLs(call) else { return }
-            change(call, id) { core, now in core.updateMember(id, peerURLs: urls, now: now) }
+            change(call, id, .update(id, peerURLs: urls))
         }
     }
 
     func machines(_ call: HTTPCall) {
         if refuseAllBut(["GET", "HEAD"], call) { return }
-        member.perform { member in
-            let urls = member.core.applier.cluster.sortedMembers.flatMap(\.clientURLs).sorted()
-            call.respond(HTTPResponse(status: 200, text: urls.joined(separator: ", ")))
-        }
+        member.ask(
+            .overview { overview in
+                let urls = overview.cluster.sortedMembers.flatMap(\.clientURLs).sorted()
+                call.respond(HTTPResponse(status: 200, text: urls.joined(separator: ", ")))
+            })
     }
 
     private func list(_ call: HTTPCall, _ rest: String) {
         guard rest.isEmpty || rest == "leader" else { return refuse(call, 404, "Not found") }
-        member.perform { [self] member in
-            let cluster = member.core.applier.cluster
-            if rest.isEmpty {
-                return json(call, 200, MembersText.list(cluster.sortedMembers.map(Self.entry)))
-            }
-            guard let leader = cluster.members[member.core.leader] else {
-                return refuse(call, 503, "During election")
-            }
-            json(call, 200, MembersText.one(Self.entry(leader)))
-        }
+        member.ask(
+            .overview { [self] overview in
+                let cluster = overview.cluster
+                if rest.isEmpty {
+                    return json(call, 200, MembersText.list(cluster.sortedMembers.map(Self.entry)))
+                }
+                guard let leader = cluster.members[overview.leader] else {
+                    return refuse(call, 503, "During election")
+                }
+                json(call, 200, MembersText.one(Self.entry(leader)))
+            })
     }
 
     private func add(_ call: HTTPCall) {
         guard let urls = peerURLs(call) else { return }
         let seconds = Int64(Clock.unixMilliseconds / 1_000)
-        member.perform { [self] member in
-            if refuseForAuth(call, member) { return }
-            member.loop.change { core, now throws(MembershipChangeError) in
-                try core.addMember(peerURLs: urls, isLearner: false, unixSeconds: seconds, now: now)
-            } _: { [self] result in
+        member.ask(
+            .changeMembersAnonymously(.add(peerURLs: urls, isLearner: false, unixSeconds: seconds)) { [self] result in
                 switch result {
+                case nil: refuseForAuth(call)
                 case .success(let members):
                     // No other member has the same.
-                    guard let added = members.first(where: { $0.peerURLs == urls }) else { return failed(call) }
+                    guard let added = members.value.first(where: { $0.peerURLs == urls }) else { return failed(call) }
                     json(call, 201, MembersText.one(Self.entry(added)))
                 case .failure(.refused(let refusal)) where refusal == .idExists || refusal == .peerURLExists:
                     refuse(call, 409, "\(refusal)")
                 case .failure: failed(call)
                 }
-            }
-        }
+            })
     }
 
-    private func change(
-        _ call: HTTPCall, _ id: UInt64,
-        _ propose: @escaping @Sendable (MemberCore, _ now: Int64) throws(MembershipChangeError) -> UInt64
-    ) {
-        member.perform { [self] member in
-            if refuseForAuth(call, member) { return }
-            member.loop.change(propose) { [self] result in
+    private func change(_ call: HTTPCall, _ id: UInt64, _ change: MemberChange) {
+        member.ask(
+            .changeMembersAnonymously(change) { [self] result in
                 switch result {
+                case nil: refuseForAuth(call)
                 case .success: json(call, 204, [])
                 case .failure(.refused(.peerURLExists)): refuse(call, 409, "\(Cluster.Refusal.peerURLExists)")
                 case .failure(.refused(.idRemoved)) where call.request.method == "DELETE":
@@ -78,8 +74,7 @@ extension StoreV2Service {
                 case .failure(.refused(.idNotFound)): refuse(call, 404, "No such member: \(Identity.text(id))")
                 case .failure: failed(call)
                 }
-            }
-        }
+            })
     }
 
     // MARK: Parts
@@ -157,15 +152,12 @@ extension StoreV2Service {
 
     /// Nobody has a name here, so where the cluster asks for one, by either version's users, its members are changed in
     /// another way.
-    private func refuseForAuth(_ call: HTTPCall, _ member: MemberThread) -> Bool {
-        let applier = member.core.applier
-        guard applier.auth.state.isEnabled || applier.keyTree.asksForUsers else { return false }
+    private func refuseForAuth(_ call: HTTPCall) {
         // The only answer about members in which etcd does not name the cluster.
         call.respond(
             HTTPResponse(
                 status: 401, headers: [("content-type", "application/json")],
                 body: MembersText.message("Insufficient credentials")))
-        return true
     }
 
     private func failed(_ call: HTTPCall) { refuse(call, 500, "Internal Server Error") }

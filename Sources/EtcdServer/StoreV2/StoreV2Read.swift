@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdMemberCore
 import EtcdRPC
 import EtcdStoreV2
 import NIOCore
@@ -50,7 +51,7 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
     func writable() { writeNext() }
     func cancelled() { end() }
 
-    private func answer(_ result: Result<StoreV2Event, StoreV2Error>, _ place: StoreV2Service.Place) {
+    private func answer(_ result: Result<StoreV2Event, StoreV2Error>, _ place: LogPosition) {
         guard !isOver else { return }
         switch result {
         case .success(let event):

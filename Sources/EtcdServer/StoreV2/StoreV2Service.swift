@@ -9,8 +9,8 @@ import EtcdStoreV2
 /// The version-2 API over plain HTTP (`--enable-v2`), as etcd 3.4 serves it: keys, members, machines and statistics. There
 /// is no `/v2/auth`, so version-2 keys have no users. Where etcd 3.4 has switched its users on, nobody is let in.
 ///
-/// This folder contains the paths of the API, and ``StoreV2Desk`` on the member's thread, which proposes their writes. The tree
-/// itself is in `EtcdStoreV2`.
+/// This folder contains the paths of the API. The member's loop carries their requests out, and the tree itself is in
+/// `EtcdStoreV2`.
 final class StoreV2Service: Sendable {
     let member: MemberThread
     let status: MemberStatus
@@ -18,23 +18,22 @@ final class StoreV2Service: Sendable {
     /// Where long answers are made.
     let large: LargeReads
     let metrics: StoreV2Metrics
+    let observation: StoreV2Observation
 
     static let keysPath = "/v2/keys"
     static let membersPath = "/v2/members"
     static let clusterHeader = "x-etcd-cluster-id"
 
-    /// A service of the member called `name`; nil unless the API is switched on.
-    init?(
+    init(
         _ configuration: MemberConfiguration, member: MemberThread, status: MemberStatus, large: LargeReads,
-        metrics: StoreV2Metrics
+        metrics: StoreV2Metrics, observation: StoreV2Observation
     ) {
-        guard configuration.v2.isEnabled else { return nil }
+        self.observation = observation
         self.metrics = metrics
         self.member = member
         self.status = status
         self.large = large
         name = configuration.name
-        member.perform { $0.storeV2.countMessages() }
     }
 
     /// Whether a request to `path` is this service's to answer.
@@ -115,7 +114,7 @@ final class StoreV2Service: Sendable {
     /// Calls `body`, on the member's thread or at once on the caller's, with what comes of a request that does not wait.
     func outcome(
         of parsed: KeysRequest, method: String,
-        _ then: @escaping @Sendable (Result<StoreV2Event, StoreV2Error>, Place) -> Void
+        _ then: @escaping @Sendable (Result<StoreV2Event, StoreV2Error>, LogPosition) -> Void
     ) {
         var request = parsed.request
         let isQuorumRead = parsed.kind == .logged && method == "GET"
@@ -123,7 +122,7 @@ final class StoreV2Service: Sendable {
         if parsed.kind == .read || isQuorumRead {
             metrics.reads[request.recursive ? "getRecursive" : "get"].add()
         }
-        let body: @Sendable (Result<StoreV2Event, StoreV2Error>, Place) -> Void = { result, place in
+        let body: @Sendable (Result<StoreV2Event, StoreV2Error>, LogPosition) -> Void = { result, place in
             if case .failure(let error) = result {
                 counted.ended(at: Clock.nanoseconds, failure: error.code.status)
             } else {
@@ -132,48 +131,24 @@ final class StoreV2Service: Sendable {
             then(result, place)
         }
         guard parsed.kind == .logged else {
-            return member.perform { [request] member in
-                body(Result { () throws(StoreV2Error) in try member.storeV2.read(request) }, Place(member))
-            }
+            return member.ask(.readStoreV2(request) { body($0.result, $0.position) })
         }
         request.id = status.nextRequestID()
         // As much as the entry takes, but for a few bytes.
         let bytes = request.path.count + request.value.count + request.previousValue.count
         guard status.pendingBytes.load(ordering: .relaxed) < RequestBatchers.pendingByteLimit else {
-            return body(.failure(StoreV2Error(EtcdError.tooManyRequests)), Place())
+            return body(.failure(StoreV2Error(EtcdError.tooManyRequests)), LogPosition())
         }
         status.pendingBytes.add(bytes, ordering: .relaxed)
-        member.perform { [request, status] member in
-            member.storeV2.propose(request) { result in
+        member.ask(
+            .proposeStoreV2(request) { [status] outcome in
                 status.pendingBytes.subtract(bytes, ordering: .relaxed)
-                body(result, Place(member))
-            }
-        }
-    }
-
-    /// What the headers of an answer say of the log.
-    struct Place: Sendable {
-        var index: UInt64 = 0
-        var term: UInt64 = 0
-
-        /// Of a request that is refused before the log is asked.
-        init() {}
-
-        init(_ member: MemberThread) {
-            index = member.core.committedIndex
-            term = member.core.term
-        }
-
-        func headers(storeIndex: UInt64, clusterID: UInt64) -> [(name: String, value: String)] {
-            [
-                ("content-type", "application/json"), (StoreV2Service.clusterHeader, Identity.text(clusterID)),
-                ("x-etcd-index", "\(storeIndex)"), ("x-raft-index", "\(index)"), ("x-raft-term", "\(term)"),
-            ]
-        }
+                body(outcome.result, outcome.position)
+            })
     }
 
     private func answer(
-        _ call: HTTPCall, _ result: Result<StoreV2Event, StoreV2Error>, _ place: Place, hidesNodes: Bool
+        _ call: HTTPCall, _ result: Result<StoreV2Event, StoreV2Error>, _ place: LogPosition, hidesNodes: Bool
     ) {
         let clusterID = status.clusterID
         call.eventLoop.execute { [self] in
@@ -257,5 +232,15 @@ final class StoreV2Service: Sendable {
                 text += "%" + (digits.count < 2 ? "0" : "") + digits
             }
         }
+    }
+}
+
+extension LogPosition {
+    /// The headers of an answer about keys.
+    func headers(storeIndex: UInt64, clusterID: UInt64) -> [(name: String, value: String)] {
+        [
+            ("content-type", "application/json"), (StoreV2Service.clusterHeader, Identity.text(clusterID)),
+            ("x-etcd-index", "\(storeIndex)"), ("x-raft-index", "\(committedIndex)"), ("x-raft-term", "\(term)"),
+        ]
     }
 }

@@ -1,3 +1,4 @@
+import EtcdMemberCore
 import EtcdRPC
 import EtcdStoreV2
 
@@ -5,27 +6,27 @@ import EtcdStoreV2
 extension StoreV2Service {
     func storeStatistics(_ call: HTTPCall) {
         if refuseAllBut(["GET"], call) { return }
-        member.perform { Self.respond(call, KeysText.statistics($0.core.applier.keyTree)) }
+        member.ask(.statisticsOfStoreV2 { Self.respond(call, $0) })
     }
 
     func selfStatistics(_ call: HTTPCall) {
         if refuseAllBut(["GET"], call) { return }
-        member.perform { [name] member in
-            if let body = member.storeV2.ownStatistics(name: name) { Self.respond(call, body) }
-        }
+        Self.respond(call, observation.ownStatistics(name: name, id: status.memberID))
     }
 
     func leaderStatistics(_ call: HTTPCall) {
         if refuseAllBut(["GET"], call) { return }
-        member.perform { member in
-            guard let body = member.storeV2.followerStatistics() else {
-                return call.respond(
-                    HTTPResponse(
-                        status: 403, headers: [("content-type", "application/json")],
-                        body: MembersText.message("not current leader")))
-            }
-            Self.respond(call, body)
-        }
+        member.ask(
+            .overview { [observation] overview in
+                let members = Array(overview.cluster.members.keys)
+                guard let body = observation.followerStatistics(of: overview.header.memberID, members) else {
+                    return call.respond(
+                        HTTPResponse(
+                            status: 403, headers: [("content-type", "application/json")],
+                            body: MembersText.message("not current leader")))
+                }
+                Self.respond(call, body)
+            })
     }
 
     private static func respond(_ call: HTTPCall, _ body: [UInt8]) {

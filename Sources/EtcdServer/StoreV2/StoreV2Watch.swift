@@ -1,3 +1,4 @@
+import EtcdMemberCore
 import EtcdMembership
 import EtcdRPC
 import EtcdStoreV2
@@ -5,8 +6,8 @@ import NIOCore
 
 /// A request that waits for a change of a version-2 key, or with `stream` for one after the other.
 ///
-/// Belongs to the connection's event loop, but for what it hears on the member's thread and passes on.
-final class StoreV2Watch: HTTPStreamHandler, StoreV2Watcher, @unchecked Sendable {
+/// Belongs to the connection's event loop.
+final class StoreV2Watch: HTTPStreamHandler, @unchecked Sendable {
     /// A stream whose client leaves this many bytes unread is ended: etcd ends one that is a hundred events behind.
     private static let unreadLimit = 4 << 20
 
@@ -33,7 +34,7 @@ final class StoreV2Watch: HTTPStreamHandler, StoreV2Watcher, @unchecked Sendable
     func ended() {
         guard !hasBegun else { return }
         hasBegun = true
-        member.perform { [self] member in start(member) }
+        member.ask(.watchStoreV2(request) { [self] update in call.eventLoop.execute { [self] in take(update) } })
     }
 
     func cancelled() {
@@ -41,50 +42,26 @@ final class StoreV2Watch: HTTPStreamHandler, StoreV2Watcher, @unchecked Sendable
         stopWatching()
     }
 
-    // MARK: On the member's thread
-
-    private func start(_ member: MemberThread) {
-        do throws(StoreV2Error) {
-            let place = StoreV2Service.Place(member)
-            let headers = place.headers(
-                storeIndex: member.core.applier.keyTree.index, clusterID: status.clusterID)
-            let id = try member.storeV2.watch(request, self) {
-                call.eventLoop.execute { [self] in
-                    if !isOver { call.begin(status: 200, headers: headers) }
-                }
-            }
-            guard let id else { return }
-            call.eventLoop.execute { [self] in
-                watcher = id
-                if isOver { stopWatching() }
-            }
-        } catch {
+    private func take(_ update: StoreV2WatchUpdate) {
+        if case .began(let id, _, _) = update { watcher = id }
+        guard !isOver else { return stopWatching() }
+        switch update {
+        case .refused(let error):
+            isOver = true
             let refusal = StoreV2Service.refusal(error, clusterID: status.clusterID)
-            call.eventLoop.execute { [self] in
-                if isOver { return }
-                isOver = true
-                call.begin(status: refusal.status, headers: refusal.headers)
-                call.write(refusal.body)
-                call.end()
-            }
-        }
-    }
-
-    func happened(_ message: StoreV2Message) {
-        call.eventLoop.execute { [self] in
-            guard !isOver else { return }
+            call.begin(status: refusal.status, headers: refusal.headers)
+            call.write(refusal.body)
+            call.end()
+        case .began(_, let storeIndex, let position):
+            call.begin(status: 200, headers: position.headers(storeIndex: storeIndex, clusterID: status.clusterID))
+        case .changed(let change):
             // As etcd ends a wait that takes too long: the client asks again, from the index that it has.
             if memory.isUsedUp { return finish() }
-            call.write(message.line)
+            call.write(change.line(now: Clock.unixNanoseconds))
             if !request.stream || call.pendingBytes > Self.unreadLimit { finish() }
+        case .ended: finish()
         }
     }
-
-    func abandoned() {
-        call.eventLoop.execute { [self] in finish() }
-    }
-
-    // MARK: On the event loop
 
     private func finish() {
         guard !isOver else { return }
@@ -96,6 +73,6 @@ final class StoreV2Watch: HTTPStreamHandler, StoreV2Watcher, @unchecked Sendable
     private func stopWatching() {
         guard let id = watcher else { return }
         watcher = nil
-        member.perform { $0.storeV2.endWatch(id) }
+        member.ask(.endWatchStoreV2(id))
     }
 }

@@ -31,7 +31,7 @@ final class DiskFailure: Sendable {
             }
         logger.error("\(what); giving up leadership before stopping", metadata: ["error": .string("\(error)")])
         let done = Mailbox<Void>()
-        member.perform { $0.loop.diskFailed { done.send(()) } }
+        member.ask(.diskFailed { done.send($0) })
         var taken: [Void] = []
         done.receive(into: &taken, until: Clock.milliseconds + patience)
         end.report(what, error)

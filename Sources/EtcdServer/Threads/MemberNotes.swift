@@ -49,6 +49,11 @@ extension MemberThread {
             logger.warning(
                 "the leader's process has ended", metadata: ["leader": .string(Identity.text(leader))])
         case .refusedMembershipChange, .movesLeader, .movedLeader, .noSuccessor, .removed: logCluster(note)
+        case .promotion(nil): running.metrics.server.learnerPromotions.add()
+        case .promotion(let failure?): running.metrics.server.failedLearnerPromotions[failure.clientError.message].add()
+        case .hashCheck(let note):
+            HashCheckLog(logger: logger, memberID: running.status.memberID, timeout: core.settings.requestTimeout)
+                .write(note)
         case .disk(let notice, let hasFailed): log(notice, hasFailed: hasFailed)
         case .givesUp(let reason):
             logger.error(

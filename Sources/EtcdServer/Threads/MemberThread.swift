@@ -21,8 +21,9 @@ final class MemberThread: @unchecked Sendable {
         case loop(MemberLoop.Event)
         /// Raft's messages from another member.
         case received(ReceivedMessages)
-        /// Something rare that needs the loop.
-        case perform(@Sendable (MemberThread) -> Void)
+        /// These two are large, and every event would be as large without a box.
+        indirect case request(MemberRequest)
+        indirect case errandDone(ticket: UInt64, Errand.Outcome)
         case stop
         /// Stop without finishing anything: another thread of the member cannot go on.
         case abandon
@@ -38,14 +39,14 @@ final class MemberThread: @unchecked Sendable {
         var batchers: RequestBatchers
         var status: MemberStatus
         var leaders: LeaderRequirement
-        var leases: LeaseForwarder
+        var errands: ErrandRunner
         var hashes: HashStore
         var metrics: MemberMetrics
         var slow: SlowRequests
         /// Asks members for the versions of their servers; nil for a member that does not answer.
         var askVersions: @Sendable ([Member]) async -> [ClusterVersion?]
         var releases: PeerReleases
-        var storeV2Readers: StoreV2Readers
+        var storeV2: StoreV2Observation?
         var logger: Logger
     }
 
@@ -66,8 +67,8 @@ final class MemberThread: @unchecked Sendable {
     private var isOpen = false
     /// Whether the member cannot go on.
     private var isLost = false
-    private(set) lazy var storeV2 = StoreV2Desk(
-        self, readers: running.storeV2Readers, metrics: running.metrics.storeV2)
+    /// Taken from ``parts``, since every turn looks at it.
+    private var storeV2: StoreV2Observation?
     private lazy var observation = MemberObservation(running.metrics, memberID: running.status.memberID)
 
     /// - Parameters:
@@ -99,23 +100,24 @@ final class MemberThread: @unchecked Sendable {
         mailbox.leave(dueAt: isLost ? 0 : loop.deadline)
     }
 
-    /// Runs `body` on this thread, soon.
-    func perform(_ body: @escaping @Sendable (MemberThread) -> Void) { mailbox.send(.perform(body)) }
+    /// Hands `request` to the loop. Its reply is called within a turn, so it must not wait for anything.
+    func ask(_ request: MemberRequest) { mailbox.send(.request(request)) }
 
     /// Starts the thread.
     func start(_ parts: sending Parts) -> ServiceThread {
+        storeV2 = parts.storeV2
         self.parts = parts
         return ServiceThread("etcd-member") { [self] in run() }
     }
 
-    // MARK: What closures on this thread use
+    // MARK: What the turns use
 
     var running: Parts {
         guard let parts else { invariantFailure("the member's thread runs before it was started") }
         return parts
     }
 
-    var loop: MemberLoop {
+    private var loop: MemberLoop {
         guard let parts else { invariantFailure("the member's thread runs before it was started") }
         return parts.loop
     }
@@ -124,15 +126,8 @@ final class MemberThread: @unchecked Sendable {
 
     var logger: Logger { running.logger }
 
-    /// A header at the store's revision.
-    func header() -> ResponseHeader {
-        ResponseHeader(
-            clusterID: running.status.clusterID, memberID: running.status.memberID,
-            revision: core.applier.store.currentRevision, raftTerm: core.term)
-    }
-
     /// Notes the size of the backend file where other threads look for it.
-    func noteSize() {
+    private func noteSize() {
         let backend = core.applier.backend
         running.status.databaseBytes.store(backend.fileSize, ordering: .relaxed)
         running.status.databaseBytesInUse.store(backend.sizeInUse, ordering: .relaxed)
@@ -144,6 +139,7 @@ final class MemberThread: @unchecked Sendable {
     private func run() {
         core.applyObserver = ApplyObservation(running.metrics.server, running.slow)
         core.peerActiveSince = { [peers = running.peers] in peers.activeSince($0) }
+        loop.timeOfDay = { Clock.unixNanoseconds }
         connectToMembers()
         observation.noteKnownPeers(core.applier.cluster)
         var events: [Event] = []
@@ -170,13 +166,17 @@ final class MemberThread: @unchecked Sendable {
     private func handle(_ event: Event) -> Bool {
         switch event {
         case .loop(let event):
-            if case .unreachable(let peer) = event { storeV2.countLost(to: peer) }
+            if case .unreachable(let peer) = event { storeV2?.countLost(to: peer) }
             loop.take(event)
         case .received(let received):
-            storeV2.countReceived(received.messages)
+            storeV2?.countReceived(received.messages)
             loop.take(.messages(received.messages))
             received.taken()
-        case .perform(let body): body(self)
+        case .request(let request):
+            // The metrics agree with the sizes that a client was told.
+            if case .overview = request { noteSize() }
+            loop.take(request: request)
+        case .errandDone(let ticket, let outcome): loop.finishErrand(ticket, outcome)
         case .stop: return false
         case .abandon:
             isLost = true
@@ -193,7 +193,6 @@ final class MemberThread: @unchecked Sendable {
 
     private func turn(since start: Int64, compacts: Bool = true) {
         running.releases.look(core, now: loop.now)
-        loop.requestsElsewhere = storeV2.waitingRequests
         let dispatch = loop.advance()
         // Before anything of this turn is told to anybody.
         running.status.readsAtOnce.store(dispatch.end == nil && core.readsAtOnce, ordering: .sequentiallyConsistent)
@@ -208,7 +207,7 @@ final class MemberThread: @unchecked Sendable {
     /// What comes later in a turn may depend on what came before it: other machines and the log's disk work from here on.
     private func carryOut(_ dispatch: MemberLoop.Dispatch) {
         if !dispatch.messages.isEmpty { running.peers.send(dispatch.messages) }
-        storeV2.countSent(dispatch.messages)
+        storeV2?.countSent(dispatch.messages, leader: core.leader)
         for (message, database) in dispatch.snapshots { running.peers.sendSnapshot(message, database) }
         if let end = dispatch.end { return lose(end) }
         for message in dispatch.appends { running.log.send(.append(message)) }
@@ -229,13 +228,14 @@ final class MemberThread: @unchecked Sendable {
             // The watchers' thread is to have them alone, and so to be the one that frees them.
             running.watch.post(orders.applied.takeCommits(), view: core.applier.store.publisher.latest())
         }
+        storeV2?.showCounts(of: core.applier.keyTree)
         answer(orders, turnStart: turnStart)
-        storeV2.follow(orders)
         for body in orders.callbacks { body() }
         if orders.becomesReady { ready() }
         if orders.stopsAsRemoved { removed() }
         if let end = orders.end { return lose(end) }
         askVersions(of: orders.asksVersions)
+        for errand in orders.errands { start(errand) }
     }
 
     private func giveBackendWork(_ orders: MemberLoop.Orders) {
@@ -318,32 +318,17 @@ final class MemberThread: @unchecked Sendable {
             }
         }
         if !orders.renewals.isEmpty { answer(orders.renewals) }
+        for reply in orders.replies { reply() }
     }
 
     private func answer(_ renewals: [RenewalAnswer]) {
-        let header = header()
+        let header = loop.header
         var answers: [Int: [RenewalAnswer]] = [:]
         for renewal in renewals {
-            switch renewal.outcome {
-            case .notPrimary: forward(renewal)
-            case .renewed:
-                running.metrics.leases.renewed.add()
-                answers[renewal.origin, default: []].append(renewal)
-            case .gone, .refused, .failed: answers[renewal.origin, default: []].append(renewal)
-            }
+            if case .renewed = renewal.outcome, !renewal.wasForwarded { running.metrics.leases.renewed.add() }
+            answers[renewal.origin, default: []].append(renewal)
         }
         for (origin, batch) in answers { running.batchers[origin].deliver(batch, header) }
-    }
-
-    private func forward(_ renewal: RenewalAnswer) {
-        running.leases.renew(renewal.lease) { [self] outcome in
-            perform { member in
-                var renewal = renewal
-                renewal.outcome = outcome
-                if case .notPrimary = outcome { return member.forward(renewal) }
-                member.running.batchers[renewal.origin].deliver([renewal], member.header())
-            }
-        }
     }
 
     // MARK: Duties
@@ -359,6 +344,12 @@ final class MemberThread: @unchecked Sendable {
     private func askVersions(of members: [Member]) {
         guard !members.isEmpty else { return }
         Task { [self, ask = running.askVersions] in send(.loop(.versions(await ask(members)))) }
+    }
+
+    private func start(_ errand: Errand) {
+        Task { [self, runner = running.errands] in
+            send(.errandDone(ticket: errand.ticket, await runner.run(errand.work)))
+        }
     }
 
     // MARK: The end
@@ -377,6 +368,5 @@ final class MemberThread: @unchecked Sendable {
         let orders = loop.finish()
         answer(orders, turnStart: Clock.nanoseconds)
         for body in orders.callbacks { body() }
-        storeV2.end()
     }
 }

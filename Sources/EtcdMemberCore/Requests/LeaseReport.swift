@@ -1,22 +1,21 @@
 import EtcdAPI
 import EtcdLease
-import EtcdMemberCore
 import EtcdWireFormat
 
 /// What a client learns about a lease: its times, and its keys in no particular order, as in etcd.
 ///
 /// The keys are encoded when they are collected. Answers to clients and to members both have them in field 5. A lease
 /// may have a million keys, and each further look at them would be a million waits for memory.
-struct LeaseReport: Sendable {
+package struct LeaseReport: Sendable {
     private static let keyField = 5
 
-    var grantedTTL: Int64 = 0
-    var remainingTTL: Int64 = 0
+    package var grantedTTL: Int64 = 0
+    package var remainingTTL: Int64 = 0
     /// Fields of an answer, one for each key.
-    private(set) var encodedKeys = WireWriter()
+    package private(set) var encodedKeys = WireWriter()
 
     /// A report without times and keys.
-    init() {}
+    package init() {}
 
     init(_ times: LeaseTimeToLive, keys: LeasedKeys?) {
         grantedTTL = times.grantedTTL
@@ -24,25 +23,14 @@ struct LeaseReport: Sendable {
         keys?.forEachUnordered { append(key: $0) }
     }
 
-    mutating func append(key: UnsafeRawBufferPointer) { encodedKeys.alwaysBytes(Self.keyField, key) }
+    package mutating func append(key: UnsafeRawBufferPointer) { encodedKeys.alwaysBytes(Self.keyField, key) }
 
     /// Calls `body` with each key until it throws.
-    func forEachKey(_ body: ([UInt8]) throws(EtcdError) -> Void) throws(EtcdError) {
+    package func forEachKey(_ body: ([UInt8]) throws(EtcdError) -> Void) throws(EtcdError) {
         try encodedKeys.bytes.span.withUnsafeBytes { (bytes) throws(EtcdError) in
             var reader = WireReader(bytes)
             // This type wrote the bytes itself, so they can always be read.
             while let tag = try? reader.next(), let key = try? reader.byteArray(tag) { try body(key) }
-        }
-    }
-}
-
-extension MemberThread {
-    /// Calls `done` with what this leader knows about a lease; nil if the lease does not exist.
-    func timeToLive(
-        of lease: Int64, keys: Bool, _ done: @escaping @Sendable (Result<LeaseReport?, LeaseQuestionFailure>) -> Void
-    ) {
-        loop.timeToLive(of: lease, keys: keys) { answer in
-            done(answer.map { found in found.map { LeaseReport($0.times, keys: $0.keys) } })
         }
     }
 }

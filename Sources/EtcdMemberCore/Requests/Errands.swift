@@ -1,0 +1,102 @@
+import EtcdMVCC
+import EtcdMembership
+
+/// Work that the loop cannot do itself, because it needs the network or takes long. The owner does it elsewhere and reports
+/// back exactly once, with ``MemberLoop/finishErrand(_:_:)``.
+package struct Errand: Sendable {
+    package enum Work: Sendable {
+        /// Ask another member over its peer port, for at most `timeout` milliseconds at each of its URLs.
+        case ask(Member, Question, timeout: Int64)
+        /// Hash the published view at its revision.
+        case hashStore
+        /// Look up this member's ``CompactionHashes``.
+        case listCompactionHashes
+    }
+
+    package enum Question: Sendable {
+        case renewal(lease: Int64)
+        case timeToLive(lease: Int64, keys: Bool)
+        case promotion(UInt64)
+        case hash(revision: Int64)
+        /// Whether its server can apply an entry with a write of the version-2 API.
+        case readsStoreV2
+    }
+
+    package enum Outcome: Sendable {
+        /// There was no answer, or none that says anything.
+        case failed
+        case renewal(RenewalOutcome)
+        /// Nil if there is no such lease.
+        case timeToLive(LeaseReport?)
+        case promotion(Result<[Member], MembershipChangeError>)
+        case peerHash(MemberHash)
+        case readsStoreV2(Bool)
+        case ownHash(RevisionHash)
+        /// The newest first.
+        case compactionHashes([RevisionHash])
+    }
+
+    package var ticket: UInt64
+    package var work: Work
+}
+
+/// What goes on when an errand is done, or when a pause is over.
+struct Errands {
+    fileprivate var waiting: [UInt64: (Errand.Outcome) -> Void] = [:]
+    fileprivate var lastTicket: UInt64 = 0
+    /// In the order of their ends.
+    fileprivate var pauses: [(end: Int64, then: () -> Void)] = []
+    /// Set when the member stops: nothing is tried again.
+    fileprivate(set) var isClosed = false
+
+    /// When the next pause ends.
+    var deadline: Int64 { pauses.isEmpty ? .max : pauses[0].end }
+
+    /// The ticket under which `then` waits.
+    mutating func add(_ then: @escaping (Errand.Outcome) -> Void) -> UInt64 {
+        lastTicket += 1
+        waiting[lastTicket] = then
+        return lastTicket
+    }
+}
+
+extension MemberLoop {
+    /// The errand with `ticket` is done. Counts as an event.
+    package func finishErrand(_ ticket: UInt64, _ outcome: Errand.Outcome) {
+        guard let then = errands.waiting.removeValue(forKey: ticket) else { return }
+        then(outcome)
+    }
+
+    func order(_ work: Errand.Work, then: @escaping (Errand.Outcome) -> Void) {
+        if errands.isClosed { return then(.failed) }
+        pending.errands.append(Errand(ticket: errands.add(then), work: work))
+    }
+
+    /// Calls `then` in the first turn after `milliseconds`, or when the member stops.
+    func pause(_ milliseconds: Int64, then: @escaping () -> Void) {
+        if errands.isClosed { return then() }
+        let end = now + milliseconds
+        let place = errands.pauses.lastIndex { $0.end <= end }.map { $0 + 1 } ?? 0
+        errands.pauses.insert((end, then), at: place)
+    }
+
+    func endDuePauses() {
+        guard now >= errands.deadline else { return }
+        let due = Array(errands.pauses.prefix { $0.end <= now })
+        errands.pauses.removeFirst(due.count)
+        for pause in due { pause.then() }
+    }
+
+    /// The member stops: all errands have failed.
+    func endErrands() {
+        let open = errands
+        errands = Errands()
+        errands.isClosed = true
+        pending.errands = []
+        for (_, then) in open.waiting.sorted(by: { $0.key < $1.key }) { then(.failed) }
+        for pause in open.pauses { pause.then() }
+    }
+
+    /// The cluster's members but for this one, in ascending order of their ids.
+    var otherMembers: [Member] { core.applier.cluster.sortedMembers.filter { $0.id != core.settings.memberID } }
+}

@@ -1,0 +1,39 @@
+import EtcdAPI
+import EtcdMembership
+
+/// Something that only the leader can do. It is tried with whoever leads, this member or another, until an attempt decides it
+/// or the client's request has timed out.
+struct Forwarding<Decision> {
+    /// Gets the result of an attempt; nil if it decides nothing.
+    typealias Attempted = (Decision?) -> Void
+
+    /// After this time no attempt begins, but the first.
+    var deadline: Int64
+    /// Between two attempts, in milliseconds.
+    var pause: Int64
+    /// How long one attempt at another member may take, in milliseconds.
+    var attemptTimeout = Int64.max
+    var question: Errand.Question
+    /// What another member's answer decides.
+    var read: (Errand.Outcome) -> Decision?
+    /// The attempt if this member leads.
+    var here: (@escaping Attempted) -> Void
+}
+
+extension MemberLoop {
+    func forward<Decision>(_ work: Forwarding<Decision>, _ done: @escaping (Result<Decision, EtcdError>) -> Void) {
+        if errands.isClosed { return done(.failure(.stopped)) }
+        let leader = core.applier.cluster.members[core.leader].flatMap { $0.peerURLs.isEmpty ? nil : $0 }
+        let isLed = core.isLeader || leader != nil
+        let attempted: Forwarding<Decision>.Attempted = { [unowned self] decision in
+            if let decision { return done(.success(decision)) }
+            pause(work.pause) { [unowned self] in
+                if now < work.deadline { forward(work, done) } else { done(.failure(isLed ? .timeout : .noLeader)) }
+            }
+        }
+        if core.isLeader { return work.here(attempted) }
+        guard let leader else { return attempted(nil) }
+        let timeout = min(work.attemptTimeout, max(1, work.deadline - now))
+        order(.ask(leader, work.question, timeout: timeout)) { attempted(work.read($0)) }
+    }
+}

@@ -1,0 +1,152 @@
+import EtcdAPI
+import EtcdApplier
+import EtcdAuth
+import EtcdBackend
+import EtcdMembership
+import EtcdRaft
+import EtcdStoreV2
+
+/// Everything that can be asked of a ``MemberLoop`` besides what comes in batches: proposals, reads and renewals.
+///
+/// A request carries its reply. The loop decides what the reply gets and hands the call to its owner in
+/// ``MemberLoop/Orders/replies``. Replies see only values, so whoever asks can encode and send, but not reach into the loop.
+package enum MemberRequest: Sendable {
+    /// Called once, by the loop's owner.
+    package typealias Reply<Value> = @Sendable (Value) -> Void
+    package typealias Members = Result<WithHeader<[Member]>, MembershipChangeError>
+
+    /// What this member knows of itself and its cluster.
+    case overview(Reply<MemberOverview>)
+    case raftStatus(Reply<EtcdRaft.Status>)
+    /// The store's file with everything that is applied by now.
+    case database(Reply<DatabaseCopy>)
+    case defragment(Reply<EtcdError?>)
+
+    case changeMembers(MemberChange, Reply<Members>)
+    /// For a client that cannot name a user. The reply is nil where the cluster has users, of either version of the API.
+    case changeMembersAnonymously(MemberChange, Reply<Members?>)
+    case moveLeader(to: UInt64, Reply<EtcdError?>)
+    /// The reply is the encoded response.
+    case downgrade(DowngradeAction, Reply<Result<[UInt8], EtcdError>>)
+
+    /// The report is nil if there is no such lease. `caller` is nil unless keys are asked for and permissions checked.
+    case timeToLive(lease: Int64, keys: Bool, caller: Caller?, Reply<Result<WithHeader<LeaseReport?>, EtcdError>>)
+    case leases(caller: Caller, Reply<Result<WithHeader<[Int64]>, EtcdError>>)
+    /// The reply says why `caller` may not attach keys to these leases; nil when it may.
+    case checkAttaching(leases: Set<Int64>, caller: Caller, Reply<EtcdError?>)
+
+    /// What other members forward to the leader. None of it is forwarded again.
+    case renewForPeer(lease: Int64, Reply<RenewalOutcome>)
+    case timeToLiveForPeer(lease: Int64, keys: Bool, Reply<Result<LeaseReport?, LeaseQuestionFailure>>)
+    case promoteForPeer(UInt64, Reply<Result<[Member], MembershipChangeError>>)
+
+    /// Reads this member's version-2 store.
+    case readStoreV2(StoreV2Request, Reply<StoreV2Outcome>)
+    /// Sends a version-2 request, whose id is new, through the log.
+    case proposeStoreV2(StoreV2Request, Reply<StoreV2Outcome>)
+    /// This reply is called again and again.
+    case watchStoreV2(StoreV2Request, Reply<StoreV2WatchUpdate>)
+    case endWatchStoreV2(UInt64)
+    /// The reply is the text of `/v2/stats/store`.
+    case statisticsOfStoreV2(Reply<[UInt8]>)
+
+    /// The member is about to stop. The reply comes when another member leads, or none can.
+    case prepareToStop(Reply<Void>)
+    /// The disk has failed. The reply comes when this member leads no more, or no other can.
+    case diskFailed(Reply<Void>)
+}
+
+/// A result, and the header of the response that carries it.
+package struct WithHeader<Value: Sendable>: Sendable {
+    package var header: ResponseHeader
+    package var value: Value
+}
+
+/// A member at one moment.
+package struct MemberOverview: Sendable {
+    package var header: ResponseHeader
+    package var cluster: Cluster
+    /// The leader's id, or 0.
+    package var leader: UInt64
+    package var committedIndex: UInt64
+    package var appliedIndex: UInt64
+    /// As etcd reports it.
+    package var storageVersion: ClusterVersion
+    package var fileSize: Int
+    package var sizeInUse: Int
+    package var alarms: [Alarm]
+}
+
+/// The store's file at a commit.
+package struct DatabaseCopy: Sendable {
+    package var header: ResponseHeader
+    package var snapshot: Result<BackendSnapshot, any Error>
+    /// Nil for a file from before 3.6, which does not say which version's layout it has.
+    package var storageVersion: ClusterVersion?
+}
+
+extension MemberLoop {
+    /// Takes a request, as ``take(_:)`` takes an event.
+    package func take(request: MemberRequest) {
+        switch request {
+        case .overview(let reply): answer(reply, overview)
+        case .raftStatus(let reply): answer(reply, core.raft.status)
+        case .database(let reply): afterNextCommit { [unowned self] in answer(reply, databaseCopy()) }
+        case .defragment(let reply): defragment(answering(reply))
+        case .changeMembers(let change, let reply): changeMembers(change, answering(reply))
+        case .changeMembersAnonymously(let change, let reply):
+            if core.applier.auth.state.isEnabled || core.applier.keyTree.asksForUsers { return answer(reply, nil) }
+            changeMembers(change, answering(reply))
+        case .moveLeader(let target, let reply): moveLeader(to: target, answering(reply))
+        case .downgrade(let action, let reply): downgrade(action, answering(reply))
+        case .timeToLive(let lease, let keys, let caller, let reply):
+            reportLease(lease, keys: keys, to: caller, answering(reply))
+        case .leases(let caller, let reply): answer(reply, leases(for: caller))
+        case .checkAttaching(let leases, let caller, let reply): answer(reply, refusal(of: caller, attachingTo: leases))
+        case .renewForPeer(let lease, let reply): renew(lease, reply)
+        case .timeToLiveForPeer(let lease, let keys, let reply): reportHere(lease, keys: keys, answering(reply))
+        case .promoteForPeer(let id, let reply): promoteHere(id, answering(reply))
+        case .readStoreV2(let request, let reply): readStoreV2(request, reply)
+        case .proposeStoreV2(let request, let reply): proposeStoreV2(request, reply)
+        case .watchStoreV2(let request, let reply): watchStoreV2(request, reply)
+        case .endWatchStoreV2(let id): endWatchStoreV2(id)
+        case .statisticsOfStoreV2(let reply): answer(reply, KeysText.statistics(core.applier.keyTree))
+        case .prepareToStop(let reply):
+            hashChecks.isStopped = true
+            handOver { [unowned self] in answer(reply, ()) }
+        case .diskFailed(let reply): diskFailed { [unowned self] in answer(reply, ()) }
+        }
+    }
+
+    /// A header at the store's revision.
+    package var header: ResponseHeader {
+        ResponseHeader(
+            clusterID: core.applier.cluster.id, memberID: core.settings.memberID,
+            revision: core.applier.store.currentRevision, raftTerm: core.term)
+    }
+
+    /// Orders `reply` to be called with `value`.
+    func answer<Value>(_ reply: @escaping MemberRequest.Reply<Value>, _ value: Value) {
+        // The last orders' callbacks answer, too, and no orders follow them.
+        if hasFinished { return reply(value) }
+        pending.replies.append { reply(value) }
+    }
+
+    private func answering<Value>(_ reply: @escaping MemberRequest.Reply<Value>) -> (Value) -> Void {
+        { [unowned self] in answer(reply, $0) }
+    }
+
+    private var overview: MemberOverview {
+        let applier = core.applier
+        return MemberOverview(
+            header: header, cluster: applier.cluster, leader: core.leader, committedIndex: core.committedIndex,
+            appliedIndex: core.appliedIndex, storageVersion: applier.toldStorageVersion,
+            fileSize: applier.backend.fileSize, sizeInUse: applier.backend.sizeInUse, alarms: applier.raisedAlarms)
+    }
+
+    private func databaseCopy() -> DatabaseCopy {
+        DatabaseCopy(
+            header: header, snapshot: Result { try core.applier.backend.snapshot() },
+            storageVersion: core.applier.storageVersion)
+    }
+}

@@ -1,0 +1,88 @@
+import EtcdMemberCore
+import EtcdMembership
+import EtcdPeerTransport
+import FoundationEssentials
+import Logging
+import NIOCore
+
+/// Does the ``Errand``s of the member's loop: encodes its questions for other members' peer ports and decodes their answers, and
+/// has the store hashed. It decides nothing and repeats nothing.
+struct ErrandRunner: Sendable {
+    let peers: PeerTransport
+    let hashes: HashStore
+    let status: MemberStatus
+    let logger: Logger
+
+    func run(_ work: Errand.Work) async -> Errand.Outcome {
+        switch work {
+        case .ask(let member, let question, let timeout):
+            await ask(member, question, timeout: .milliseconds(timeout)) ?? .failed
+        case .hashStore: (try? await hashes.hash(at: 0).get()).map { .ownHash($0) } ?? .failed
+        case .listCompactionHashes: .compactionHashes(hashes.compactions)
+        }
+    }
+
+    private func ask(_ member: Member, _ question: Errand.Question, timeout: TimeAmount) async -> Errand.Outcome? {
+        func post(_ path: String, _ body: [UInt8]) async -> PeerResponse? {
+            let request = PeerRequest("POST", path, headers: [("content-type", "application/protobuf")], body: body)
+            return try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
+        }
+        switch question {
+        case .renewal(let lease):
+            guard let response = await post(LeaseInternal.renewalPath, LeaseInternal.renewal(of: lease)) else {
+                return nil
+            }
+            if response.status == 404 { return .renewal(.gone) }
+            guard response.status == 200 else { return nil }
+            return LeaseInternal.renewedTTL(in: response.body, of: lease).map { .renewal(.renewed(ttl: $0)) }
+        case .timeToLive(let lease, let keys):
+            let body = LeaseInternal.request(lease: lease, keys: keys)
+            guard let response = await post(LeaseInternal.questionPath, body) else { return nil }
+            if response.status == 404 { return .timeToLive(nil) }
+            guard response.status == 200 else { return nil }
+            return LeaseInternal.timeToLive(in: response.body, of: lease).map { .timeToLive($0) }
+        case .promotion(let id):
+            let response = try? await peers.request(Promotion.request(id), urls: member.peerURLs, timeout: timeout)
+            return response.flatMap(Promotion.result).map { .promotion($0) }
+        case .hash(let revision): return await hash(of: member, at: revision, timeout: timeout).map { .peerHash($0) }
+        case .readsStoreV2:
+            let versions = await PeerQueries(peers, logger: logger).version(of: member, timeout: timeout)
+            return versions.map { .readsStoreV2($0.readsStoreV2) }
+        }
+    }
+
+    /// The hash of `member`'s data at `revision`; nil if it gives none, which is logged.
+    func hash(of member: Member, at revision: Int64, timeout: TimeAmount) async -> MemberHash? {
+        do {
+            let question = try JSONEncoder().encode(HashQuestion(revision: revision))
+            let request = PeerRequest(
+                "GET", HashStore.path,
+                headers: [
+                    (name: "content-type", value: "application/json"),
+                    (name: "x-etcd-cluster-id", value: Identity.text(status.clusterID)),
+                ], body: Array(question))
+            let response = try await peers.request(request, urls: member.peerURLs, timeout: timeout)
+            guard response.status == 200 else {
+                logFailure(member.id, revision, String(decoding: response.body, as: UTF8.self))
+                return nil
+            }
+            let answer = try JSONDecoder().decode(HashAnswer.self, from: Data(response.body))
+            return MemberHash(
+                memberID: member.id, hash: answer.hash ?? 0, compactRevision: answer.compactRevision ?? 0,
+                currentRevision: answer.header?.revision ?? 0)
+        } catch {
+            logFailure(member.id, revision, "\(error)")
+            return nil
+        }
+    }
+
+    private func logFailure(_ id: UInt64, _ revision: Int64, _ reason: String) {
+        logger.warning(
+            "failed hash kv request",
+            metadata: [
+                "local-member-id": .string(Identity.text(status.memberID)),
+                "remote-peer-id": .string(Identity.text(id)),
+                "requested-revision": .stringConvertible(revision), "error": .string(reason),
+            ])
+    }
+}
