@@ -53,6 +53,7 @@ final class MemberProcess {
     var logWork = LogWork()
     var backendWork: BackendQueue
     var watch: WatchWork
+    var hashes = HashWork()
     var mistakes = MistakeMemory()
     /// The calls of clients that are told when this process ends.
     private var openCalls: [UInt64: () -> Void] = [:]
@@ -132,6 +133,9 @@ final class MemberProcess {
         return lastTicket
     }
 
+    /// A new id for a client's request.
+    func nextRequestID() -> UInt64 { requestIDs.next() }
+
     /// Who asks, as the guards before the services find out; nil where that does not matter.
     private func caller(_ login: Login) -> Caller? {
         let state = permissions
@@ -192,7 +196,7 @@ final class MemberProcess {
         }
     }
 
-    /// Renews a lease. A member that does not lead says so, and the client goes elsewhere.
+    /// Renews a lease, here or at the leader.
     func renew(_ lease: Int64, reply: @escaping (Reply) -> Void) {
         if makes(.renewsNothing) {
             let ttl = (try? core.applier.lessor.timeToLive(id: lease, now: now, keys: false))?.grantedTTL ?? 0
@@ -247,6 +251,7 @@ final class MemberProcess {
         core.applier.auth.publish()
         core.workPerTurn = world.workPerTurn
         core.admissionLimits = world.admissionLimits
+        loop.timeOfDay = { [unowned self] in timeOfDay }
         core.peerActiveSince = { [unowned self] in world.activeSince($0, on: self) }
         beginLog()
         turn()
@@ -315,6 +320,7 @@ final class MemberProcess {
         if orders.hasTicked { checkWaiting() }
         for (batch, error) in orders.reads { reads.removeValue(forKey: batch.ticket)?(error) }
         for renewal in orders.renewals { answer(renewal) }
+        followRequests(orders)
         if !orders.applied.commits.isEmpty {
             post(orders.applied.commits, view: core.applier.store.publisher.latest())
         }
@@ -333,7 +339,7 @@ final class MemberProcess {
         switch renewal.outcome {
         case .renewed(let ttl): reply(.success(Self.renewed(renewal.lease, ttl: ttl)))
         case .gone: reply(.success(Self.renewed(renewal.lease, ttl: 0)))
-        case .notPrimary: reply(.failure(.noLeader))
+        case .notPrimary: world.recorder.violate("m\(machine.number) has not forwarded a renewal")
         case .refused(let error), .failed(let error): reply(.failure(error))
         }
     }

@@ -24,11 +24,7 @@ final class MembershipChanger {
         let isLearner = random.one(in: 2)
         let urls = [World.url(spare.number)]
         let unixSeconds = world.simulator.now / 1_000_000
-        ask { process in
-            process.loop.change({ core, now throws(MembershipChangeError) in
-                try core.addMember(peerURLs: urls, isLearner: isLearner, unixSeconds: unixSeconds, now: now)
-            }) { _ in }
-        }
+        ask(.add(peerURLs: urls, isLearner: isLearner, unixSeconds: unixSeconds))
     }
 
     /// Has a member reached at another address.
@@ -36,12 +32,7 @@ final class MembershipChanger {
         watch()
         let machine = random.pick(world.members)
         let (id, urls) = (machine.memberID, [World.url(machine.number, isMoved: random.one(in: 2))])
-        ask { process in
-            process.loop.change({ core, now in core.updateMember(id, peerURLs: urls, now: now) }) {
-                [unowned self] result in
-                if case .success = result { world.recorder.note(.memberUpdated, machine.number, id) }
-            }
-        }
+        ask(.update(id, peerURLs: urls)) { [unowned self] _ in world.recorder.note(.memberUpdated, machine.number, id) }
     }
 
     /// Removes some member, when there are more than in the beginning: of two members one that is removed may end before
@@ -54,16 +45,13 @@ final class MembershipChanger {
         remove(random.pick(world.members).memberID)
     }
 
-    private func remove(_ id: UInt64) {
-        ask { process in
-            process.loop.change({ core, now throws(MembershipChangeError) in try core.removeMember(id, now: now) }) {
-                _ in
-            }
-        }
-    }
+    private func remove(_ id: UInt64) { ask(.remove(id)) }
 
-    private func ask(_ body: @escaping (MemberProcess) -> Void) {
-        random.pick(world.members).process?.send(.perform(body))
+    /// Asks any member; `succeeded` gets the members after the change.
+    private func ask(_ change: MemberChange, succeeded: @escaping ([Member]) -> Void = { _ in }) {
+        random.pick(world.members).process?.ask({ .changeMembers(change, $0) }) { result in
+            if case .success(let members) = result { succeeded(members.value) }
+        }
     }
 
     // MARK: What the cluster says
@@ -108,14 +96,12 @@ final class MembershipChanger {
 
     private func promote(_ cluster: Cluster) {
         guard let learner = cluster.sortedMembers.first(where: \.isLearner), random.one(in: 4) else { return }
-        guard let leader = world.machines.first(where: { $0.process?.core.isLeader ?? false }) else { return }
-        leader.process?.send(
-            .perform { [unowned self] process in
-                process.loop.change({ core, now throws(MembershipChangeError) in
-                    try core.promoteMember(learner.id, now: now)
-                }) { [unowned self] result in
-                    if case .success = result { world.recorder.note(.memberPromoted, leader.number, learner.id) }
-                }
-            })
+        ask(.promote(learner.id)) { [unowned self] members in
+            let machine = world.machines.first { $0.memberID == learner.id }
+            world.recorder.note(.memberPromoted, machine?.number ?? 0, learner.id)
+            world.recorder.check(
+                members.contains { $0.id == learner.id && !$0.isLearner },
+                "member \(learner.id) is said to be promoted, and does not vote")
+        }
     }
 }

@@ -302,7 +302,10 @@ final class RaftObserver {
                     answer.number == number,
                     "m\(machine) answered request \(outcome.requestID) with \(answer.number), not \(number)")
             }
-        case .storeV2: recorder.violate("m\(machine) answered request \(outcome.requestID) as one for a version-2 key")
+        case .storeV2:
+            recorder.check(
+                model.expected[outcome.requestID] == nil,
+                "m\(machine) answered request \(outcome.requestID) as one for a version-2 key")
         }
     }
 }

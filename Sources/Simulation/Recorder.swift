@@ -8,7 +8,9 @@ final class Recorder {
         case becameLeader, lostLeader, committed, applied, answered, readAnswered, failed
         case invoked, completed, refused, refusedForSpace, timedOut, watchOpened, watchEvents, watchCanceled,
             watchProgress
-        case leaseGranted, leaseRenewed, leaseGone
+        case leaseGranted, leaseRenewed, leaseGone, leaseInspected, renewalForwarded
+        case promotionForwarded, downgraded, hashesCompared, compactionsCompared
+        case storeV2Answered, storeV2Changed, storeV2Expired
         case fault, healed, memberAdded, memberUpdated, memberRemoved, memberPromoted
         case alarmRaised, alarmDisarmed, permissionsChanged, denied
         case defragmentationStep, defragmented, databaseChecked
@@ -31,7 +33,7 @@ final class Recorder {
     /// The time that happenings get, in microseconds.
     var time: Int64 = 0
     private(set) var digest: UInt64 = 0xcbf2_9ce4_8422_2325
-    private(set) var counts = [Int](repeating: 0, count: 64)
+    private(set) var counts = [Int](repeating: 0, count: Kind.allCases.count)
     /// The first violation, in words.
     private(set) var violation: String?
     private var ring: [Happening] = []

@@ -37,6 +37,9 @@ class SimulatedClient {
     /// Nothing new is asked from now on.
     func stop() { isStopped = true }
 
+    /// Whether all has happened that this client expects of a healthy cluster in the end.
+    var isAtRest: Bool { true }
+
     /// Talks to another member from now on.
     func move() {
         machine = random.pick(world.members)

@@ -93,7 +93,7 @@ public struct Simulation {
         }
         let isQuiet = runUntil(SimulationSettings.longestSettling) {
             guard last.allSatisfy({ $0.isDone || $0.machine.retired != nil }) else { return false }
-            guard membersAgree else { return false }
+            guard membersAgree, clients.allSatisfy(\.isAtRest) else { return false }
             let applied = Set(world.members.map { $0.process?.core.appliedIndex ?? 0 })
             guard applied == [UInt64(world.observer.committed.count)] else { return false }
             let revision = world.observer.model.revision

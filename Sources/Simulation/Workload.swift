@@ -10,6 +10,12 @@ public enum Workload: String, CaseIterable, Sendable {
     case longLeases
     /// Members added, moved, promoted and removed, more than otherwise and also while others are down.
     case changingMembers
+    /// The leader compares the members' hashes, at the current revision and at compactions.
+    case hashChecks
+    /// Downgrades that are checked, begun and canceled.
+    case downgrades
+    /// Keys of the version-2 API that are written, read, watched and expire.
+    case storeV2
 }
 
 extension World {
@@ -29,6 +35,13 @@ extension World {
             ])
         }
         if workloads.contains(.changingMembers) && random.one(in: 2) { flags.append("--strict-reconfig-check=false") }
+        if workloads.contains(.hashChecks) {
+            flags += [
+                "--corrupt-check-time", random.pick(["50ms", "700ms"]), "--feature-gates", "CompactHashCheck=true",
+                "--compact-hash-check-time", random.pick(["50ms", "700ms"]),
+            ]
+        }
+        if workloads.contains(.storeV2) { flags.append("--enable-v2") }
         return flags
     }
 
@@ -44,5 +57,8 @@ extension World {
             add(2) { UserClient(number: $0, world: self) }
         }
         if workloads.contains(.longLeases) { add(2) { LeaseClient(number: $0, world: self, terms: 5...9) } }
+        if workloads.contains(.longLeases) { add(1) { LeaseInspector(number: $0, world: self) } }
+        if workloads.contains(.downgrades) { add(1) { DowngradeOperator(number: $0, world: self) } }
+        if workloads.contains(.storeV2) { add(2) { StoreV2Client(number: $0, world: self) } }
     }
 }

@@ -26,8 +26,14 @@ import Testing
             (.crowding, ["refused"]),
             (.filling, ["refusedForSpace", "alarmRaised", "alarmDisarmed", "defragmented"]),
             (.permissions, ["permissionsChanged", "denied"]),
-            (.longLeases, ["leaseRenewed", "lostLeader"]),
-            (.changingMembers, ["memberAdded", "memberUpdated", "memberPromoted", "memberRemoved"]),
+            (.longLeases, ["leaseRenewed", "lostLeader", "renewalForwarded", "leaseInspected"]),
+            (
+                .changingMembers,
+                ["memberAdded", "memberUpdated", "memberPromoted", "promotionForwarded", "memberRemoved"]
+            ),
+            (.hashChecks, ["hashesCompared", "compactionsCompared"]),
+            (.downgrades, ["downgraded"]),
+            (.storeV2, ["storeV2Answered", "storeV2Changed", "storeV2Expired"]),
         ] as [(Workload, [String])])
     func workloadsDoTheirWork(_ workload: Workload, expected: [String]) throws {
         var settings = SimulationSettings()

@@ -1,0 +1,157 @@
+import EtcdAPI
+import EtcdMVCC
+import EtcdMemberCore
+import EtcdMembership
+
+/// The requests of a member's loop, and its errands: the server's peer port and its thread for hashes.
+extension MemberProcess {
+    /// The simulated world begins in 2023; version-2 keys take a time before 2000 for "never".
+    private static let epoch: Int64 = 1_700_000_000_000_000_000
+    /// The usual time that a hash takes, in microseconds.
+    private static let hashTime: Int64 = 3_000
+
+    /// Nanoseconds since 1970. Machines disagree by up to a second.
+    var timeOfDay: Int64 { Self.epoch + (world.simulator.now + machine.clockOffset) * 1_000 }
+
+    /// Hands the loop the request that `make` builds around `reply`.
+    func ask<Value>(
+        _ make: (@escaping MemberRequest.Reply<Value>) -> MemberRequest, _ reply: @escaping (Value) -> Void
+    ) {
+        let request = make(Self.reply(reply))
+        send(.perform { $0.loop.take(request: request) })
+    }
+
+    /// A reply may be any closure here, where all is one thread.
+    static func reply<Value>(_ body: @escaping (Value) -> Void) -> MemberRequest.Reply<Value> {
+        nonisolated(unsafe) let body = body
+        return { body($0) }
+    }
+
+    /// Carries out what `orders` say about requests.
+    func followRequests(_ orders: MemberLoop.Orders) {
+        for case .hashCheck(let note) in orders.notes { judge(note) }
+        for (view, revision) in orders.applied.compactedViews where world.workloads.contains(.hashChecks) {
+            hashLater { [self] in
+                if let hash = try? view.hashByRevision(revision) { hashes.kept.keep(hash) }
+            }
+        }
+        for renewal in orders.renewals where renewal.wasForwarded {
+            if case .renewed = renewal.outcome { world.recorder.note(.renewalForwarded, machine.number) }
+        }
+        for reply in orders.replies { reply() }
+        for errand in orders.errands {
+            run(errand.work) { [self] outcome in send(.perform { $0.loop.finishErrand(errand.ticket, outcome) }) }
+        }
+    }
+
+    /// No member's data is damaged here, so no comparison may find a difference.
+    private func judge(_ note: HashCheckNote) {
+        switch note {
+        case .finished(let peers) where peers > 0: world.recorder.note(.hashesCompared, machine.number, UInt64(peers))
+        case .compactionIsEqual(let revision, _):
+            world.recorder.note(.compactionsCompared, machine.number, UInt64(revision))
+        case .differs(let own, let other), .compactionDiffers(let own, let other):
+            world.recorder.violate("m\(machine.number) takes a sound member for corrupt: \(own), \(other)")
+        case .raisesAlarm(let member):
+            world.recorder.violate("m\(machine.number) raises the alarm CORRUPT for the sound member \(member)")
+        default: break
+        }
+    }
+
+    private func run(_ work: Errand.Work, _ done: @escaping (Errand.Outcome) -> Void) {
+        switch work {
+        case .ask(let member, let question, let timeout): ask(member, question, timeout: timeout * 1_000, done)
+        case .hashStore: hash(at: 0) { done($0.map { .ownHash($0) } ?? .failed) }
+        case .listCompactionHashes: done(.compactionHashes(hashes.kept.newestFirst))
+        }
+    }
+
+    // MARK: Hashes
+
+    /// One after the other, as on one thread.
+    private func hashLater(_ body: @escaping () -> Void) {
+        hashes.busyUntil = max(hashes.busyUntil, world.simulator.now) + random.delay(around: Self.hashTime)
+        later(hashes.busyUntil - world.simulator.now, body)
+    }
+
+    private func hash(at revision: Int64, _ done: @escaping (RevisionHash?) -> Void) {
+        let view = core.applier.store.publisher.latest()
+        hashLater { [self] in
+            let kept = hashes.kept.hash(at: revision, currentRevision: view.currentRevision)
+            done(kept ?? (try? view.hashByRevision(revision)))
+        }
+    }
+
+    // MARK: The peer port
+
+    /// The question or its answer may be lost, and the answer may come too late; the question is carried out all the same.
+    private func ask(
+        _ member: Member, _ question: Errand.Question, timeout: Int64, _ done: @escaping (Errand.Outcome) -> Void
+    ) {
+        var isOver = false
+        let end: (Errand.Outcome) -> Void = { outcome in
+            guard !isOver else { return }
+            isOver = true
+            done(outcome)
+        }
+        later(timeout) { end(.failed) }
+        guard let target = world.machines.first(where: { $0.memberID == member.id }) else { return }
+        let answer: (Errand.Outcome) -> Void = { [self] outcome in
+            travel(from: target, to: machine) { [self] in later(0) { end(outcome) } }
+        }
+        travel(from: machine, to: target) {
+            guard let process = target.process else { return answer(.failed) }
+            let call = process.openCall { answer(.failed) }
+            process.later(0) {
+                process.serve(question) { outcome in
+                    process.closeCall(call)
+                    answer(outcome)
+                }
+            }
+        }
+    }
+
+    private func travel(from: SimulatedMachine, to: SimulatedMachine, _ arrived: @escaping () -> Void) {
+        let way = world.network[from.number, to.number]
+        if way.lossOneIn > 0 && random.one(in: way.lossOneIn) { return }
+        world.simulator.after(random.delay(around: way.latency)) { [self] in
+            if !world.network[from.number, to.number].isBlocked { arrived() }
+        }
+    }
+
+    private func serve(_ question: Errand.Question, _ answer: @escaping (Errand.Outcome) -> Void) {
+        switch question {
+        case .renewal(let lease):
+            if makes(.renewsWithoutQuorum), let renewal = try? core.applier.lessor.renew(id: lease, now: now) {
+                return answer(.renewal(.renewed(ttl: renewal.ttl)))
+            }
+            ask({ .renewForPeer(lease: lease, $0) }) { answer(.renewal($0)) }
+        case .timeToLive(let lease, let keys):
+            ask({ .timeToLiveForPeer(lease: lease, keys: keys, $0) }) { result in
+                if case .success(let report) = result { answer(.timeToLive(report)) } else { answer(.failed) }
+            }
+        case .promotion(let id):
+            ask({ .promoteForPeer(id, $0) }) { [self] result in
+                if case .success = result { world.recorder.note(.promotionForwarded, machine.number, id) }
+                answer(.promotion(result))
+            }
+        case .hash(let revision):
+            hash(at: revision) { [self] hash in
+                guard let hash else { return answer(.failed) }
+                answer(
+                    .peerHash(
+                        MemberHash(
+                            memberID: machine.memberID, hash: hash.hash, compactRevision: hash.compactRevision,
+                            currentRevision: hash.currentRevision)))
+            }
+        case .readsStoreV2: answer(.readsStoreV2(true))
+        }
+    }
+}
+
+/// What the server's thread for hashes has.
+struct HashWork {
+    var kept = CompactionHashes()
+    /// In microseconds of the simulator.
+    var busyUntil: Int64 = 0
+}
