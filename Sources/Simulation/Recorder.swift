@@ -10,7 +10,9 @@ final class Recorder {
         case becameLeader, lostLeader, committed, applied, answered, readAnswered, failed
         case invoked, completed, refused, refusedForSpace, timedOut, watchOpened, watchEvents, watchCanceled,
             watchProgress
-        case leaseGranted, leaseRenewed, leaseGone
+        case leaseGranted, leaseRenewed, leaseGone, leaseInspected, renewalForwarded
+        case promotionForwarded, downgraded, hashesCompared, compactionsCompared
+        case storeV2Answered, storeV2Changed, storeV2Expired
         case fault, healed, memberAdded, memberUpdated, memberRemoved, memberPromoted
         case alarmRaised, alarmDisarmed, permissionsChanged, denied
         case defragmentationStep, defragmented, databaseChecked
