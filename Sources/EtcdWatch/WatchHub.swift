@@ -31,6 +31,8 @@ public final class WatchHub {
     var waiting = WatcherList()
     /// The streams that have room for the next fragment of their response.
     var continuing: [Int32] = []
+    /// The streams whose progress reports wait for a revision that the store has shown and the hub has yet to get.
+    var awaitingRevision: [Int32] = []
     var batch = EventBatch()
     var output: [WatchDelivery] = []
     var chains: [Int32] = []
@@ -96,6 +98,7 @@ public final class WatchHub {
         }
         currentRevision = revision
         flush(revision: revision, history: history)
+        reportAwaitedProgress()
     }
 
     /// Records that batches up to `currentRevision` were dropped, or that the store was replaced: every synced watcher
@@ -104,6 +107,7 @@ public final class WatchHub {
         guard revision > currentRevision else { return }
         let missed = currentRevision + 1
         currentRevision = revision
+        defer { reportAwaitedProgress() }
         guard indexes[syncedIndex].members.count > 0 else { return }
         becomeLagging(indexes[syncedIndex].members)
         if let spare = freeIndexes.popLast() {

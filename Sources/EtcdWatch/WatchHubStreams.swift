@@ -57,7 +57,7 @@ extension WatchHub {
         var head = ResponseHead(watchID: watchID)
         head.created = true
         // Clients that lose their connection resume from this revision.
-        answer(stream, head, revision: now ?? currentRevision)
+        answer(stream, head, revision: now ?? max(currentRevision, request.askedAt ?? 0))
         if needed > currentRevision {
             insert(slot, index: syncedIndex)
         } else {
@@ -109,10 +109,23 @@ extension WatchHub {
     /// The report is sent as soon as all of them are synced and the stream has room, so that it never overtakes an
     /// event. All requests until then get one report. As in etcd there is none when one of the watchers waits for a
     /// later revision.
-    public func requestProgress(on id: WatchStreamID) {
+    ///
+    /// - Parameter askedAt: the store's revision when the client asked. Readers see a revision before the hub gets its
+    ///   changes, so the report waits for them: it must not be behind what the client has read.
+    public func requestProgress(on id: WatchStreamID, askedAt: Int64 = 0) {
         guard let stream = streamSlots[id] else { return }
+        let before = streams[Int(stream)].progressAskedAt
+        if askedAt > currentRevision, before <= currentRevision { awaitingRevision.append(stream) }
+        streams[Int(stream)].progressAskedAt = max(before, askedAt)
         streams[Int(stream)].progressRequested = true
         reportProgressIfDue(stream)
+    }
+
+    /// Answers the progress requests that waited for the current revision.
+    func reportAwaitedProgress() {
+        guard !awaitingRevision.isEmpty else { return }
+        for stream in awaitingRevision { reportProgressIfDue(stream) }
+        awaitingRevision = awaitingRevision.filter { streams[Int($0)].progressAskedAt > currentRevision }
     }
 
     /// Reports the current revision to the stream's watchers that asked for it (`progress_notify`), are synced and were
@@ -166,7 +179,7 @@ extension WatchHub {
     /// Answers a progress request once nothing prevents it any more.
     func reportProgressIfDue(_ stream: Int32) {
         guard streams[Int(stream)].progressRequested, streams[Int(stream)].laggingCount == 0,
-            !streams[Int(stream)].isHeld
+            !streams[Int(stream)].isHeld, streams[Int(stream)].progressAskedAt <= currentRevision
         else { return }
         streams[Int(stream)].progressRequested = false
         guard furthestReport(on: stream) <= currentRevision else { return }

@@ -16,6 +16,8 @@ struct WatchStream {
     var laggingCount = 0
     /// Whether the client waits for a progress report.
     var progressRequested = false
+    /// The revision that the store had shown when the client last asked for one. No report names less.
+    var progressAskedAt: Int64 = 0
     /// The highest ``Watcher/firstReport`` of its watchers that may be ahead of the store, 0 for none; nil when it must
     /// be computed again.
     var furthestReport: Int64? = 0

@@ -54,11 +54,13 @@ extension MemberProcess {
     /// Starts a watch as the service does.
     func createWatch(_ request: WatchCreate, on id: WatchStreamID) {
         var request = request
-        if request.startRevision == 0 { request.askedAt = core.applier.store.publisher.latest().currentRevision }
+        request.askedAt = core.applier.store.publisher.latest().currentRevision
         ask(.create(id, request, WatchAccess.Claim(holder: nil, state: core.applier.auth.state)), on: id)
     }
 
-    func requestWatchProgress(on id: WatchStreamID) { ask(.progress(id), on: id) }
+    func requestWatchProgress(on id: WatchStreamID) {
+        ask(.progress(id, askedAt: core.applier.store.publisher.latest().currentRevision), on: id)
+    }
 
     /// A client's next request is read when the loop has taken the one before it.
     private func ask(_ request: WatchLoop.Event, on id: WatchStreamID) {

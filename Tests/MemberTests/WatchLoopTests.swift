@@ -34,6 +34,10 @@ import Testing
             return .create(stream, request, WatchAccess.Claim(holder: nil, state: .empty))
         }
 
+        func progress() -> WatchLoop.Event {
+            .progress(stream, askedAt: member.store.publisher.latest().currentRevision)
+        }
+
         /// Puts the key, and returns what tells of it.
         func put(_ key: String) throws -> WatchLoop.Event {
             member.put(key, "1")
@@ -63,7 +67,7 @@ import Testing
     @Test func aClientMayAskForMoreWhenItsRequestsAreTaken() throws {
         let scene = try Scene()
         #expect(
-            try scene.turn(scene.watch("a"), scene.watch("b"), .progress(scene.stream)).orders
+            try scene.turn(scene.watch("a"), scene.watch("b"), scene.progress()).orders
                 == ["taken: 3", "created", "created", "progress to 1"])
         #expect(try scene.turn(scene.put("a")).orders == ["changed: a"])
     }
@@ -85,6 +89,38 @@ import Testing
         #expect(try scene.turn().orders == [], "nobody has said that something was missed")
         #expect(try scene.turn(.missed(scene.member.store.publisher.latest())).orders == ["changed: a"])
         #expect(try scene.turn(scene.put("a")).orders == ["changed: a"])
+    }
+
+    /// Readers see a revision before its changes are posted, in whichever way those come.
+    @Test(arguments: [false, true], ["a", "other"])
+    func progressIsNeverBehindThePublishedView(isMissed: Bool, key: String) throws {
+        let scene = try Scene()
+        _ = try scene.turn(scene.watch("a"))
+        let (first, second) = (try scene.put("earlier"), try scene.put(key))
+        #expect(try scene.turn(scene.progress()).orders == ["taken: 1"])
+        #expect(try scene.turn(first).orders == [])
+        let last = isMissed ? .missed(scene.member.store.publisher.latest()) : second
+        #expect(try scene.turn(last).orders == (key == "a" ? ["changed: a"] : []) + ["progress to 3"])
+        #expect(try scene.turn(scene.put("later")).orders == [], "a request is answered once")
+    }
+
+    @Test func aStreamWithoutWatchesIsToldOfProgressToo() throws {
+        let scene = try Scene()
+        _ = try scene.put("a")
+        #expect(try scene.turn(scene.progress()).orders == ["taken: 1"])
+        #expect(try scene.turn(.missed(scene.member.store.publisher.latest())).orders == ["progress to 2"])
+    }
+
+    @Test(arguments: [0, 1, 9])
+    func theAnswerToANewWatchIsNeverBehindThePublishedView(start: Int64) throws {
+        let scene = try Scene()
+        _ = try scene.put("a")
+        var request = WatchCreate(key: [1])
+        request.startRevision = start
+        request.askedAt = 2
+        scene.loop.take(.create(scene.stream, request, WatchAccess.Claim(holder: nil, state: .empty)))
+        let answer = try #require(scene.loop.turn(scene.member.store.publisher.latest).deliveries.first)
+        #expect(try Etcdserverpb_WatchResponse(serializedBytes: answer.bytes).header.revision == 2)
     }
 
     @Test func idleWatchersAreToldHowFarTheyAre() throws {

@@ -25,8 +25,8 @@ public final class WatchLoop {
         case refuse(WatchStreamID, String)
         /// Ends the watch with this id.
         case cancel(WatchStreamID, Int64)
-        /// A client asks how far its watches have come.
-        case progress(WatchStreamID)
+        /// A client asks how far its watches have come, when the published view was at this revision.
+        case progress(WatchStreamID, askedAt: Int64)
         /// So many bytes of what was delivered have left for the client.
         case written([(stream: WatchStreamID, bytes: Int)])
         /// The changes of the next revisions, and a view that shows them.
@@ -115,9 +115,9 @@ public final class WatchLoop {
         case .cancel(let id, let watchID):
             taken[id, default: 0] += 1
             hub.cancel(watchID: watchID, on: id)
-        case .progress(let id):
+        case .progress(let id, let askedAt):
             taken[id, default: 0] += 1
-            hub.requestProgress(on: id)
+            hub.requestProgress(on: id, askedAt: askedAt)
         case .written(let reports): for (id, bytes) in reports { hub.streamWritten(id, bytes: bytes) }
         case .commits(let commits, let view):
             // Nobody is told of a change who may no longer read it.

@@ -86,7 +86,7 @@ final class WatchStreamHandler: StreamHandler, @unchecked Sendable {
                 watch.send(.refuse(id, WatchAccess.text(error)))
             }
         case .cancelRequest(let cancel): watch.send(.cancel(id, cancel.watchID))
-        case .progressRequest: watch.send(.progress(id))
+        case .progressRequest: watch.send(.progress(id, askedAt: publisher.latest().currentRevision))
         case nil: break
         }
         unhandled += 1
@@ -123,7 +123,7 @@ final class WatchStreamHandler: StreamHandler, @unchecked Sendable {
         create.watchID = request.watchID
         create.startRevision = request.startRevision
         // Writes that were acknowledged before this moment are not news to the client.
-        if request.startRevision == 0 { create.askedAt = publisher.latest().currentRevision }
+        create.askedAt = publisher.latest().currentRevision
         create.progressNotify = request.progressNotify
         create.previousKeyValue = request.prevKv
         create.fragments = request.fragment
