@@ -84,7 +84,7 @@ import Testing
         }
     }
 
-    @Test func anErrorInTheMidstIsTheOutcome() throws {
+    @Test func anErrorInTheMidstResetsTheStream() throws {
         let wire = try makeWire([[1, 2]], length: 1000)
         let reply = Box<Result<[UInt8], Status>?>(nil)
         wire.client.unary("/t.T/Large", [1]) { result in reply.value = result.map(\.message) }
@@ -93,7 +93,8 @@ import Testing
         sources.value.first?.call.respond([9])
         sources.value.first?.call.fail(Status(.dataLoss, "damaged"))
         try wire.run()
-        #expect(throws: Status(.dataLoss, "damaged")) { try reply.value?.get() }
+        let reset = Status(.internal, "stream terminated by RST_STREAM with error code: INTERNAL_ERROR")
+        #expect(throws: reset) { try reply.value?.get() }
     }
 
     @Test func aReplyThatNoPrefixCanAnnounceIsRefused() throws {

@@ -96,8 +96,11 @@ import Testing
         for _ in 0..<10 { call.send(Array(repeating: 1, count: 500)) }
         try wire.run()
         call.abort(Status(.aborted, "gone"))
+        wire.clientChannel.isWritable = true
+        wire.clientChannel.pipeline.fireChannelWritabilityChanged()
         try wire.run()
         #expect(seen.status == Status(.aborted, "gone"))
+        #expect(seen.messages.count == 2, "the one that had begun to leave is whole")
         #expect(wire.serverConnection?.sessionIfOpen?.streams.isEmpty == true)
         #expect(wire.serverConnection?.sessionIfOpen?.pendingBytes == 0)
     }

@@ -235,6 +235,13 @@ final class HTTP2Session: @unchecked Sendable {
         nghttp2_submit_rst_stream(raw, Self.noFlags, stream.id, code)
     }
 
+    /// Ends `stream` at once with HTTP/2's error `code`, though the peer has done nothing wrong.
+    func abandon(_ stream: HTTP2Stream, code: UInt32) {
+        stream.hasEnded = true
+        stream.isAbandoned = true
+        reset(stream, code: code)
+    }
+
     func submitPing(_ payload: UInt64) {
         guard let raw else { return }
         withUnsafeBytes(of: payload) { bytes in
@@ -545,7 +552,8 @@ extension HTTP2Session {
             reset(stream, code: NGHTTP2_NO_ERROR.rawValue)
         case NGHTTP2_RST_STREAM.rawValue:
             let code = frame.pointee.rst_stream.error_code
-            if code != NGHTTP2_NO_ERROR.rawValue { delegate.sentReset(code: code) }
+            if code == NGHTTP2_NO_ERROR.rawValue || stream(raw, head.stream_id)?.isAbandoned == true { return }
+            delegate.sentReset(code: code)
         case NGHTTP2_GOAWAY.rawValue:
             let code = frame.pointee.goaway.error_code
             if code != NGHTTP2_NO_ERROR.rawValue && !hasPeerLeft {
@@ -566,8 +574,10 @@ extension HTTP2Session {
         let frameHeader = 9
         guard output.count - outputCount >= frameHeader + count, let base = output.baseAddress else {
             isBlocked = true
+            stream.packedBytes = count
             return NGHTTP2_ERR_WOULDBLOCK.rawValue
         }
+        stream.packedBytes = 0
         append(UnsafeRawBufferPointer(start: header, count: frameHeader))
         stream.outbound.take(count, into: base + outputCount)
         outputCount += count

@@ -17,6 +17,10 @@ class HTTP2Stream: @unchecked Sendable {
     final var isEnding = false
     /// The last DATA frame, or the trailers, went out.
     final var hasEnded = false
+    /// The bytes of a DATA frame that is packed and waits for room. It goes out before anything that is submitted now.
+    final var packedBytes = 0
+    /// This side reset the stream for a reason of its own, which is not held against the peer.
+    final var isAbandoned = false
     /// The peer sent its END_STREAM.
     final var remoteEnded = false
     /// The queue was at its high-water mark, so the producer waits until it has drained.

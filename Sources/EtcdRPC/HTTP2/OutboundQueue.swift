@@ -9,6 +9,8 @@ struct OutboundQueue {
         /// The length in the prefix in front of `bytes`; negative when `bytes` go without a prefix.
         var announced: Int
         var isCompressed = false
+        /// Whether `bytes` belong to the message that an earlier segment began.
+        var continues = false
 
         var prefixLength: Int { announced < 0 ? 0 : MessageReader.prefixLength }
         var count: Int { prefixLength + bytes.count }
@@ -22,12 +24,15 @@ struct OutboundQueue {
     /// How many bytes, prefixes included, are waiting.
     private(set) var pendingBytes = 0
 
+    /// Whether what waits may begin in the middle of a message.
+    var beginsWithinMessage: Bool { taken > 0 || head?.continues == true }
+
     /// Adds a message of several parts that the receiver sees as one.
     mutating func append(parts: [[UInt8]]) {
         let length = parts.reduce(0) { $0 + $1.count }
         guard let first = parts.first else { return append(message: []) }
         append(Segment(bytes: first, announced: length))
-        for part in parts.dropFirst() { append(Segment(bytes: part, announced: -1)) }
+        for part in parts.dropFirst() { append(continuation: part) }
     }
 
     /// Adds a message.
@@ -38,6 +43,11 @@ struct OutboundQueue {
     /// Adds the beginning of a message of `length` bytes, the rest of which follows without prefixes.
     mutating func append(beginningOf length: Int) {
         append(Segment(bytes: [], announced: length))
+    }
+
+    /// Adds more of the message that was begun last.
+    mutating func append(continuation bytes: [UInt8]) {
+        if !bytes.isEmpty { append(Segment(bytes: bytes, announced: -1, continues: true)) }
     }
 
     /// Adds a message whose bytes are compressed.
@@ -64,6 +74,20 @@ struct OutboundQueue {
             written += Self.copy(segment, from: taken, limit: count - written, to: destination + written, &taken)
             if taken == segment.count { advance() }
         }
+    }
+
+    /// Forgets the messages that begin after the first `count` bytes that wait, and returns how many bytes they had.
+    mutating func dropMessages(after count: Int) -> Int {
+        guard let head else { return 0 }
+        var kept = head.count - taken
+        var end = tailStart
+        while end < tail.count, kept < count || tail[end].continues {
+            kept += tail[end].count
+            end += 1
+        }
+        tail.removeSubrange(end...)
+        defer { pendingBytes = kept }
+        return pendingBytes - kept
     }
 
     /// Forgets everything that waits.

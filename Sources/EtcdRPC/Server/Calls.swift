@@ -169,7 +169,8 @@ public struct UnaryCall: Sendable {
             })
     }
 
-    /// Ends the call with an error.
+    /// Ends the call with an error. If a reply in pieces has begun to leave, the stream is reset, and the client learns only
+    /// the nearest code that HTTP/2 has.
     public func fail(_ status: Status, trailers: Metadata = Metadata()) {
         carrier.onLoop(
             stream: { $0.fail(status, trailers: trailers, reason: nil) },
@@ -258,7 +259,7 @@ public struct StreamCall: Sendable {
             stream: { $0.finish(status, trailers: trailers) }, local: { $0.finish(status, trailers: trailers) })
     }
 
-    /// Ends the call with an error at once; queued replies are not sent.
+    /// Ends the call with an error at once; queued replies are not sent, except the rest of one that has begun to leave.
     public func abort(_ status: Status, trailers: Metadata = Metadata()) {
         carrier.onLoop(
             stream: { $0.fail(status, trailers: trailers, reason: nil) },

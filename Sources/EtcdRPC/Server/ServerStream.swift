@@ -358,7 +358,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         guard !isFinished, !connection.takesNothing, let session else { return }
         invariant(piece.count <= replyRest, "a reply in pieces is as long as was said")
         replyRest -= piece.count
-        outbound.append(raw: piece)
+        outbound.append(continuation: piece)
         session.queued(piece.count)
         traffic.bytesSent += piece.count
         entry?.observer?.sent(bytes: piece.count)
@@ -430,13 +430,15 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         report(status.code)
     }
 
-    /// Ends the call at once, ahead of anything queued. If the handler did not ask for this, it is given `reason`.
+    /// Ends the call at once, ahead of queued messages. If the handler did not ask for this, it is given `reason`.
     func fail(_ status: Status, trailers: Metadata = [:], reason: CancelReason?) {
         guard !isFinished, let session else { return }
         isFinished = true
         self.status = status
         if self.trailers.isEmpty { self.trailers = trailers }
-        if hasSentHead {
+        if isWithinMessage {
+            endWithinMessage(session, reason: reason)
+        } else if hasSentHead {
             _ = submitTrailers()
         } else {
             var block = HeaderBlock()
@@ -450,6 +452,34 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         report(status.code)
         if let reason { cancel(reason) } else { handler = nil }
         onCancel = nil
+    }
+
+    /// Whether the client may have a part of a message and not its end. Trailers must not follow that: Go's client
+    /// reports "unexpected EOF" in place of their status.
+    private var isWithinMessage: Bool {
+        outbound.beginsWithinMessage || packedBytes > 0 || replyRest > 0 && outbound.pendingBytes == 0
+    }
+
+    /// Lets the message that is under way end before the trailers, so that the client gets the status. The stream is reset
+    /// instead if the rest of the message will never be made, or if its client is not to be waited for.
+    private func endWithinMessage(_ session: HTTP2Session, reason: CancelReason?) {
+        guard replyRest == 0, reason != .deadlineExceeded, reason != .unread else {
+            return session.abandon(self, code: Self.resetCode(for: status.code))
+        }
+        session.queued(-outbound.dropMessages(after: packedBytes))
+        isEnding = true
+        session.resume(self)
+    }
+
+    /// HTTP/2's error code that gRPC's clients report as `code`, or as nearly as there is one. Go's client reports
+    /// CANCEL as DeadlineExceeded once its deadline has passed.
+    private static func resetCode(for code: Status.Code) -> UInt32 {
+        switch code {
+        case .deadlineExceeded, .cancelled: NGHTTP2_CANCEL.rawValue
+        case .resourceExhausted: NGHTTP2_ENHANCE_YOUR_CALM.rawValue
+        case .permissionDenied, .unauthenticated: NGHTTP2_INADEQUATE_SECURITY.rawValue
+        default: NGHTTP2_INTERNAL_ERROR.rawValue
+        }
     }
 
     override func submitTrailers() -> Bool {
