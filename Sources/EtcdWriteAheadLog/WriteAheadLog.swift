@@ -128,20 +128,27 @@ public final class WriteAheadLog: @unchecked Sendable {
     /// limit, so that then it is spared the zeros.
     private static let smallBatch = 64 << 10
     /// Enough for hundreds of small entries, and two milliseconds of a slow disk.
-    private static let zeros = [UInt8](repeating: 0, count: 256 << 10)
+    private static let zerosAhead = 256 << 10
+    /// The zeros of one write. Linux caches what one call writes as one folio, and charges the process with all of that
+    /// folio each time that a record dirties it (`write_bytes` in /proc/PID/io).
+    private static let zeros = [UInt8](repeating: 0, count: 8 << 10)
 
     /// Writes zeros where the next records will go. A file system must record the first write to each reserved block, in its journal,
     /// and a synchronisation waits for that. This way one does it for many.
     private func zeroAhead() throws(WALError) {
         guard options.synchronizes, shortage == nil, offset > zeroed, offset < options.segmentSize else { return }
         let tail = try usableTail()
-        let start = offset
-        zeroed = min(start + Self.zeros.count, options.segmentSize)
         let zeros = Self.zeros
-        try decisively { () throws(DiskError) in
-            try zeros.span.extracting(first: zeroed - start).withUnsafeBytes { bytes throws(DiskError) in
-                try tail.write(bytes, at: start)
+        zeroed = min(offset + Self.zerosAhead, options.segmentSize)
+        var start = offset
+        while start < zeroed {
+            let count = min(zeros.count - start % zeros.count, zeroed - start)
+            try decisively { () throws(DiskError) in
+                try zeros.span.extracting(first: count).withUnsafeBytes { bytes throws(DiskError) in
+                    try tail.write(bytes, at: start)
+                }
             }
+            start += count
         }
     }
 
