@@ -13,7 +13,8 @@ extension MemberConfiguration {
         )
         .formerly("experimental-snapshot-catchup-entries")
         .inFileAlso(["experimental-snapshot-catch-up-entries"], ["SnapshotCatchUpEntries"]),
-        .unsigned("max-snapshots", 5, upTo: UInt64(Int32.max), "Snapshot files to keep; 0 keeps all."),
+        .unsigned("max-snapshots", 5, upTo: UInt64(Int32.max), "Snapshot files to keep; 0 keeps all.")
+            .warning("--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8."),
         .unsigned(
             "max-wals", 5, upTo: UInt64(Int32.max), "Segments of the write-ahead log to keep; 0 keeps all."),
         .signed("quota-backend-bytes", 0, "Size of the backend file at which writes are refused; 0 is 2 GiB."),

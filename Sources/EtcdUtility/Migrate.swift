@@ -22,7 +22,7 @@ enum Migrate {
             throw CommandFailure(.badArguments, "wrong target version format, expected \"X.Y\", got \"\(text)\"")
         }
         guard let version = ClusterVersion(text, isLenient: true) else {
-            throw CommandFailure(.badArguments, "failed to parse target version: \(text) is not in dotted-tri format")
+            throw CommandFailure(.badArguments, "failed to parse target version: parsing \"\(text)\": invalid syntax")
         }
         guard version >= .lowest else {
             throw CommandFailure(.badArguments, "target version \"\(text)\" not supported. Minimal \"3.5\"")

@@ -67,6 +67,11 @@ struct ClientListeners {
         _ server: Server, _ service: HTTPService, _ tls: MemberTLS, logger: Logger
     ) async throws {
         for socket in monitoring {
+            guard tls.clients != nil || Self.isPlain(socket.socket.url) else {
+                throw StartError(
+                    "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url "
+                        + socket.socket.url.text)
+            }
             try await accept(socket, server, tls, "metrics", logger) { _ in
                 Server.Endpoint(servesGRPC: false, http: service.monitoring)
             }
