@@ -233,7 +233,7 @@ let package = Package(
         library("EtcdAuditLog", ["EtcdAPI", "EtcdWireFormat", crypto, protobuf]),
         library("EtcdJSONMapping", ["EtcdInvariants", "EtcdWireFormat"]),
         library("EtcdJSONGateway", ["EtcdInvariants", "EtcdJSONMapping", "EtcdRPC"] + nio),
-        library("EtcdTracing", ["EtcdInvariants", "EtcdRPC", "EtcdWireFormat"] + nio),
+        library("EtcdTracing", ["EtcdInvariants", "EtcdRPC", "EtcdTLS", "EtcdWireFormat"] + nio),
         library("EtcdPeerProtocol", ["EtcdInvariants", "EtcdRaftMessages", "EtcdWireFormat"]),
         library(
             "EtcdPeerTransport",
@@ -333,7 +333,7 @@ let package = Package(
             [
                 "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDisk", "EtcdFlags", "EtcdMVCC",
                 "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdPeerTransport", "EtcdServer", "EtcdWatch",
-                "EtcdWriteAheadLog", log,
+                "EtcdApplier", "EtcdTLS", "EtcdWriteAheadLog", log,
             ]),
         tests("PeerProtocolTests", ["EtcdPeerProtocol", "EtcdRaftMessages", "EtcdWireFormat"]),
         tests(

@@ -106,7 +106,9 @@ final class Peer {
         status.activeSince = Int64(NIODeadline.now().uptimeNanoseconds / 1_000_000)
         metrics.active.set(1)
         post()
-        core.logger.info("peer became active", metadata: ["peer-id": .string(Identity.text(id))])
+        core.logger.info(
+            "peer became active",
+            metadata: ["peer-id": .string(Identity.text(id)), "remote-peer-urls": core.urls(of: id)])
     }
 
     func deactivate(_ what: String, _ reason: any Error) {
@@ -117,14 +119,21 @@ final class Peer {
         post()
         core.logger.warning(
             "peer became inactive (message send to peer failed)",
-            metadata: ["peer-id": .string(Identity.text(id)), "error": .string("failed to \(what): \(reason)")])
+            metadata: [
+                "peer-id": .string(Identity.text(id)), "remote-peer-urls": core.urls(of: id),
+                "error": .string("failed to \(what): \(reason)"),
+            ])
     }
 
     /// Logs why the peer cannot be reached, but not for each of ten attempts a second.
     func complain(_ reason: TransportError) {
+        let complaint = PeerComplaint(reason)
         core.warn(
-            "prober detected unhealthy status", about: "\(id) \(reason)",
-            ["remote-peer-id": .string(Identity.text(id)), "error": .string("\(reason)")])
+            "\(complaint.message)", about: "\(id) \(reason)",
+            [
+                "remote-peer-id": .string(Identity.text(id)), "remote-peer-urls": core.urls(of: id),
+                "error": .string(complaint.error), "advice": .string(complaint.advice),
+            ])
     }
 
     /// A message to the peer was lost.
@@ -155,6 +164,11 @@ final class Peer {
 }
 
 extension TransportCore {
+    /// The URLs of a peer, for a line in the log.
+    func urls(of id: UInt64) -> Logger.Metadata.Value {
+        .array((peers[id]?.picker.urls ?? []).map { .string($0.text) })
+    }
+
     /// The headers of a request to a member at `url`.
     func headers(to url: ServiceURL) -> HTTPHeaders {
         var headers = HTTPHeaders(to: url)

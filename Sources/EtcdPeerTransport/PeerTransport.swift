@@ -173,6 +173,11 @@ public final class PeerTransport: Sendable {
     /// is not.
     public func activeSince(_ id: UInt64) -> Int64? { core.board[id]?.activeSince }
 
+    /// Warns of something about a peer that keeps happening, as seldom for each `subject` as the transport's own warnings.
+    package func warn(_ text: String, about subject: String, _ metadata: Logger.Metadata) {
+        put(.perform { $0.warn("\(text)", about: "\(text) \(subject)", metadata) })
+    }
+
     /// What is known of each peer's connections.
     public var statuses: [UInt64: PeerStatus] { core.board.all }
 

@@ -55,7 +55,8 @@ final class Prober {
             "prober found high clock drift",
             metadata: [
                 "remote-peer-id": .string(Identity.text(id)), "clock-drift": .string(Self.text(drift)),
-                "rtt": .string(Self.text(roundTrip)),
+                "rtt": .string(Self.text(roundTrip)), "remote-peer-urls": core.urls(of: id),
+                "advice": "synchronize the clocks of the members' machines",
             ])
     }
 

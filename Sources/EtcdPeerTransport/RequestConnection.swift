@@ -69,7 +69,7 @@ final class RequestConnection: @unchecked Sendable {
                 self.channel = channel
                 self.write(to: channel)
             case .failure(let error):
-                self.fail(error is TransportError ? error : TransportError.connect("\(error)"))
+                self.fail(TransportError(dialling: url, error))
             }
         }
     }
@@ -168,7 +168,7 @@ private final class Relay: ChannelInboundHandler, @unchecked Sendable {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        connection.ended(TransportError.malformed("\(error)"), attempt: attempt)
+        connection.ended(TransportError(onConnection: error), attempt: attempt)
         context.close(promise: nil)
     }
 }

@@ -60,7 +60,7 @@ final class SnapshotSender: @unchecked Sendable {
                 self.channel = channel
                 lastProgress = .now()
                 begin(channel, url)
-            case .failure(let error): finish(error as? TransportError ?? .connect("\(error)"))
+            case .failure(let error): finish(TransportError(dialling: url, error))
             }
         }
     }
@@ -158,6 +158,7 @@ final class SnapshotSender: @unchecked Sendable {
             metadata: [
                 "snapshot-index": .stringConvertible(message.snapshot?.metadata.index ?? 0),
                 "remote-peer-id": .string(Identity.text(message.to)), "bytes": .stringConvertible(database.size),
+                "remote-peer-urls": core.urls(of: message.to),
             ].merging(more) { first, _ in first })
     }
 }
@@ -191,7 +192,7 @@ private final class SnapshotSenderHandler: ChannelInboundHandler, @unchecked Sen
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        sender.finish(.malformed("\(error)"))
+        sender.finish(TransportError(onConnection: error))
         context.close(promise: nil)
     }
 }

@@ -74,7 +74,7 @@ final class StreamReader: @unchecked Sendable {
             case .failure(let error):
                 // With several URLs another one may still work.
                 if Dialer.isRefusal(error), peer.picker.urls.count == 1 { core.events.gone(id) }
-                failed(connection, error as? TransportError ?? .connect("\(error)"))
+                failed(connection, TransportError(dialling: url, error))
             }
         }
     }
@@ -187,7 +187,7 @@ final class StreamReader: @unchecked Sendable {
             level: level, text,
             metadata: [
                 "stream-reader-type": .string(kind.name), "local-member-id": .string(core.identity.memberText),
-                "remote-peer-id": .string(Identity.text(id)),
+                "remote-peer-id": .string(Identity.text(id)), "remote-peer-urls": core.urls(of: id),
             ].merging(more) { first, _ in first })
     }
 }
@@ -304,7 +304,7 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         handOver()
-        reader.failed(self, .malformed("\(error)"))
+        reader.failed(self, TransportError(onConnection: error))
         context.close(promise: nil)
     }
 

@@ -160,7 +160,7 @@ final class StreamWriter: @unchecked Sendable {
             level: level, text,
             metadata: [
                 "stream-writer-type": .string(kind.name), "local-member-id": .string(core.identity.memberText),
-                "remote-peer-id": .string(Identity.text(id)),
+                "remote-peer-id": .string(Identity.text(id)), "remote-peer-urls": core.urls(of: id),
             ].merging(more) { first, _ in first })
     }
 }

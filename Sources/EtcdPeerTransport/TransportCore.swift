@@ -262,11 +262,12 @@ final class TransportCore: @unchecked Sendable {
     func noteRefusal(_ refusal: PeerRefusal, _ headers: PeerHeaders) {
         let from = headers.from.map { Identity.text($0) } ?? "unknown"
         warn(
-            "rejected a request of a peer", about: "\(from) \(refusal.text)",
+            "\(PeerComplaint.message(refusing: refusal))", about: "\(from) \(refusal.text)",
             [
                 "local-member-id": .string(identity.memberText),
                 "local-member-cluster-id": .string(identity.clusterText),
                 "remote-peer-id": .string(from),
+                "remote-peer-urls": .array(headers.peerURLs.prefix(4).map { .string(String($0.prefix(256))) }),
                 "remote-peer-cluster-id": .string(String(headers.clusterID.prefix(16))),
                 "remote-peer-server-version": .string(String(headers.serverVersion.prefix(32))),
                 "error": .string(refusal.text),

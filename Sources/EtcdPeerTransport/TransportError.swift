@@ -1,3 +1,5 @@
+import EtcdMembership
+import EtcdTLS
 import NIOHTTP1
 
 /// Why a request to a member, or a stream from it, failed.
@@ -35,5 +37,23 @@ public enum TransportError: Error, Equatable, Sendable, CustomStringConvertible 
         case .noURL: return "no URL is known"
         case .stopped: return "stopped"
         }
+    }
+}
+
+extension TransportError {
+    /// The connection to `url` could not be made. The words are Go's.
+    init(dialling url: ServiceURL, _ error: any Error) {
+        let network = url.scheme == .unix || url.scheme == .unixs ? "unix" : "tcp"
+        self = error as? Self ?? .connect("dial \(network) \(url.authority): \(ConnectionFailure.text(error))")
+    }
+
+    /// A connection that was made has failed.
+    init(onConnection error: any Error) {
+        let text = ConnectionFailure.text(error)
+        if case HTTPParserError.invalidEOFState = error {
+            self = .closed
+            return
+        }
+        self = .malformed(error is HTTPParserError ? "malformed HTTP response: \(text)" : text)
     }
 }

@@ -46,7 +46,7 @@ struct ChainVerifier: Sendable {
         do {
             certificates = try presented.map { try ChainCertificate($0) }
         } catch {
-            throw Refusal(description: "tls: failed to parse certificate: \(error)")
+            throw Refusal(description: "tls: failed to parse certificate: \(ConnectionFailure.text(error))")
         }
         guard let leaf = certificates.first else { throw .noCertificate }
         try Self.checkItself(leaf)

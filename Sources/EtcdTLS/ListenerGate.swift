@@ -85,7 +85,7 @@ final class ListenerGate: ChannelInboundHandler, RemovableChannelHandler, @unche
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        end(refusing: refusal?.description ?? TLSFailure.text(error), context.channel)
+        end(refusing: refusal?.description ?? ConnectionFailure.text(error), context.channel)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
@@ -104,7 +104,7 @@ final class ListenerGate: ChannelInboundHandler, RemovableChannelHandler, @unche
             do {
                 try begin(context)
             } catch {
-                return end(refusing: "\(error)", context.channel)
+                return end(refusing: ConnectionFailure.text(error), context.channel)
             }
             context.pipeline.fireChannelRead(bytes)
         // More may arrive while the first bytes are still being handled: when a write fails, NIO reads the socket at
@@ -182,7 +182,7 @@ final class ListenerGate: ChannelInboundHandler, RemovableChannelHandler, @unche
             }
             ask(question, peer, context)
         } catch {
-            end(refusing: "\(error)", context.channel)
+            end(refusing: ConnectionFailure.text(error), context.channel)
         }
     }
 
@@ -209,7 +209,7 @@ final class ListenerGate: ChannelInboundHandler, RemovableChannelHandler, @unche
         do {
             try proceed()
         } catch {
-            refused("\(error)")
+            refused(ConnectionFailure.text(error))
             context.close(promise: nil)
             return
         }

@@ -10,6 +10,8 @@ struct Materials: Sendable {
     let revocations: RevocationList?
     /// What could not be used in the files; the rest is in use.
     private(set) var warnings: [String] = []
+    /// For a listener, until when each file of certificates can be used.
+    private(set) var validities: [CertificateValidity] = []
 
     enum Role: Sendable {
         /// Listens, and speaks the protocols in this order of preference.
@@ -41,7 +43,13 @@ struct Materials: Sendable {
                 configuration.certificateVerification = .none
             }
             // A listener does not present this certificate, but a mistake in it should be found now.
-            if !settings.dialling.isEmpty { _ = try LoadedPair(settings.dialling) }
+            let dialling = settings.dialling.isEmpty ? nil : try LoadedPair(settings.dialling)
+            let authorities = CertificateValidity(trusted: roots ?? [], path: settings.trustedCAFile)
+            // One file may be named twice.
+            for case let found? in [pair.validity, dialling?.validity, authorities]
+            where !validities.contains(where: { $0.path == found.path }) {
+                validities.append(found)
+            }
             revocations = try Self.revocations(settings.revocationListFile)
             context = try Self.context(configuration, settings, protocols, pair: settings.identity)
         case .dialler(let protocols):
@@ -84,7 +92,7 @@ struct Materials: Sendable {
             if "\(error)".contains("KEY_VALUES_MISMATCH") || "\(error)".contains("KEY_TYPE_MISMATCH") {
                 throw .mismatch(certificate: pair.certificateFile, key: pair.keyFile)
             }
-            throw .library("\(error)")
+            throw .library(ConnectionFailure.text(error))
         }
     }
 
@@ -136,7 +144,7 @@ struct TrustedFile {
                     warnings.append("\(place) (\"\(name)\") has a key that signs nothing here: \(kind)")
                 }
             } catch {
-                warnings.append("\(place) is left out: \(error)")
+                warnings.append("\(place) is left out: \(ConnectionFailure.text(error))")
             }
         }
     }
@@ -146,12 +154,15 @@ struct TrustedFile {
 private struct LoadedPair {
     let chain: [NIOSSLCertificateSource]
     let key: NIOSSLPrivateKeySource
+    let validity: CertificateValidity?
 
     init(_ files: TLSSettings.Pair) throws(TLSError) {
         let certificates = try SmallFile.read(files.certificateFile)
         let keys = try SmallFile.read(files.keyFile)
         let shown = PEMBlocks(certificates).blocks.filter { $0.kind == "CERTIFICATE" }
         guard !shown.isEmpty else { throw .noCertificate(path: files.certificateFile) }
+        validity = CertificateValidity(
+            chain: shown.compactMap { try? ChainCertificate($0.bytes) }, path: files.certificateFile)
         // In an older form of key file, a header line says that the key is encrypted.
         let isLocked = FileText.decode(keys)?.contains("ENCRYPTED") == true
         let secret = PEMBlocks(keys).blocks.first { $0.kind.hasSuffix("PRIVATE KEY") }
@@ -160,7 +171,7 @@ private struct LoadedPair {
         do {
             chain = try shown.map { .certificate(try NIOSSLCertificate(bytes: $0.bytes, format: .der)) }
         } catch {
-            throw .malformedCertificate(path: files.certificateFile, reason: "\(error)")
+            throw .malformedCertificate(path: files.certificateFile, reason: ConnectionFailure.text(error))
         }
         do {
             key = .privateKey(try NIOSSLPrivateKey(bytes: Array(secret.text.utf8), format: .pem))

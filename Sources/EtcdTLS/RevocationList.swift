@@ -26,7 +26,7 @@ public struct RevocationList: Sendable, Equatable {
         } catch let error as Malformed {
             throw error
         } catch {
-            throw Malformed(description: "\(error)")
+            throw Malformed(description: ConnectionFailure.text(error))
         }
     }
 

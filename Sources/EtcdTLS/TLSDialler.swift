@@ -124,7 +124,7 @@ private final class DiallerGate: ChannelInboundHandler, RemovableChannelHandler,
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         guard !isOver else { return context.fireErrorCaught(error) }
-        end(refusal ?? ChainVerifier.Refusal(description: TLSFailure.text(error)))
+        end(refusal ?? ChainVerifier.Refusal(description: ConnectionFailure.text(error)))
         context.close(promise: nil)
     }
 

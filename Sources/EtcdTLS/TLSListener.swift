@@ -40,6 +40,9 @@ public final class TLSListener: Sendable {
 
     var materials: Materials { source.current() }
 
+    /// Until when the files of certificates that are in use now can be used.
+    package var validities: [CertificateValidity] { materials.validities }
+
     /// Puts TLS on `channel`, on its event loop, before anything else is in its pipeline.
     /// - Parameters:
     ///   - secured: called once the other side has passed all checks; it puts the handlers of the protocol on the channel.

@@ -1,5 +1,6 @@
 import EtcdInvariants
 import EtcdRPC
+import EtcdTLS
 import NIOCore
 import Synchronization
 
@@ -82,7 +83,7 @@ public final class SpanExporter: Sendable {
                 try await sendAll(&connection, timeout: Self.timeout)
                 isFailing = false
             } catch {
-                if !isFailing { failed("\(error)") }
+                if !isFailing { failed(ConnectionFailure.text(error)) }
                 isFailing = true
                 try? await connection?.close()
                 connection = nil

@@ -58,9 +58,12 @@ struct PeerQueries {
                     $0.name.lowercased() == "server" && $0.value == Versions.ownProduct
                 })
         } catch {
-            logger.warning(
-                "failed to get version",
-                metadata: ["remote-member-id": .string(Identity.text(member.id)), "error": .string("\(error)")])
+            peers.warn(
+                "failed to get version", about: "\(member.id) \(error)",
+                [
+                    "remote-member-id": .string(Identity.text(member.id)), "error": .string("\(error)"),
+                    "remote-peer-urls": .array(member.peerURLs.map { .string($0) }),
+                ])
             return nil
         }
     }

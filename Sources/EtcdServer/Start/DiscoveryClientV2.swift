@@ -105,7 +105,7 @@ struct DiscoveryClientV2 {
             do {
                 answer = try await HTTPReply.get(question, target, proxy: proxy, group: group, tls: tls)
             } catch {
-                return .unreachable("\(error)")
+                return .unreachable(ConnectionFailure.text(error))
             }
             if answer.status >= 500 { return .unreachable("the service answers with status \(answer.status)") }
             if answer.status / 100 == 3, let location = answer.location {

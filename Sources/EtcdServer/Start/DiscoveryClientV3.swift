@@ -82,7 +82,7 @@ final class DiscoveryClientV3 {
         switch answer {
         case .success(let response):
             return .pairs(response.kvs.map(Self.pair), revision: response.header.revision)
-        case .failure(let error): return .unreachable("\(error)")
+        case .failure(let error): return .unreachable(ConnectionFailure.text(error))
         }
     }
 
@@ -93,7 +93,7 @@ final class DiscoveryClientV3 {
         let answer: Result<Etcdserverpb_PutResponse, any Error> = await ask(.put, request)
         switch answer {
         case .success: return .done
-        case .failure(let error): return .unreachable("\(error)")
+        case .failure(let error): return .unreachable(ConnectionFailure.text(error))
         }
     }
 
@@ -116,7 +116,7 @@ final class DiscoveryClientV3 {
             return .pairs(puts, revision: response.events.last?.kv.modRevision ?? response.header.revision)
         } catch {
             await giveUpEndpoint()
-            return .unreachable("\(error)")
+            return .unreachable(ConnectionFailure.text(error))
         }
     }
 

@@ -1,0 +1,35 @@
+import FoundationEssentials
+
+/// The time in which a file of certificates can be used.
+package struct CertificateValidity: Equatable, Sendable {
+    package var path: String
+    /// Of the certificate that decides, in seconds since 1970.
+    package var notBefore: Int64
+    package var notAfter: Int64
+
+    package init(path: String, notBefore: Int64, notAfter: Int64) {
+        self.path = path
+        self.notBefore = notBefore
+        self.notAfter = notAfter
+    }
+
+    /// ``notAfter`` as in RFC 3339.
+    package var endText: String { Date(timeIntervalSince1970: Double(notAfter)).formatted(.iso8601) }
+
+    /// A chain ends with the first of its certificates.
+    init?(chain: [ChainCertificate], path: String) {
+        self.init(chain.min { $0.notValidAfter < $1.notValidAfter }, path)
+    }
+
+    /// A CA file ends with the last of its certificates: old ones often stay in it.
+    init?(trusted: [ChainCertificate], path: String) {
+        self.init(trusted.max { $0.notValidAfter < $1.notValidAfter }, path)
+    }
+
+    private init?(_ certificate: ChainCertificate?, _ path: String) {
+        guard let certificate else { return nil }
+        self.init(
+            path: path, notBefore: Int64(certificate.notValidBefore.timeIntervalSince1970),
+            notAfter: Int64(certificate.notValidAfter.timeIntervalSince1970))
+    }
+}
