@@ -61,11 +61,10 @@ struct UnstableLog {
     }
 
     /// Forgets the entries up to `position`, which are in storage, unless they have been replaced since.
-    /// - Returns: Why nothing was forgotten, if so.
+    /// - Returns: Why nothing was forgotten, if that is worth a line in the log.
     mutating func stable(to position: LogPosition) -> String? {
-        guard let term = term(of: position.index) else {
-            return "entry at index \(position.index) missing from unstable log; ignoring"
-        }
+        // The ordinary second acknowledgement of entries that are written; a line for each batch would fill the log.
+        guard let term = term(of: position.index) else { return nil }
         if position.index < offset { return "entry at index \(position.index) matched unstable snapshot; ignoring" }
         if term != position.term {
             return "entry at (index,term)=(\(position.index),\(position.term)) mismatched with "

@@ -29,8 +29,8 @@ def with_leader(member, name: str, stream=Stream):
     return stream(lambda requests: member.client.method(name)(requests, metadata=WITH_LEADER), request_class)
 
 
-def get(member, **options):
-    request = api().messages.RangeRequest(key=b"a")
+def get(member, serializable=False, **options):
+    request = api().messages.RangeRequest(key=b"a", serializable=serializable)
     try:
         return member.client.method("KV.Range")(request, timeout=PATIENCE, **options)
     except grpc.RpcError as error:
@@ -70,7 +70,7 @@ def test_calls_that_require_a_leader_are_refused_without_one(cluster_with):
     patient = follower.client.watch()
     assert patient.created(key=b"a").created
     alone(cluster, follower)
-    wait_until(lambda: follower.ask("Maintenance.Status").leader == 0, "the leader to be missed")
+    wait_until(lambda: get(follower, serializable=True, metadata=WITH_LEADER) == NO_LEADER, "the leader to be missed")
     assert get(follower, metadata=WITH_LEADER) == NO_LEADER
     assert watch.next() == NO_LEADER
     assert lease.next() == NO_LEADER
@@ -86,6 +86,20 @@ def test_calls_that_require_a_leader_are_refused_without_one(cluster_with):
     assert patient.events(1)[0].kv.value == b"2"
     for stream in (watch, lease, refused, patient):
         stream.close()
+
+
+def test_calls_that_require_a_leader_are_taken_during_a_fast_failover(cluster_with):
+    """A follower of etcd still believes in the dead leader then, and Go's client gives a refused watch up for good."""
+    cluster = cluster_with(OURS, OURS, OURS, election_timeout=3000)
+    leader, (follower, other) = cluster.leader(), cluster.followers()
+    # Without the other one no election succeeds, so the calls certainly come while there is no leader.
+    other.kill()
+    leader.kill()
+    wait_until(lambda: follower.ask("Maintenance.Status").leader == 0, "the leader to be missed")
+    watch = with_leader(follower, "Watch.Watch", WatchStream)
+    assert watch.created(key=b"a").created
+    assert not isinstance(get(follower, serializable=True, metadata=WITH_LEADER), Failure)
+    watch.close()
 
 
 def test_a_write_whose_leader_dies_says_so_or_succeeds(cluster_with):

@@ -312,7 +312,7 @@ def test_every_alert_is_tested():
 
 @pytest.mark.ours_only
 def test_promtool_reads_the_metrics_and_the_dashboard_and_alerts_name_none_that_is_not_there(directory):
-    cluster = Cluster(directory, ["ours"] * 3, metrics="extensive", enable_distributed_tracing="true").start()
+    cluster = Cluster(directory, ["ours"] * 3, metrics="extensive", enable_distributed_tracing="true", auto_tls="true").start()
     try:
         member = cluster.leader()
         member.put("k", "v")

@@ -184,3 +184,10 @@ groups:
         annotations:
           summary: The collector of traces takes no spans.
           description: '{{ $labels.instance }} lost {{ $value }} spans in 15 minutes.'
+
+      - alert: etcdCertificateExpiresSoon
+        expr: swift_etcd_certificate_expiry_timestamp_seconds{job=~".*etcd.*"} - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate of an etcd member expires within two weeks.
+          description: 'Replace {{ $labels.path }} at {{ $labels.instance }}.'

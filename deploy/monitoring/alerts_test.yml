@@ -264,3 +264,17 @@ tests:
             exp_annotations:
               summary: 'The collector of traces takes no spans.'
               description: 'a:2379 lost 15 spans in 15 minutes.'
+  - interval: 1m
+    input_series:
+      # Two weeks and ten minutes after the test's beginning.
+      - {series: 'swift_etcd_certificate_expiry_timestamp_seconds{job="etcd", instance="a:2379", listener="peer", path="/a.crt"}', values: '1210200x30'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: etcdCertificateExpiresSoon
+      - eval_time: 15m
+        alertname: etcdCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd", instance: "a:2379", listener: "peer", path: "/a.crt"}
+            exp_annotations:
+              summary: 'A certificate of an etcd member expires within two weeks.'
+              description: 'Replace /a.crt at a:2379.'

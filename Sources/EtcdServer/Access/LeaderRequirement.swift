@@ -3,30 +3,24 @@ import EtcdRPC
 import Synchronization
 
 /// Guards calls that require a member with a leader (metadata `hasleader: true`, which etcd's clients call
-/// `WithRequireLeader`). Without a leader they are refused, and open streams end after three election timeouts without
-/// one. Ending a stream costs far more than refusing a call, so it waits longer, as in etcd.
+/// `WithRequireLeader`). ``LeaderAbsence`` says when they are refused and when open streams end.
 final class LeaderRequirement: Sendable {
-    /// Election timeouts without a leader after which open streams end.
-    private static let patience: Int64 = 3
-
     private struct State {
         var streams: [UInt64: Entry] = [:]
         var lastStream: UInt64 = 0
-        /// Since when there has been no leader.
-        var leaderlessSince: Int64?
+        var absence: LeaderAbsence
     }
 
     private struct Entry {
         weak var stream: LeaderBoundStream?
     }
 
-    private let status: MemberStatus
-    private let electionMilliseconds: Int64
-    private let state = Mutex(State())
+    private let state: Mutex<State>
+    /// ``LeaderAbsence/takesCalls``, which every call reads.
+    private let isOpen = Atomic(false)
 
-    init(status: MemberStatus, electionMilliseconds: Int64) {
-        self.status = status
-        self.electionMilliseconds = electionMilliseconds
+    init(electionMilliseconds: Int64) {
+        state = Mutex(State(absence: LeaderAbsence(electionMilliseconds: electionMilliseconds)))
     }
 
     /// `method`, which refuses calls that require a leader while there is none.
@@ -34,7 +28,7 @@ final class LeaderRequirement: Sendable {
         switch method {
         case .unary(let body):
             return .unary { [self] call, message in
-                if !hasLeader && Self.isAsked(call.metadata) {
+                if !takesCalls && Self.isAsked(call.metadata) {
                     call.fail(Status(.noLeader))
                 } else {
                     body(call, message)
@@ -43,7 +37,7 @@ final class LeaderRequirement: Sendable {
         case .stream(let open):
             return .stream { [self] call in
                 guard Self.isAsked(call.metadata) else { return open(call) }
-                guard hasLeader else {
+                guard takesCalls else {
                     call.finish(Status(.noLeader))
                     return RefusedStream()
                 }
@@ -52,16 +46,12 @@ final class LeaderRequirement: Sendable {
         }
     }
 
-    /// Records at `now` whether there is a leader; called at every tick.
-    func note(hasLeader: Bool, now: Int64) {
+    /// Records at `now` whether there is a leader; called at every tick and every change of the leader.
+    func note(hasLeader: Bool, leaderEnded: Bool, now: Int64) {
         let ended = state.withLock { state -> [LeaderBoundStream] in
-            if hasLeader {
-                state.leaderlessSince = nil
-                return []
-            }
-            let since = state.leaderlessSince ?? now
-            state.leaderlessSince = since
-            guard now - since >= Self.patience * electionMilliseconds, !state.streams.isEmpty else { return [] }
+            state.absence.note(hasLeader: hasLeader, leaderEnded: leaderEnded, now: now)
+            isOpen.store(state.absence.takesCalls, ordering: .relaxed)
+            guard state.absence.endsStreams, !state.streams.isEmpty else { return [] }
             defer { state.streams = [:] }
             return state.streams.values.compactMap(\.stream)
         }
@@ -78,7 +68,7 @@ final class LeaderRequirement: Sendable {
         return stream
     }
 
-    private var hasLeader: Bool { status.leader.load(ordering: .relaxed) != 0 }
+    private var takesCalls: Bool { isOpen.load(ordering: .relaxed) }
 
     private static func isAsked(_ metadata: Metadata) -> Bool { metadata.first("hasleader") == "true" }
 }

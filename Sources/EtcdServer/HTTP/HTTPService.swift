@@ -6,6 +6,7 @@ import EtcdJSONMapping
 import EtcdLogOutput
 import EtcdMetrics
 import EtcdRPC
+import Logging
 import NIOCore
 
 /// The plain HTTP endpoints of a member, such as its version, health, metrics and variables.
@@ -30,7 +31,7 @@ final class HTTPService: Sendable {
     init(
         batchers: RequestBatchers, member: MemberThread, status: MemberStatus, metrics: MemberMetrics,
         settings: HTTPSettings, auth: AuthPublisher, v2: StoreV2Service?, audit: AuditTrail?, bodyLimit: Int,
-        ownsProcess: Bool
+        ownsProcess: Bool, logger: Logger
     ) {
         self.ownsProcess = ownsProcess
         self.batchers = batchers
@@ -40,7 +41,7 @@ final class HTTPService: Sendable {
         self.auth = auth
         self.v2 = v2
         self.audit = audit
-        health = HealthChecks(batchers: batchers, status: status, metrics: metrics.server)
+        health = HealthChecks(batchers: batchers, status: status, metrics: metrics.server, logger: logger)
         gateway =
             settings.servesGateway
             ? JSONGateway(errors: settings.hasNewGatewayErrors ? .second : .first, limit: bodyLimit) : nil

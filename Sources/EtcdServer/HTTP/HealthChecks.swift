@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdJSONMapping
 import EtcdMetrics
 import EtcdRPC
+import Logging
 import NIOCore
 
 /// `/health`, `/livez` and `/readyz`: whether the member serves requests, is alive, and is ready for work.
@@ -23,11 +24,13 @@ final class HealthChecks: Sendable {
     private let batchers: RequestBatchers
     private let status: MemberStatus
     private let metrics: ServerMetrics
+    private let log: HealthLog
 
-    init(batchers: RequestBatchers, status: MemberStatus, metrics: ServerMetrics) {
+    init(batchers: RequestBatchers, status: MemberStatus, metrics: ServerMetrics, logger: Logger) {
         self.batchers = batchers
         self.status = status
         self.metrics = metrics
+        log = HealthLog(logger)
     }
 
     /// Answers `call` if its path is one of these, and returns whether it is.
@@ -73,6 +76,7 @@ final class HealthChecks: Sendable {
     }
 
     private func report(_ call: HTTPCall, _ reason: String?) {
+        log.noteHealth(reason, query: HTTPQuery(call.request.query))
         let body = "{\"health\":\"\(reason == nil)\",\"reason\":\(JSONString.quoted(reason ?? ""))}"
         if reason == nil {
             metrics.healthSuccesses.add()
@@ -124,6 +128,7 @@ final class HealthChecks: Sendable {
             } else {
                 text += "[+]\(check.rawValue) ok\n"
             }
+            log.note(failure, of: "/\(kind)/\(check.rawValue)")
             metrics.healthChecks[kind, check.rawValue].set(failure == nil)
             metrics.healthCheckTotals[kind, check.rawValue, failure == nil ? "success" : "error"].add()
         }

@@ -50,6 +50,7 @@ package final class RunningMember: @unchecked Sendable {
     private let http: HTTPService
     private let peers: PeerTransport
     private let corruption: CorruptionMonitor
+    private let certificates: CertificateMonitor
     private let notice: ServingNotice
     private let audit: AuditTrail?
 
@@ -126,8 +127,6 @@ package final class RunningMember: @unchecked Sendable {
                         metadata: ["path": .string(path)])
                 },
                 raftLog: { level, line in
-                    // The ordinary second acknowledgement of entries that are written; one a batch would fill the log.
-                    if line.hasSuffix("missing from unstable log; ignoring") { return }
                     switch level {
                     case .debug: logger.debug("\(line)")
                     case .info: logger.info("\(line)")
@@ -173,6 +172,8 @@ package final class RunningMember: @unchecked Sendable {
         passwords = PasswordPool(cost: configuration.auth.bcryptCost)
         tokens.start(on: group.next(), pool: passwords)
         tls.followRevocations(on: group.next())
+        certificates = CertificateMonitor(tls, metrics: metrics, logger: logger)
+        certificates.start(on: group.next())
         let memory = ResponseMemory(limit: LargeReads.memoryLimit)
         let large = LargeReads(readers: readers, memory: memory)
         let settings = Server.Configuration(configuration, memory: memory)
@@ -185,7 +186,7 @@ package final class RunningMember: @unchecked Sendable {
             auth: authority.publisher,
             v2: StoreV2Service(
                 configuration, member: member, status: status, large: large, metrics: metrics.storeV2),
-            audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup)
+            audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup, logger: logger)
         let hashes = HashStore(
             hashers: hashers, publisher: publisher, logger: logger, metrics: metrics.store)
         self.hashes = hashes
@@ -209,8 +210,7 @@ package final class RunningMember: @unchecked Sendable {
             configuration.corruptionChecks, hashes: hashes, member: member, peers: peers, status: status,
             requestTimeout: opened.core.settings.requestTimeout, logger: logger)
         let releases = PeerReleases(peers, logger: logger)
-        let leaders = LeaderRequirement(
-            status: status, electionMilliseconds: Int64(configuration.electionMilliseconds))
+        let leaders = LeaderRequirement(electionMilliseconds: Int64(configuration.electionMilliseconds))
         let services = Services(
             Services.Needs(
                 batchers: batchers, member: member, status: status, publisher: publisher,
@@ -267,6 +267,7 @@ package final class RunningMember: @unchecked Sendable {
     private func close(within limit: TimeAmount, isLost: Bool) async {
         try? await clients.shutdown(limit: limit)
         ListeningSocket.removeFiles(of: configuration)
+        certificates.stop()
         await peers.stop()
         hashes.stop()
         threads.stop(isLost: isLost)

@@ -10,6 +10,7 @@ enum StartLines {
         var fields = cluster(configuration, opened)
         fields.merge(limits(configuration)) { $1 }
         logger.info("starting an etcd server", metadata: fields)
+        if !opened.isNew { writeRecovery(opened, to: logger) }
         let threshold = configuration.bootstrapDefragmentationMegabytes << 20
         if threshold > 0 && !opened.directory.isDefragmented {
             let backend = opened.core.applier.backend
@@ -21,6 +22,33 @@ enum StartLines {
                     "bootstrap-defrag-threshold-bytes": .stringConvertible(threshold),
                 ])
         }
+    }
+
+    /// What was found in the data directory. Repairs have lines of their own.
+    private static func writeRecovery(_ opened: OpenedMember, to logger: Logger) {
+        let (applier, state) = (opened.core.applier, opened.directory.hardState)
+        logger.info(
+            "recovered v3 backend",
+            metadata: [
+                "path": .string(opened.paths.database),
+                "backend-size-bytes": .stringConvertible(applier.backend.fileSize),
+                "backend-size-in-use-bytes": .stringConvertible(applier.backend.sizeInUse),
+                "consistent-index": .stringConvertible(applier.backend.consistentIndex),
+                "current-rev": .stringConvertible(applier.store.currentRevision),
+                "compact-rev": .stringConvertible(applier.store.compactedRevision),
+                "keys": .stringConvertible(applier.store.keyCount),
+            ])
+        let applied = min(applier.backend.consistentIndex, state.commit)
+        logger.info(
+            "restarting local member",
+            metadata: [
+                "local-member-id": .string(Identity.text(opened.memberID)),
+                "cluster-id": .string(Identity.text(opened.clusterID)), "wal-dir": .string(opened.paths.wal),
+                "snapshot-index": .stringConvertible(opened.core.snapshotIndex),
+                "commit-index": .stringConvertible(state.commit), "term": .stringConvertible(state.term),
+                "last-index": .stringConvertible(opened.log.lastIndex),
+                "entries-to-apply": .stringConvertible(state.commit - applied),
+            ])
     }
 
     private static func cluster(_ configuration: MemberConfiguration, _ opened: OpenedMember) -> Logger.Metadata {

@@ -45,9 +45,8 @@ extension MemberThread {
                     "heartbeat-interval": .string("\(interval)ms"),
                     "expected-duration": .string("\(2 * interval)ms"), "exceeded-duration": .string("\(excess)ms"),
                 ])
-        case .leaderEnded(let leader):
-            logger.warning(
-                "the leader's process has ended", metadata: ["leader": .string(Identity.text(leader))])
+        // `ConditionLog` gives it as the cause of a lost leader.
+        case .leaderEnded: break
         case .refusedMembershipChange, .movesLeader, .movedLeader, .noSuccessor, .removed: logCluster(note)
         case .disk(let notice, let hasFailed): log(notice, hasFailed: hasFailed)
         case .givesUp(let reason):

@@ -69,6 +69,7 @@ final class MemberThread: @unchecked Sendable {
     private(set) lazy var storeV2 = StoreV2Desk(
         self, readers: running.storeV2Readers, metrics: running.metrics.storeV2)
     private lazy var observation = MemberObservation(running.metrics, memberID: running.status.memberID)
+    private lazy var conditionLog = ConditionLog(core.settings, logger: logger)
 
     /// - Parameters:
     ///   - ready: called once when the member serves: it has a leader and has published itself.
@@ -278,7 +279,10 @@ final class MemberThread: @unchecked Sendable {
             status.failedProposals.add(UInt64(orders.timedOutRequests), ordering: .relaxed)
         }
         observation.note(orders.applied, core.applier)
-        if orders.hasTicked { running.leaders.note(hasLeader: core.leader != 0, now: loop.now) }
+        conditionLog.note(orders, core, now: loop.now)
+        if orders.hasTicked || orders.applied.leaderChanged {
+            running.leaders.note(hasLeader: core.leader != 0, leaderEnded: orders.leaderEnded, now: loop.now)
+        }
         if orders.applied.leaderChanged { noteLeader() }
     }
 
@@ -286,12 +290,6 @@ final class MemberThread: @unchecked Sendable {
         let leader = core.leader
         guard running.status.leader.exchange(leader, ordering: .relaxed) != leader, leader != 0 else { return }
         running.status.leaderChanges.add(1, ordering: .relaxed)
-        logger.info(
-            "elected leader",
-            metadata: [
-                "leader": .string(Identity.text(leader)), "term": .stringConvertible(core.term),
-                "local-member-id": .string(Identity.text(running.status.memberID)),
-            ])
     }
 
     // MARK: Answers

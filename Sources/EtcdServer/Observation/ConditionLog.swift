@@ -1,0 +1,133 @@
+import EtcdApplier
+import EtcdMemberCore
+import EtcdMembership
+import Logging
+
+/// Writes the lines that ``ConditionChanges`` finds due, with the addresses and sizes that explain them. The messages are
+/// etcd's where it has one. Belongs to the member's thread.
+struct ConditionLog {
+    private var changes: ConditionChanges
+    private let settings: MemberCore.Settings
+    private let logger: Logger
+
+    init(_ settings: MemberCore.Settings, logger: Logger) {
+        self.settings = settings
+        self.logger = logger
+        changes = ConditionChanges(memberID: settings.memberID, requestTimeout: settings.requestTimeout)
+    }
+
+    /// Looks at the member after a turn that gave these `orders`.
+    mutating func note(_ orders: MemberLoop.Orders, _ core: MemberCore, now: Int64) {
+        let applier = core.applier
+        let hasAlarms = applier.isOutOfSpace || applier.isCorrupt
+        guard orders.hasTicked || orders.applied.leaderChanged || orders.becomesReady || hasAlarms != changes.hasAlarms
+        else { return }
+        let condition = ConditionChanges.Condition(
+            leader: core.leader, term: core.term, leaderEnded: orders.leaderEnded, becomesReady: orders.becomesReady,
+            alarms: hasAlarms ? applier.raisedAlarms : [])
+        for change in changes.changes(to: condition, now: now) { log(change, core) }
+    }
+
+    private func log(_ change: ConditionChanges.Change, _ core: MemberCore) {
+        switch change {
+        case .elected(let leader): write(.info, "elected leader", describe(leader: leader, core))
+        case .lostLeader(let leader, let cause):
+            var fields = describe(leader: leader, core)
+            fields["cause"] = .string(Self.text(cause))
+            // Every handover is an election too.
+            if cause == .election { return write(.info, "lost leader", fields) }
+            fields["advice"] = .string("nothing, if a leader is elected next; \(Advice.noLeader)")
+            write(.warning, "lost leader", fields.merging(quorum(core)) { $1 })
+        case .stillWithoutLeader(let milliseconds):
+            write(.warning, "still no leader; writes and linearizable reads fail", outage(milliseconds, core))
+        case .notReadyYet(let milliseconds):
+            write(.warning, "failed to publish local member to cluster through raft", outage(milliseconds, core))
+        case .ready:
+            let own = core.applier.cluster.members[settings.memberID]
+            let attributes = "{Name:\(own?.name ?? "") ClientURLs:[\((own?.clientURLs ?? []).joined(separator: " "))]}"
+            write(
+                .info, "published local member to cluster through raft",
+                [
+                    "local-member-attributes": .string(attributes),
+                    "cluster-id": .string(Identity.text(core.applier.cluster.id)),
+                ])
+        case .raised(let alarm):
+            var fields = describe(alarm, core)
+            fields["advice"] = .string(alarm.kind == .corrupt ? Advice.corrupt : Advice.noSpace)
+            write(.warning, "alarm raised", fields)
+        case .disarmed(let alarm): write(.info, "alarm disarmed", describe(alarm, core))
+        }
+    }
+
+    private func write(_ level: Logger.Level, _ message: Logger.Message, _ fields: Logger.Metadata, line: UInt = #line)
+    {
+        let own: Logger.Metadata = ["local-member-id": .string(Identity.text(settings.memberID))]
+        logger.log(level: level, message, metadata: fields.merging(own) { $1 }, line: line)
+    }
+
+    private static func text(_ cause: ConditionChanges.Cause) -> String {
+        switch cause {
+        case .processEnded: "the leader's process has ended"
+        case .silence: "nothing was heard from the leader for an election timeout"
+        case .steppedDown: "this member stepped down: no quorum answers it, or its disk does not"
+        case .election: "an election has begun"
+        }
+    }
+
+    private func peerURLs(of id: UInt64, _ core: MemberCore) -> Logger.Metadata.Value {
+        .array((core.applier.cluster.members[id]?.peerURLs ?? []).map { .string($0) })
+    }
+
+    private func describe(leader: UInt64, _ core: MemberCore) -> Logger.Metadata {
+        [
+            "leader": .string(Identity.text(leader)), "leader-peer-urls": peerURLs(of: leader, core),
+            "term": .stringConvertible(core.term),
+        ]
+    }
+
+    private func describe(_ alarm: Alarm, _ core: MemberCore) -> Logger.Metadata {
+        var fields: Logger.Metadata = [
+            "alarm": alarm.kind == .corrupt ? "CORRUPT" : "NOSPACE", "from": .string(Identity.text(alarm.memberID)),
+            "from-peer-urls": peerURLs(of: alarm.memberID, core),
+        ]
+        if alarm.kind == .noSpace, alarm.memberID == settings.memberID {
+            fields["quota-size-bytes"] = .stringConvertible(settings.quotaBytes)
+            fields["current-db-size-bytes"] = .stringConvertible(core.applier.backend.fileSize)
+            fields["current-db-size-in-use-bytes"] = .stringConvertible(core.applier.backend.sizeInUse)
+        }
+        return fields
+    }
+
+    /// How many voters it takes, and which cannot be reached.
+    private func quorum(_ core: MemberCore) -> Logger.Metadata {
+        let voters = core.applier.cluster.sortedMembers.filter { !$0.isLearner }
+        // A member that joins learns of the others from its first leader.
+        guard !voters.isEmpty else { return [:] }
+        let missing = voters.filter { $0.id != settings.memberID && core.peerActiveSince($0.id) == nil }
+        return [
+            "quorum": .stringConvertible(voters.count / 2 + 1),
+            "reachable-voters": .stringConvertible(voters.count - missing.count),
+            "unreachable-peer-urls": .array(missing.flatMap(\.peerURLs).map { .string($0) }),
+        ]
+    }
+
+    private func outage(_ milliseconds: Int64, _ core: MemberCore) -> Logger.Metadata {
+        var fields = quorum(core)
+        fields["waited"] = .string("\(milliseconds / 1000)s")
+        if core.leader == 0 {
+            fields["cause"] = "there is no leader, so the member cannot serve"
+            fields["advice"] = .string(Advice.noLeader)
+        } else {
+            fields["cause"] = "the member has not applied its own entry yet, so it cannot serve"
+            fields["applied-index"] = .stringConvertible(core.appliedIndex)
+            fields["commit-index"] = .stringConvertible(core.committedIndex)
+            fields["advice"] = .string(Advice.catchingUp)
+        }
+        return fields
+    }
+}
+
+extension MemberLoop.Orders {
+    /// Whether the leader was forgotten in this turn because its process has ended.
+    var leaderEnded: Bool { notes.contains { if case .leaderEnded = $0 { true } else { false } } }
+}
