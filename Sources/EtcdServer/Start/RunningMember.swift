@@ -49,6 +49,7 @@ package final class RunningMember: @unchecked Sendable {
     let clients: Server
     private let http: HTTPService
     private let peers: PeerTransport
+    private let certificates: CertificateMonitor
     private let notice: ServingNotice
     private let audit: AuditTrail?
 
@@ -127,8 +128,6 @@ package final class RunningMember: @unchecked Sendable {
                         metadata: ["path": .string(path)])
                 },
                 raftLog: { level, line in
-                    // The ordinary second acknowledgement of entries that are written; one a batch would fill the log.
-                    if line.hasSuffix("missing from unstable log; ignoring") { return }
                     switch level {
                     case .debug: logger.debug("\(line)")
                     case .info: logger.info("\(line)")
@@ -174,6 +173,8 @@ package final class RunningMember: @unchecked Sendable {
         passwords = PasswordPool(cost: configuration.auth.bcryptCost)
         tokens.start(on: group.next(), pool: passwords)
         tls.followRevocations(on: group.next())
+        certificates = CertificateMonitor(tls, metrics: metrics, logger: logger)
+        certificates.start(on: group.next())
         let memory = ResponseMemory(limit: LargeReads.memoryLimit)
         let large = LargeReads(readers: readers, memory: memory)
         let settings = Server.Configuration(configuration, memory: memory)
@@ -190,7 +191,7 @@ package final class RunningMember: @unchecked Sendable {
                     configuration, member: member, status: status, large: large, metrics: metrics.storeV2,
                     observation: $0)
             },
-            audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup)
+            audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup, logger: logger)
         let hashes = HashStore(
             hashers: hashers, publisher: publisher, logger: logger, metrics: metrics.store)
         self.hashes = hashes
@@ -210,8 +211,7 @@ package final class RunningMember: @unchecked Sendable {
                 snapshotReported: { member.send(.loop(.snapshotReported(to: $0, succeeded: $1))) },
                 removed: { member.send(.loop(.removedByPeers)) }, request: { peerService.answer($0) }))
         let releases = PeerReleases(peers, logger: logger)
-        let leaders = LeaderRequirement(
-            status: status, electionMilliseconds: Int64(configuration.electionMilliseconds))
+        let leaders = LeaderRequirement(electionMilliseconds: Int64(configuration.electionMilliseconds))
         let services = Services(
             Services.Needs(
                 batchers: batchers, member: member, status: status, publisher: publisher,
@@ -265,6 +265,7 @@ package final class RunningMember: @unchecked Sendable {
     private func close(within limit: TimeAmount, isLost: Bool) async {
         try? await clients.shutdown(limit: limit)
         ListeningSocket.removeFiles(of: configuration)
+        certificates.stop()
         await peers.stop()
         hashes.stop()
         threads.stop(isLost: isLost)
