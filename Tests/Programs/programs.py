@@ -7,16 +7,18 @@ Each has the classic ports for itself, because it runs in a network namespace, s
 
 import contextlib
 import os
+import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "EndToEnd"))
 
 import environments  # noqa: E402
-from harness import settings  # noqa: E402
+from harness import second_run, settings  # noqa: E402
 from harness.member import Member, clean_environment  # noqa: E402
 from harness.proxy import Proxy  # noqa: E402
 
@@ -25,6 +27,11 @@ from harness.proxy import Proxy  # noqa: E402
 CLASSIC_PORT = 2379
 # What a proxy needs to look like the member behind it.
 PROXY_FLAGS = {"gateway": [], "grpc-proxy": ["--advertise-client-url="]}
+
+# What the clients raise when their own time is up.
+CLIENT_TIMEOUTS = ("ConnectionTimeoutError", "WatchTimeoutError", "OperationTimedOut")
+# This program's exit code when nothing else failed and the server still ran (EX_TEMPFAIL).
+TIMED_OUT = 75
 
 
 @contextlib.contextmanager
@@ -38,6 +45,8 @@ def member(directory: Path, before: str):
         if before:
             proxy = Proxy(before, [one.endpoint], directory, *PROXY_FLAGS[before], port=CLASSIC_PORT)
         yield
+        for process in (one.process, proxy and proxy.process):
+            assert not process or process.poll() is None, f"{process.args[:2]} ended with {process.returncode}:\n{one.log_end()}"
     finally:
         if proxy:
             proxy.close()
@@ -46,9 +55,16 @@ def member(directory: Path, before: str):
 
 def own_tests(name: str, *arguments: str, directory: Path | None = None, **variables: str) -> int:
     """Runs pytest in a program's environment."""
-    command = [str(environments.python(name)), "-m", "pytest", "-q", "-p", "no:cacheprovider", *arguments]
-    return subprocess.run(
-        command, cwd=directory, env=clean_environment() | variables, timeout=600, check=False).returncode
+    with tempfile.TemporaryDirectory() as scratch:
+        # The plugin alone: other modules of the harness might hide the program's.
+        shutil.copy(second_run.__file__, scratch)
+        again = Path(scratch) / "again"
+        command = [
+            str(environments.python(name)), "-m", "pytest", "-q", "-p", "no:cacheprovider", "-p", "second_run",
+            f"--second-run={again}", *(f"--foreign-timeout={kind}" for kind in CLIENT_TIMEOUTS), *arguments]
+        environment = clean_environment() | variables | {"PYTHONPATH": scratch}
+        code = subprocess.run(command, cwd=directory, env=environment, timeout=600, check=False).returncode
+        return TIMED_OUT if again.exists() else code
 
 
 def aetcd(directory: Path, before: str) -> int:

@@ -14,6 +14,8 @@ HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent / "EndToEnd")]
 
 import environments  # noqa: E402
+from harness.second_run import ForeignTimeout  # noqa: E402
+from programs import TIMED_OUT  # noqa: E402
 
 # The least number of its own tests that a program must have passed: fewer would mean that it skipped what matters.
 LEAST = {"aetcd": 91, "tooz": 65, "etcd3gw": 39, "python-etcd": 17, "patroni": 1}
@@ -52,6 +54,8 @@ def test_program(runs, name: str, before: str):
     place, processes = runs
     code = processes[name, before].wait(TIME_LIMIT)
     output = (place / f"{name}{before}.log").read_text(errors="replace")
+    if code == TIMED_OUT:
+        raise ForeignTimeout(output[-15000:])
     assert code == 0, output[-15000:]
     passed = re.findall(r"(\d+) passed", output)
     assert passed and int(passed[-1]) >= LEAST[name], output[-4000:]

@@ -17,6 +17,7 @@ from grpc_tools import protoc
 
 from . import settings
 from .member import Member
+from .second_run import TimedOut
 
 CALL_TIMEOUT = 30.0
 
@@ -77,6 +78,9 @@ class Failure:
 
     def __str__(self) -> str:
         return f"{self.code}: {self.details}"
+
+
+REQUEST_TIMED_OUT = Failure("UNAVAILABLE", "etcdserver: request timed out")
 
 
 class Client:
@@ -247,6 +251,13 @@ def shown(answer: Any) -> str:
     return f"{answer.DESCRIPTOR.name} {{\n{text_format.MessageToString(copy, as_utf8=False)}}}"
 
 
+def step(member: Member, what: str, answer: Any) -> str:
+    """A call and its answer as a step of a transcript."""
+    is_late = isinstance(answer, Failure) and (answer.ran_out_of_time or answer == REQUEST_TIMED_OUT)
+    text = f"{what}\n{shown(answer)}"
+    return TimedOut(text) if is_late and member.is_foreign else text
+
+
 class Calls:
     """A row of calls to one member, and their transcript."""
 
@@ -269,7 +280,7 @@ class Calls:
 
     def note(self, what: str, answer: Any) -> Any:
         """Keeps an answer in the transcript."""
-        self.transcript.append(f"{what}\n{shown(answer)}")
+        self.transcript.append(step(self.member, what, answer))
         return answer
 
     def put(self, key: str | bytes, value: str | bytes = b"", **fields: Any) -> Any:

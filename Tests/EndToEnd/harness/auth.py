@@ -4,7 +4,7 @@ from typing import Any
 
 from google.protobuf import message_factory, text_format
 
-from .api import Client, Failure, Stream, WatchStream, api, shown
+from .api import Client, Failure, Stream, WatchStream, api, step
 from .member import Member
 
 READ, WRITE, READWRITE = "READ", "WRITE", "READWRITE"
@@ -82,7 +82,7 @@ class UserCalls:
         return text_format.MessageToString(request, as_one_line=True, as_utf8=False)[:2000]
 
     def note(self, what: str, answer: Any) -> None:
-        self.transcript.append(f"{what}\n{shown(answer)}")
+        self.transcript.append(step(self.member, what, answer))
 
     def watch(self, user: str | None) -> WatchStream:
         stream = WatchStream(self._clients[user].method("Watch.Watch"), api().messages.WatchRequest)

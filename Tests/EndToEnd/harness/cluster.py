@@ -35,6 +35,7 @@ class ClusterMember(Member):
         self.initial_state = "new"
         self.client = Client(self.endpoint)
         self._id: int | None = None
+        self.cluster: "Cluster | None" = None
 
     @property
     def kind(self) -> str:
@@ -45,6 +46,10 @@ class ClusterMember(Member):
         assert self.process is None, f"{self.name} runs"
         self.binary = binary_of(kind)
         self._kind = kind
+
+    @property
+    def is_foreign(self) -> bool:
+        return self.cluster is not None and all(one.is_pristine for one in self.cluster.members + self.cluster._gone)
 
     @property
     def peer_url(self) -> str:
@@ -133,6 +138,7 @@ class Cluster:
     def _make(self, kind: str) -> ClusterMember:
         name = f"infra{len(self.members) + len(self._gone) + 1}"
         member = ClusterMember(kind, self.directory / name, name, self.options)
+        member.cluster = self
         self.members.append(member)
         return member
 

@@ -12,8 +12,11 @@ from pathlib import Path
 from . import settings
 from .member import Member
 from .normalise import normalised
+from .second_run import TimedOut
 
 _GRANTED = re.compile(r"lease ([0-9a-f]+) granted|\"ID\":(\d{9,})|^\"ID\" : (\d{9,})", re.M)
+# The last line of etcdctl when it, or its member, gives up waiting.
+_TIMEOUTS = ("Error: context deadline exceeded\n", "Error: etcdserver: request timed out\n")
 
 
 @dataclass
@@ -99,7 +102,9 @@ class Session:
             text = f"$ etcdctl {' '.join(command.arguments)}\n[{command.code}]\n{command.output}"
             if command.errors:
                 text += f"\n[stderr]\n{command.errors}"
-            blocks.append(normalised(text, self.member.port, self.leases, str(self.directory)))
+            text = normalised(text, self.member.port, self.leases, str(self.directory))
+            is_foreign = self.member.is_foreign and self.member.etcdctl == settings.ETCDCTL
+            blocks.append(TimedOut(text) if is_foreign and command.errors.endswith(_TIMEOUTS) else text)
         return blocks
 
 

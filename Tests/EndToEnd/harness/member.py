@@ -10,6 +10,7 @@ from pathlib import Path
 
 from . import settings
 from .ports import free_port
+from .second_run import ForeignTimeout
 from .waiting import wait_until
 
 # The URLs a default member advertises. Every member of the suite says the same, whatever port it listens on,
@@ -37,12 +38,19 @@ class Member:
         self.peer_port = free_port()
         self.process: subprocess.Popen | None = None
         self.starts = 0
+        # Whether the process is genuine etcd and began without files, which ours might have written.
+        self.is_pristine = False
         # The client's tool that sessions with this member use.
         self.etcdctl = settings.ETCDCTL
 
     @property
     def is_genuine(self) -> bool:
         return os.path.realpath(self.binary) in map(os.path.realpath, settings.GENUINE_SERVERS.values())
+
+    @property
+    def is_foreign(self) -> bool:
+        """Whether nothing of ours can be what this member waits for."""
+        return self.is_pristine
 
     @property
     def endpoint(self) -> str:
@@ -80,6 +88,7 @@ class Member:
         """Starts the process without waiting until it serves."""
         assert self.process is None, f"{self.name} already runs as {self.process.pid}"
         self.starts += 1
+        self.is_pristine = self.is_genuine and not self.data_dir.exists()
         with open(self.log_path, "wb") as log:
             self.process = subprocess.Popen(
                 self.command(*extra), stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory,
@@ -103,7 +112,7 @@ class Member:
         try:
             wait_until(healthy, f"{self.binary} on {self.endpoint} to be healthy", timeout)
         except TimeoutError as late:
-            raise TimeoutError(f"{late}\n{self.log_end()}") from None
+            raise (ForeignTimeout if self.is_foreign else TimeoutError)(f"{late}\n{self.log_end()}") from None
 
     def is_healthy(self) -> bool:
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=5)

@@ -2,6 +2,7 @@
 
 import difflib
 import os
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Callable, TypeVar
@@ -10,6 +11,7 @@ from . import settings
 from .api import Calls
 from .etcdctl import Session
 from .member import Member
+from .second_run import ForeignTimeout, TimedOut
 
 Result = TypeVar("Result")
 
@@ -32,8 +34,15 @@ class Pair:
     def both(self, action: Callable[[Member], Result]) -> tuple[Result, Result]:
         """Runs `action` for both members at once and returns both results, the genuine one first."""
         with ThreadPoolExecutor(2) as pool:
-            futures = [pool.submit(action, member) for member in (self.genuine, self.ours)]
-            return futures[0].result(), futures[1].result()
+            genuine, ours = (pool.submit(action, member) for member in (self.genuine, self.ours))
+        # Ours first: a timeout of the genuine one must not hide its failure.
+        result = ours.result()
+        try:
+            return genuine.result(), result
+        except (TimeoutError, subprocess.TimeoutExpired) as late:
+            if self.genuine.is_foreign and self.genuine.etcdctl == settings.ETCDCTL:
+                raise ForeignTimeout(str(late)) from late
+            raise
 
     def compare_sessions(self, script: Callable[[Session], None]) -> list[str]:
         """Runs an etcdctl session against both and fails where the transcripts differ."""
@@ -73,6 +82,9 @@ def assert_equal_transcripts(genuine: list[str], ours: list[str]) -> None:
             file.writelines(f"{os.environ.get('PYTEST_CURRENT_TEST')} {step}: {text}\n" for step, text in enumerate(genuine))
     if genuine == ours:
         return
+    first = next((left for left, right in zip(genuine, ours) if left != right), None)
+    if isinstance(first, TimedOut):
+        raise ForeignTimeout(f"the transcripts are equal until genuine etcd ran out of time:\n{first}")
     reports = []
     for step in range(max(len(genuine), len(ours))):
         left = genuine[step] if step < len(genuine) else "(no such step)"

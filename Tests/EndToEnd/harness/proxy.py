@@ -17,6 +17,8 @@ READY = {"gateway": "ready to proxy", "grpc-proxy": "started gRPC proxy"}
 class Proxy:
     """A gateway or a proxy that serves, with the parts of a member that tests use."""
 
+    is_foreign = False
+
     def __init__(
         self, kind: str, endpoints: list[str], directory: Path, *flags: str, port: int = 0, binary: str = settings.UNDER_TEST,
         is_started: bool = True,
