@@ -1,18 +1,22 @@
 """Packages of others and data directories of released versions, with the present one."""
 
+import base64
 import json
+import lzma
+import shutil
 import subprocess
 import tarfile
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
 from harness import settings
-from harness.api import Failure
+from harness.api import Client, Failure
 from harness.auth import User, log_in
-from harness.member import Member
+from harness.member import Member, clean_environment
 
-HERE = Path(__file__).resolve().parent
+DATA = Path(__file__).resolve().parent / "data"
 
 
 def test_packages_that_depend_on_this_one_build_and_run():
@@ -21,25 +25,52 @@ def test_packages_that_depend_on_this_one_build_and_run():
     assert said.returncode == 0, said.stdout[-10000:]
 
 
-@pytest.mark.parametrize("archive", sorted((HERE / "data").glob("*.tar.xz")), ids=lambda path: path.name.split(".")[0])
-def test_a_data_directory_opens_whole(tmp_path, archive):
-    expected = json.loads(archive.with_name(archive.name.replace(".tar.xz", ".json")).read_text())
-    with tarfile.open(archive) as packed:
-        packed.extractall(tmp_path / "data")
-    member = Member(settings.UNDER_TEST, tmp_path / "member", ("--name", expected["name"]))
-    [member.data_dir] = (tmp_path / "data").iterdir()
-    clients = []
+def expectation(name: str) -> dict:
+    return json.loads((DATA / f"{name}.json").read_text())
 
-    def user(name: str) -> User:
-        token = log_in(member.endpoint, name, expected["users"][name])
-        assert isinstance(token, str), token
-        clients.append(User(member.endpoint, token))
-        return clients[-1]
 
-    def check() -> None:
+def tool(*command: object, given: bytes = b"") -> bytes:
+    done = subprocess.run([str(part) for part in command], input=given, capture_output=True, env=clean_environment())
+    assert done.returncode == 0, done
+    return done.stdout
+
+
+def etcdctl(member: Member, *arguments: str, given: bytes = b"") -> bytes:
+    return tool(settings.ETCDCTL_UNDER_TEST, "--endpoints", member.endpoint, "--command-timeout=60s", *arguments, given=given)
+
+
+@pytest.fixture
+def member(tmp_path):
+    made = Member(settings.UNDER_TEST, tmp_path / "member")
+    yield made
+    made.close()
+    shutil.rmtree(tmp_path)
+
+
+def unpack(name: str, member: Member) -> dict:
+    expected = expectation(name)
+    with tarfile.open(DATA / f"{name}.tar.xz") as packed:
+        packed.extractall(member.directory / "data")
+    [member.data_dir] = (member.directory / "data").iterdir()
+    member.flags = ("--name", expected["name"])
+    return expected
+
+
+def check(member: Member, expected: dict) -> None:
+    with ExitStack() as clients:
+
+        def user(name: str) -> User:
+            token = log_in(member.endpoint, name, expected["users"][name])
+            assert isinstance(token, str), token
+            return clients.enter_context(closing(User(member.endpoint, token)))
+
         root = user("root")
         everything = root.call("KV.Range", key=b"\0", range_end=b"\0")
         assert (everything.header.revision, everything.count) == (expected["revision"], expected["keys"])
+        values = {pair.key: pair.value for pair in everything.kvs}
+        assert len(values) == expected["keys"]
+        for key, value in expected.get("values", {}).items():
+            assert values[key.encode()] == value.encode()
         found = root.call("Maintenance.HashKV")
         assert (found.hash, found.compact_revision) == (expected["hash"], expected["compacted"])
         assert set(root.call("Auth.UserList").users) == set(expected["users"])
@@ -53,14 +84,44 @@ def test_a_data_directory_opens_whole(tmp_path, archive):
         assert other.call("KV.Range", key=prefix, range_end=prefix[:-1] + bytes([prefix[-1] + 1])).count == readable["keys"]
         assert isinstance(other.call("KV.Range", key=b"\0", range_end=b"\0"), Failure)
 
-    try:
-        member.start()
-        check()
-        # And again with what this version makes of it.
-        member.stop()
-        member.start()
-        check()
-    finally:
-        for client in clients:
-            client.close()
-        member.close()
+
+def check_over_restarts(member: Member, expected: dict) -> None:
+    """As it was released, and then with what this version makes of it at a stop and at a crash."""
+    for end in (member.stop, member.kill, member.stop):
+        check(member.start(), expected)
+        end()
+    tool(settings.ETCDUTL_UNDER_TEST, "check", member.data_dir)
+
+
+def named(ending: str) -> list[str]:
+    names = sorted(path.name.removesuffix(ending) for path in DATA.glob(f"*{ending}"))
+    assert names, f"no file in {DATA} ends with {ending}"
+    return names
+
+
+@pytest.mark.parametrize("name", named(".tar.xz"))
+def test_a_data_directory_opens_whole(member, name):
+    check_over_restarts(member, unpack(name, member))
+
+
+@pytest.mark.parametrize("name", named("-backup.db.xz"))
+def test_a_backup_is_restored_whole(member, name):
+    backup = member.directory / "backup.db"
+    backup.write_bytes(lzma.decompress((DATA / f"{name}-backup.db.xz").read_bytes()))
+    tool(settings.ETCDUTL_UNDER_TEST, "snapshot", "restore", backup, "--data-dir", member.data_dir)
+    check_over_restarts(member, expectation(name))
+
+
+@pytest.mark.parametrize("name", named("-export.jsonl"))
+def test_an_export_is_imported_whole(member, name):
+    export = (DATA / f"{name}-export.jsonl").read_bytes()
+
+    def field(line: dict, name: str) -> bytes:
+        return line[name].encode() if name in line else base64.b64decode(line[f"{name}Base64"])
+
+    etcdctl(member.start(), "import", given=export)
+    with closing(Client(member.endpoint)) as client:
+        found = client.call("KV.Range", key=b"\0", range_end=b"\0").kvs
+    lines = [json.loads(line) for line in export.splitlines()]
+    assert [(pair.key, pair.value) for pair in found] == [(field(line, "key"), field(line, "value")) for line in lines]
+    assert etcdctl(member, "export") == export
