@@ -28,8 +28,8 @@ CLASSIC_PORT = 2379
 # What a proxy needs to look like the member behind it.
 PROXY_FLAGS = {"gateway": [], "grpc-proxy": ["--advertise-client-url="]}
 
-# What the clients raise when their own time is up.
-CLIENT_TIMEOUTS = ("ConnectionTimeoutError", "WatchTimeoutError", "OperationTimedOut")
+# What the clients raise when their own time is up. A watch that times out is not among it: an event may be lost.
+CLIENT_TIMEOUTS = ("ConnectionTimeoutError", "OperationTimedOut")
 # This program's exit code when nothing else failed and the server still ran (EX_TEMPFAIL).
 TIMED_OUT = 75
 
