@@ -1,3 +1,4 @@
+import Synchronization
 import Testing
 
 @testable import EtcdServer
@@ -25,6 +26,7 @@ import Testing
             var taken: [Int] = []
             while desk.count < senders * letters {
                 mailbox.receive(into: &taken, until: Clock.milliseconds + 50)
+                mailbox.assertHeld()
                 desk.work(taken.count)
             }
         }
@@ -36,6 +38,7 @@ import Testing
                     var isIn = mailbox.visit()
                     while isPatient, !isIn { isIn = mailbox.visit() }
                     if isIn {
+                        mailbox.assertHeld()
                         desk.work(1)
                         desk.visits += 1
                         mailbox.leave(dueAt: .max)
@@ -51,35 +54,66 @@ import Testing
         #expect(desk.visits >= senders * letters / 100)
     }
 
-    @Test func theOwnerWakesForWhatAVisitorLeavesBehind() {
+    /// What an owner that sleeps until `deadline` wakes with after a visit; nil if it woke before the visitor came.
+    private func woken(until deadline: Int64?, dueAt due: Int64, visit: (Mailbox<Int>) -> Void) -> [Int]? {
         let mailbox = Mailbox<Int>()
-        let woken = Mailbox<[Int]>()
-        func sleep(until deadline: Int64?) -> ServiceThread {
-            ServiceThread("owner") {
-                var taken: [Int] = []
-                mailbox.receive(into: &taken, until: deadline)
-                woken.send(taken)
+        let result = Mutex<[Int]?>(nil)
+        let owner = ServiceThread("owner") {
+            var taken: [Int] = []
+            mailbox.receive(into: &taken, until: deadline)
+            result.withLock { [taken] in $0 = taken }
+        }
+        var isIn = false
+        while !isIn, result.withLock({ $0 == nil }) { isIn = mailbox.visit() }
+        if isIn {
+            visit(mailbox)
+            mailbox.leave(dueAt: due)
+        }
+        owner.join()
+        return isIn ? result.withLock { $0 } : nil
+    }
+
+    @Test func theOwnerWakesForWhatAVisitorLeavesBehind() {
+        #expect(!Mailbox<Int>().visit(), "nobody sleeps")
+        #expect(woken(until: nil, dueAt: .max) { $0.send(7) } == [7], "something has come")
+        let late = Clock.milliseconds + 3_600_000
+        #expect(woken(until: late, dueAt: late - 1) { _ in } == [], "something is due earlier than the owner knew")
+        // On a busy machine the owner's time may be up before the visitor is in.
+        var taken: [Int]?
+        while taken == nil {
+            let soon = Clock.milliseconds + 20
+            taken = woken(until: soon, dueAt: .max) { _ in while Clock.milliseconds < soon + 80 {} }
+        }
+        #expect(taken == [], "the owner's time came meanwhile")
+    }
+
+    #if DEBUG
+        @Test func aThreadThatHoldsNothingIsCaught() async {
+            await #expect(processExitsWith: .failure) {
+                let mailbox = Mailbox<Int>()
+                mailbox.hold()
+                ServiceThread("stranger") { mailbox.assertHeld() }.join()
+            }
+            await #expect(processExitsWith: .failure) {
+                let mailbox = Mailbox<Int>()
+                _ = ServiceThread("owner") {
+                    var taken: [Int] = []
+                    mailbox.receive(into: &taken, until: nil)
+                }
+                while !mailbox.visit() {}
+                mailbox.leave(dueAt: .max)
+                mailbox.assertHeld()
             }
         }
-        func visit(_ body: () -> Void, dueAt deadline: Int64) -> [[Int]] {
-            while !mailbox.visit() {}
-            body()
-            mailbox.leave(dueAt: deadline)
-            var results: [[Int]] = []
-            woken.receive(into: &results, until: nil)
-            return results
+
+        @Test func pausesFollowFromTheSeedAndAreBounded() {
+            func pauses(_ seed: UInt64) -> [UInt32] {
+                (0..<20_000).compactMap { HandoverPauses.microseconds(seed: seed, number: $0) }
+            }
+            let (first, longest) = (pauses(1), HandoverPauses.longestMicroseconds)
+            #expect(first == pauses(1) && first != pauses(2))
+            #expect((2_000...3_000).contains(first.count))
+            #expect((longest / 2..<longest).contains(first.max() ?? 0))
         }
-        #expect(!mailbox.visit(), "nobody sleeps")
-        let late = Clock.milliseconds + 3_600_000
-        for (deadline, body, due, expected) in [
-            // Something has come; something is due earlier than the owner knew; the owner's time came meanwhile.
-            (nil, { mailbox.send(7) }, Int64.max, [7]),
-            (late, {}, late - 1, []),
-            (Clock.milliseconds + 20, { while Clock.milliseconds < late - 3_599_900 {} }, .max, []),
-        ] as [(Int64?, () -> Void, Int64, [Int])] {
-            let owner = sleep(until: deadline)
-            #expect(visit(body, dueAt: due) == [expected])
-            owner.join()
-        }
-    }
+    #endif
 }

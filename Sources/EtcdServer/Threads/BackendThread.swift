@@ -131,6 +131,7 @@ final class BackendThread: Sendable {
         }
 
         private mutating func carryOut(_ order: BackendWork.Order) throws {
+            thread.mailbox.assertHeld()
             var isCommit = false
             if case .commit = order { isCommit = true }
             if case .defragment = order { pace = DefragmentationPace(startingAt: Clock.nanoseconds) }
@@ -159,6 +160,7 @@ final class BackendThread: Sendable {
         }
 
         private mutating func defragmentIfDue() throws {
+            thread.mailbox.assertHeld()
             let start = Clock.nanoseconds
             guard let due = pace?.nextStep, due <= start, let defragmentation = work.defragmentation else { return }
             let result = try work.stepDefragmentation()

@@ -83,6 +83,7 @@ final class LogThread: Sendable {
     }
 
     private func write(_ orders: [LogBatch.Order], _ log: WriteAheadLog) throws {
+        mailbox.assertHeld()
         let writing = Clock.nanoseconds
         let batch = try LogBatch(orders, to: log, snapshots)
         if !batch.appended.isEmpty {

@@ -1,4 +1,6 @@
+import EtcdInvariants
 import Glibc
+import Synchronization
 
 /// A queue by which threads hand work to one owner, who takes all that has come at once.
 ///
@@ -6,6 +8,8 @@ import Glibc
 ///
 /// While the owner sleeps, another thread may do its work for a moment (``visit()``): to wake a thread costs more than most of
 /// what it would be woken for.
+///
+/// So the owner's state has one holder at a time, which debug builds check (``assertHeld(file:line:)``).
 final class Mailbox<Element: Sendable>: @unchecked Sendable {
     private let mutex: UnsafeMutablePointer<pthread_mutex_t>
     private let condition: UnsafeMutablePointer<pthread_cond_t>
@@ -17,6 +21,11 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
     private var isVisited = false
     /// Whether the owner is to return though nothing has come.
     private var isRecalled = false
+    #if DEBUG
+        /// The thread that may touch the owner's state; 0 for none. Not under the mutex, which would order the threads that
+        /// are being checked.
+        private let holder = Atomic<pthread_t>(0)
+    #endif
 
     init() {
         mutex = .allocate(capacity: 1)
@@ -38,27 +47,33 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
 
     /// Puts `element` behind the others. Any thread.
     func send(_ element: Element) {
+        pause()
         pthread_mutex_lock(mutex)
         elements.append(element)
         // Whoever visits looks for what has come before it leaves.
         let wake = isWaiting && !isVisited
         if wake { isWaiting = false }
         pthread_mutex_unlock(mutex)
+        pause()
         if wake { pthread_cond_signal(condition) }
     }
 
     /// Whether the caller may now do the owner's work, because the owner sleeps and nothing waits for it. The caller then calls
     /// ``leave(dueAt:)``.
     func visit() -> Bool {
+        pause()
         pthread_mutex_lock(mutex)
         defer { pthread_mutex_unlock(mutex) }
         guard isWaiting, !isVisited, elements.isEmpty else { return false }
         isVisited = true
+        hold()
         return true
     }
 
     /// Ends a visit. The owner is woken if something has come meanwhile, or if it has to do something earlier than it knew.
     func leave(dueAt deadline: Int64) {
+        pause()
+        letGo()
         pthread_mutex_lock(mutex)
         isVisited = false
         let wake = !elements.isEmpty || isRecalled || deadline < wakesAt
@@ -74,6 +89,8 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
     /// storage is used for what comes next. Only the owner.
     func receive(into taken: inout [Element], until deadline: Int64?) {
         taken.removeAll(keepingCapacity: true)
+        pause()
+        letGo()
         pthread_mutex_lock(mutex)
         wakesAt = deadline ?? .max
         while isVisited || elements.isEmpty && !isRecalled {
@@ -93,5 +110,39 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
         isRecalled = false
         swap(&elements, &taken)
         pthread_mutex_unlock(mutex)
+        hold()
+        pause()
+    }
+
+    // MARK: Checks and pauses, which are empty in release builds
+
+    /// The calling thread holds the owner's state from now on. An owner that works before its first
+    /// ``receive(into:until:)`` calls this.
+    @inline(__always) func hold() {
+        #if DEBUG
+            invariant(holder.exchange(pthread_self(), ordering: .relaxed) == 0, "two threads hold one owner's state")
+        #endif
+    }
+
+    @inline(__always) private func letGo() {
+        #if DEBUG
+            let last = holder.exchange(0, ordering: .relaxed)
+            invariant(last == 0 || last == pthread_self(), "a thread gives up the state that another one holds")
+        #endif
+    }
+
+    /// Ends the process unless the caller is the owner, awake, or a visitor.
+    @inline(__always) func assertHeld(file: StaticString = #fileID, line: UInt = #line) {
+        #if DEBUG
+            invariant(
+                holder.load(ordering: .relaxed) == pthread_self(), "a thread touches state that it does not hold",
+                file: file, line: line)
+        #endif
+    }
+
+    @inline(__always) private func pause() {
+        #if DEBUG
+            HandoverPauses.pause()
+        #endif
     }
 }

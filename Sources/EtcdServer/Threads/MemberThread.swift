@@ -105,7 +105,10 @@ final class MemberThread: @unchecked Sendable {
     /// Starts the thread.
     func start(_ parts: sending Parts) -> ServiceThread {
         self.parts = parts
-        return ServiceThread("etcd-member") { [self] in run() }
+        return ServiceThread("etcd-member") { [self] in
+            mailbox.hold()
+            run()
+        }
     }
 
     // MARK: What closures on this thread use
@@ -117,6 +120,7 @@ final class MemberThread: @unchecked Sendable {
 
     var loop: MemberLoop {
         guard let parts else { invariantFailure("the member's thread runs before it was started") }
+        mailbox.assertHeld()
         return parts.loop
     }
 

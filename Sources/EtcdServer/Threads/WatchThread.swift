@@ -134,6 +134,7 @@ final class WatchThread: Sendable {
         }
 
         private func handle(_ event: Event) -> Bool {
+            thread.mailbox.assertHeld()
             switch event {
             case .loop(let event):
                 switch event {
@@ -183,6 +184,7 @@ final class WatchThread: Sendable {
         }
 
         private func carryOut(_ orders: WatchLoop.Orders) {
+            thread.mailbox.assertHeld()
             for (id, reason) in orders.ended { streams.removeValue(forKey: id)?.fail(Status(reason)) }
             for (id, count) in orders.taken {
                 guard let handler = streams[id] else { continue }
