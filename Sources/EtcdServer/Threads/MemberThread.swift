@@ -108,7 +108,10 @@ final class MemberThread: @unchecked Sendable {
     func start(_ parts: sending Parts) -> ServiceThread {
         storeV2 = parts.storeV2
         self.parts = parts
-        return ServiceThread("etcd-member") { [self] in run() }
+        return ServiceThread("etcd-member") { [self] in
+            mailbox.hold()
+            run()
+        }
     }
 
     // MARK: What the turns use
@@ -120,6 +123,7 @@ final class MemberThread: @unchecked Sendable {
 
     private var loop: MemberLoop {
         guard let parts else { invariantFailure("the member's thread runs before it was started") }
+        mailbox.assertHeld()
         return parts.loop
     }
 
