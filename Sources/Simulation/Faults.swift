@@ -110,7 +110,7 @@ final class Faults {
             if random.one(in: 3) { stop(machine) { $0.kill() } } else { machine.process?.terminate() }
         case .backup:
             let drill = RecoveryDrill(world: world, random: random.fork())
-            machine.process?.send(.perform { drill.restoreBackup(of: $0) })
+            if let process = machine.process { drill.restoreBackup(of: process) }
         case .forcedNewCluster:
             var drill = RecoveryDrill(world: world, random: random.fork())
             drill.forceNewCluster(from: machine)

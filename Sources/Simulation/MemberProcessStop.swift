@@ -21,13 +21,10 @@ extension MemberProcess {
     func terminate() {
         guard stopStage == .running else { return }
         stopStage = .handingOver
-        send(
-            .perform { process in
-                process.loop.handOver {
-                    // Clients get some time to finish their calls.
-                    process.later(process.random.pick([0, 300, 20_000])) { process.endTurns() }
-                }
-            })
+        ask({ .prepareToStop($0) }) { [self] in
+            // Clients get some time to finish their calls.
+            later(random.pick([0, 300, 20_000])) { [self] in endTurns() }
+        }
     }
 
     private func endTurns() {

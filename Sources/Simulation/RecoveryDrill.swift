@@ -18,10 +18,10 @@ struct RecoveryDrill {
     /// `etcdctl snapshot save`, and `etcdutl snapshot restore` on another machine.
     func restoreBackup(of process: MemberProcess) {
         let floor = process.core.applier.store.currentRevision
-        process.loop.afterNextCommit { [self] in
+        process.ask({ .database($0) }) { [self] copy in
             var backup: [UInt8] = []
             do {
-                try process.machine.withoutFaults { try process.core.applier.backend.snapshot().write { backup += $0 } }
+                try process.machine.withoutFaults { try copy.snapshot.get().write { backup += $0 } }
             } catch {
                 return world.recorder.check(process.machine.powerIsLost, "a backup fails: \(error)")
             }
