@@ -18,7 +18,7 @@ enum SweepWrite {
     static func draw(for store: ExpectedStore, _ random: inout SimulationRandom) -> SweepWrite {
         let first = random.below(keys.count - 4)
         if random.one(in: 5) { return .delete(from: keys[first], to: keys[first + 1 + random.below(3)]) }
-        let pairs = keys[first...first + random.below(4)].map { key in
+        let pairs = keys[first...first + random.below(4)].map { key -> (key: String, value: String) in
             let length = random.one(in: 20) ? 9_000 : random.pick([10, 200, 700])
             return (key, String(repeating: "\(store.revision % 10)\(random.below(10))", count: length / 2))
         }
@@ -90,7 +90,7 @@ struct ExpectedStore {
 
     /// Reads each key, all keys and the history. Returns the first wrong answer, and the first error.
     func compare(with view: StoreView) -> (wrong: String?, error: StoreError?) {
-        var result: (wrong: String?, error: StoreError?)
+        var result: (wrong: String?, error: StoreError?) = (nil, nil)
         func read(_ what: String, _ expected: [KeyValue], _ body: ((UnsafeRawBufferPointer) -> Void) throws -> Void) {
             var found: [KeyValue?] = []
             do {

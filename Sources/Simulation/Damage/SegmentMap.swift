@@ -33,7 +33,7 @@ struct SegmentMap {
     }
 
     private static func index(ofEntryIn field: [UInt8]) -> UInt64? {
-        try? field.withUnsafeBytes { bytes in
+        try? field.withUnsafeBytes { bytes -> UInt64? in
             var reader = WireReader(bytes)
             guard let tag = try reader.next() else { return nil }
             return try Entry(decoding: try reader.bytes(tag)).index

@@ -27,7 +27,6 @@ final class SweepMember {
         let work: BackendWork
         let removal: GradualRemoval
         var events: [MemberLoop.Event] = []
-        var retired: [RetiredFile] = []
         var requestIDs: RequestIDs
     }
 
@@ -43,6 +42,7 @@ final class SweepMember {
     private(set) var reply: Result<[UInt8], EtcdError>?
     private let style: Style
     private var process: Process?
+    private var retired: [RetiredFile] = []
 
     var loop: MemberLoop? { process?.loop }
     var core: MemberCore? { process?.loop.core }
@@ -109,7 +109,7 @@ final class SweepMember {
     private func end(_ reason: String?) {
         refusal = reason
         _ = process?.loop.finish()
-        process = nil
+        (process, retired) = (nil, [])
         disk.endProcess()
     }
 
@@ -187,7 +187,7 @@ final class SweepMember {
         for answer in orders.answers.byOrigin.joined() { reply = answer.reply }
         for body in orders.callbacks { body() }
         for order in orders.backendWork { try carryOut(order, process.work) }
-        if let file = orders.retired { self.process?.retired.append(file) }
+        if let file = orders.retired { retired.append(file) }
         if orders.becomesReady { isReady = true }
         if !orders.asksVersions.isEmpty { take(.versions(orders.asksVersions.map { _ in .server })) }
         if let end = orders.end { throw end.error }
@@ -209,11 +209,7 @@ final class SweepMember {
     }
 
     private func giveBack(to removal: GradualRemoval) {
-        if process?.retired.isEmpty == false, process?.retired[0].isUnused() == true,
-            let file = process?.retired.removeFirst().file
-        {
-            removal.take(file)
-        }
+        if !retired.isEmpty, retired[0].isUnused() { removal.take(retired.removeFirst().file) }
         removal.giveBack()
     }
 }
