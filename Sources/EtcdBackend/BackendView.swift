@@ -77,7 +77,10 @@ public struct BackendView: Sendable {
         // Hashes and starts read everything. Watchers read what is recent, and thus cached.
         var cursor = start.main == 0 ? file.keyBucket.scanningCursor() : file.keyBucket.cursor()
         do throws(BoltError) {
-            var item = try start.withBytes { (key) throws(BoltError) in try cursor.seek(key) }
+            // A search for the first revision would pass over a damaged key that sorts before it.
+            let isAll = start.main == 0 && start.sub == 0
+            var item =
+                isAll ? try cursor.first() : try start.withBytes { (key) throws(BoltError) in try cursor.seek(key) }
             while let (key, value) = item {
                 guard let revision = RevisionKey(key), let value else {
                     throw BoltError.incompatibleValue(key: [UInt8](key))

@@ -105,7 +105,7 @@ public enum PageDefect: Equatable, Sendable, CustomStringConvertible {
         case .usedTwice: return "used twice"
         case .freedTwice: return "freed twice"
         case .emptyLeaf: return "one of more than \(BoltLimit.emptyLeaves) adjacent leaves without elements"
-        case .disorder: return "its keys are out of order with those of the pages around it"
+        case .disorder: return "its keys are out of order, or do not fit between those of the pages around it"
         case .freeListEntry(let index): return "free list entry \(index) is out of bounds or out of order"
         }
     }

@@ -95,8 +95,8 @@ public struct Check {
     private mutating func walkTrees(root: UInt64) {
         reach(root, lower: nil, upper: nil)
         while let visit = waiting.popLast() {
-            checkKeys(visit)
             let known = findings.count
+            checkKeys(visit)
             for index in 0..<visit.page.count {
                 do {
                     if visit.page.isLeaf {

@@ -5,10 +5,11 @@ extension PageView {
     private static let checkedGap = 8
 
     /// Checks that the page is as bbolt and this module write them: keys and values follow the table of elements and each other
-    /// without a gap, zeros follow the last one, and no overflow page is unused.
+    /// without a gap, keys ascend, zeros follow the last one, and no overflow page is unused.
     func checkLayout(pageSize: Int) throws(BoltError) {
         var end = Format.pageHeaderSize &+ count &* Format.elementSize
         var offset = Format.pageHeaderSize
+        var previous: ByteView?
         for index in 0..<count {
             let position = Int(base.loadU32(isLeaf ? offset &+ 4 : offset))
             let size =
@@ -17,6 +18,10 @@ extension PageView {
             guard offset &+ position == end, end &+ size <= byteCount else {
                 throw .damagedPage(id: id, defect: .elementBounds(index: index))
             }
+            let key = try key(index)
+            // A search would pass over keys that are out of order.
+            if let previous, previous.compare(key) >= 0 { throw .damagedPage(id: id, defect: .disorder) }
+            previous = key
             end &+= size
             offset &+= Format.elementSize
         }
