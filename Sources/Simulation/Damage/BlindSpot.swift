@@ -60,10 +60,10 @@ enum BlindSpot {
                     continue
                 }
                 guard !damaged.segments.contains(where: { $0 > path }) else { return nil }
-                let isLastEntry = !records.contains { $0.index != nil && $0.range.lowerBound > first }
-                let isUnwritten = after.indices.dropFirst(first).allSatisfy { place in
-                    after[place] == 0 || (isLastEntry && place < before.count && after[place] == before[place])
-                }
+                let changed = (first..<before.count).filter { $0 >= after.count || before[$0] != after[$0] }
+                // Only a hard state between two whole entries shows that what is before them had been synchronised.
+                let behind = records.count { $0.index != nil && $0.range.lowerBound > changed.last ?? 0 }
+                let isUnwritten = behind < 2 && changed.allSatisfy { $0 >= after.count || after[$0] == 0 }
                 return isUnwritten ? .endOfLog(kept: kept) : nil
             }
         }
