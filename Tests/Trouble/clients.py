@@ -16,7 +16,10 @@ KEYS = 4
 PAIRS = 2
 # Answers that say that nothing was done and nothing will be: the request never left this client, or was refused
 # before it was proposed.
-REFUSALS = ("failed to connect to all addresses", "etcdserver: too many requests", "etcdserver: request is too large")
+REFUSALS = (
+    "failed to connect to all addresses", "etcdserver: too many requests", "etcdserver: request is too large",
+    "etcdserver: rpc not supported for learner",
+)
 
 
 @dataclass

@@ -17,6 +17,8 @@ ELECTION_TIMEOUT = 1.0
 SNAPSHOT_COUNT = 1000
 CATCH_UP_ENTRIES = 500
 LOG_TAIL = 6000
+# The keys that one transaction writes to make the store large.
+BLOCK = 1000
 
 
 @dataclass
@@ -29,6 +31,9 @@ class MemberProcess:
     directory: Path
     initial_cluster: str
     is_genuine: bool
+    # The run's, for the pauses that a debug build makes where its threads hand work over.
+    seed: int
+    initial_state: str = "new"
     process: subprocess.Popen | None = None
     starts: int = 0
     # When the program itself ended the process, so that its exit is no surprise.
@@ -46,30 +51,41 @@ class MemberProcess:
         return f"{self.namespace.client_address}:2379"
 
     @property
+    def peer_url(self) -> str:
+        return f"http://{self.namespace.peer_address}:2380"
+
+    @property
+    def data_directory(self) -> Path:
+        return self.directory / "data"
+
+    @property
     def log_path(self) -> Path:
         return self.directory / f"log-{self.starts}.txt"
 
     def command(self) -> list[str]:
-        peer = f"http://{self.namespace.peer_address}:2380"
+        peer = self.peer_url
         client = f"http://{self.endpoint}"
         command = [
-            self.binary, "--name", self.name, "--data-dir", str(self.directory / "data"),
+            self.binary, "--name", self.name, "--data-dir", str(self.data_directory),
             "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
             "--listen-client-urls", client, "--advertise-client-urls", client,
             "--initial-cluster", self.initial_cluster, "--initial-cluster-token", "trouble",
             "--heartbeat-interval", str(int(HEARTBEAT * 1000)), "--election-timeout", str(int(ELECTION_TIMEOUT * 1000)),
-            "--snapshot-count", str(SNAPSHOT_COUNT),
+            "--snapshot-count", str(SNAPSHOT_COUNT), "--initial-cluster-state", self.initial_state,
+            "--max-txn-ops", str(2 * BLOCK),
         ]
         if self.is_genuine:
             # 3.4 keeps 5,000 entries whatever it is told, and has pre-vote off by default.
             return command + ["--logger", "zap", "--log-outputs", "stderr", "--pre-vote"]
-        return command + ["--snapshot-catchup-entries", str(CATCH_UP_ENTRIES)]
+        # Compactions take as long as those of a store several times the size.
+        return command + ["--snapshot-catchup-entries", str(CATCH_UP_ENTRIES), "--compaction-sleep-interval", "5ms"]
 
     def start(self) -> None:
         with self.lock:
             self.starts += 1
             self.directory.mkdir(parents=True, exist_ok=True)
             environment = {key: value for key, value in os.environ.items() if not key.startswith("ETCD_")}
+            environment["SWIFT_ETCD_PAUSE_SEED"] = str(abs(hash((self.seed, self.number, self.starts))))
             with open(self.log_path, "wb") as log:
                 # nsenter becomes the member. Python code between fork and exec is not safe beside gRPC's threads.
                 file = self.namespace.file
@@ -89,6 +105,21 @@ class MemberProcess:
             self.process.kill()
             self.process.wait()
             self.process = None
+
+    def terminate(self) -> None:
+        """SIGTERM; the process ends in its own time."""
+        with self.lock:
+            self.stopped_by_us = True
+            self.process.terminate()
+
+    def has_ended(self) -> bool:
+        return self.process.poll() is not None
+
+    def reap(self) -> int:
+        """The exit code of the process that has ended."""
+        with self.lock:
+            code, self.process = self.process.returncode, None
+            return code
 
     def pause(self) -> None:
         with self.lock:

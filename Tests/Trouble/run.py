@@ -7,14 +7,17 @@ import time
 from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
+from typing import Any, Callable
 
+from ballast import END, PREFIX, Ballast
 from clients import Shared, Writer, found
 from faults import Trouble
-from harness import settings
+from harness import contents, settings
 from harness.api import Client, Failure
-from members import ELECTION_TIMEOUT, Cluster, MemberProcess
+from members import BLOCK, ELECTION_TIMEOUT, Cluster, MemberProcess
 from namespaces import Namespace
 from network import Network
+from operations import Operations
 from recording import History, Tally, Violations
 from watching import Watcher
 
@@ -26,9 +29,6 @@ START_LIMIT = 60.0
 # All members are equal again within this after the last fault, a snapshot through TCP's back-off included.
 CONVERGENCE_LIMIT = 60.0
 CHECK_LIMIT = 300.0
-# Every so often the history that all watchers have seen is compacted.
-COMPACTION_INTERVAL = 45.0
-COMPACTION_MARGIN = 2000
 
 
 class Over(Exception):
@@ -50,7 +50,7 @@ class Run:
         self.cluster = Cluster([
             MemberProcess(
                 number, settings.GENUINE if kind == "genuine" else settings.UNDER_TEST, namespace,
-                directory / f"m{number}", initial, kind == "genuine",
+                directory / f"m{number}", initial, kind == "genuine", seed,
             )
             for number, (kind, namespace) in enumerate(zip(kinds, made), start=1)
         ])
@@ -63,7 +63,11 @@ class Run:
         self.waits: list[float] = []
         self.faults: Counter[str] = Counter()
         self.done_during: Counter[str] = Counter()
-        self.last_compaction = self.began
+        self.ballast = Ballast(self.cluster, self.insist)
+        self.operations = Operations(
+            self.cluster, self.ballast, self.watchers, self.random, self.tally, self.violations, self.rest, self.insist,
+            self.log,
+        )
         self.shared = Shared(self.cluster, self.tally, self.violations, self.new_history(0))
 
     def log(self, text: str) -> None:
@@ -88,6 +92,22 @@ class Run:
                 return
             time.sleep(min(left, 0.1))
 
+    def limit(self, seconds: float) -> float:
+        return seconds * self.options.slowness
+
+    def insist(self, what: str, attempt: Callable[[], Any]) -> Any:
+        """Tries until `attempt` returns something true. A cluster without a fault that does not get there is a violation."""
+        until = time.monotonic() + self.limit(CONVERGENCE_LIMIT)
+        while not (result := attempt()):
+            if time.monotonic() > until:
+                self.violations.add(f"waited {self.limit(CONVERGENCE_LIMIT):.0f} s in vain for {what}\n{self.log_tails()}")
+                raise Over
+            self.rest(0.05)
+        return result
+
+    def log_tails(self) -> str:
+        return "\n".join(f"--- {one.name}\n{one.log_tail()}" for one in self.cluster.members)
+
     # The run
 
     def run(self) -> list[str]:
@@ -107,28 +127,32 @@ class Run:
     def start(self) -> None:
         for member in self.cluster.members:
             member.start()
-        leader, waited = self.cluster.wait_for_leader(START_LIMIT)
+        leader, waited = self.cluster.wait_for_leader(self.limit(START_LIMIT))
         if leader is None:
             self.violations.add("no leader at the start\n" + "\n".join(one.log_tail() for one in self.cluster.members))
             raise Over
         self.log(f"{leader.name} leads after {waited:.1f} s")
+        self.ballast.grow(self.options.keys // BLOCK)
+        self.log(f"the store has {self.ballast.count} keys")
         self.writers = [Writer(number, self.seed, self.shared) for number in range(self.options.clients)]
-        self.watchers = [Watcher(member, self.tally, self.violations) for member in self.cluster.members]
+        self.watchers += [Watcher(one, self.tally, self.violations, self.ballast.revision) for one in self.cluster.members]
         for thread in [*self.writers, *self.watchers]:
             thread.start()
-        self.rest(2.0)
+        self.rest(0.5)
 
     def make_trouble(self) -> None:
         kinds = {
-            name: fault for name, fault in self.trouble.kinds().items() if self.options.only in name
+            name: fault for name, fault in (self.trouble.kinds() | self.operations.kinds()).items()
+            if self.options.only in name
         }
         end = time.monotonic() + self.options.seconds
         round_end = time.monotonic() + self.options.round
-        # Every kind once before any comes again.
-        bag: list[str] = []
+        # Every kind once before any comes again. Those of operators come first: the simulator has the others in more variety.
+        bag = sorted(self.random.sample(sorted(kinds), len(kinds)), key=lambda name: name in self.operations.kinds())
         while time.monotonic() < end:
             bag = bag or self.random.sample(sorted(kinds), len(kinds))
             name = bag.pop()
+            self.operations.begin_upkeep()
             self.log(f"fault: {name}")
             self.faults[name] += 1
             before = self.tally.get("operation put done")
@@ -136,17 +160,16 @@ class Run:
             self.done_during[name] += self.tally.get("operation put done") - before
             self.trouble.heal()
             self.await_leader(name)
-            self.rest(self.random.uniform(0.5, 2.0))
-            self.compact()
+            self.rest(self.random.uniform(0.2, 1.0))
+            self.count_keys(name)
             if time.monotonic() > round_end:
                 self.next_round()
                 round_end = time.monotonic() + self.options.round
 
     def await_leader(self, fault: str) -> None:
-        leader, waited = self.cluster.wait_for_leader(LEADER_OVERDUE)
+        leader, waited = self.cluster.wait_for_leader(self.limit(LEADER_OVERDUE))
         if leader is None:
-            tails = "\n".join(f"--- {one.name}\n{one.log_tail()}" for one in self.cluster.members)
-            self.violations.add(f"no leader {waited:.1f} s after: {fault}\n{tails}")
+            self.violations.add(f"no leader {waited:.1f} s after: {fault}\n{self.log_tails()}")
             raise Over
         self.waits.append(waited)
         self.log(f"healed; {leader.name} leads after {waited:.2f} s")
@@ -203,14 +226,18 @@ class Run:
             if self.options.seconds > 300:
                 history.path.unlink()
 
-    def compact(self) -> None:
-        if time.monotonic() - self.last_compaction < COMPACTION_INTERVAL:
-            return
-        self.last_compaction = time.monotonic()
-        revision = min(watcher.revision for watcher in self.watchers) - COMPACTION_MARGIN
-        if revision > 1:
-            answer = self.cluster.members[0].call("KV.Compact", timeout=5.0, revision=revision)
-            self.tally.add("compactions failed" if isinstance(answer, Failure) else "compactions")
+    def count_keys(self, fault: str) -> None:
+        """A quick look after each fault, since a later snapshot may mend a member. One that is still behind is passed over."""
+        for member in self.cluster.members:
+            answer = member.call(
+                "KV.Range", timeout=self.limit(0.5), key=PREFIX, range_end=END, count_only=True, serializable=True)
+            if isinstance(answer, Failure) or answer.header.revision < self.ballast.revision:
+                self.tally.add("counts of keys passed over")
+            elif answer.count == self.ballast.count:
+                self.tally.add("counts of keys as expected")
+            else:
+                self.violations.add(f"{member.name} has {answer.count} keys instead of {self.ballast.count} after: {fault}")
+                raise Over
 
     # The end
 
@@ -220,18 +247,20 @@ class Run:
         for writer in self.writers:
             writer.join(30.0)
         self.shared.history.close()
+        # Old records that a member has failed to drop show only when the deletes behind them are gone.
+        self.operations.compact(self.cluster.members[0], physical=True)
         revision = self.converge()
         if revision is not None:
-            self.check_ledger(revision)
             self.check_watchers(revision)
+            self.check_contents(revision)
 
     def converge(self) -> int | None:
         """Waits until all members are at one revision and have equal hashes there."""
-        until = time.monotonic() + CONVERGENCE_LIMIT
+        until = time.monotonic() + self.limit(CONVERGENCE_LIMIT)
         shown = ""
         while time.monotonic() < until:
             self.rest(0.2)
-            answers = [member.call("Maintenance.HashKV", timeout=5.0) for member in self.cluster.members]
+            answers = [member.call("Maintenance.HashKV", timeout=self.limit(5.0)) for member in self.cluster.members]
             shown = ", ".join(
                 f"{member.name}: " + (str(answer) if isinstance(answer, Failure) else
                 f"hash {answer.hash:08x} at revision {answer.header.revision}, compacted {answer.compact_revision}")
@@ -246,37 +275,38 @@ class Run:
                 return None
             self.log(f"all members equal: {shown}")
             return answers[0].header.revision
-        self.violations.add(f"the members are not equal after {CONVERGENCE_LIMIT:.0f} s: {shown}")
+        self.violations.add(f"the members are not equal after {self.limit(CONVERGENCE_LIMIT):.0f} s: {shown}")
         return None
 
-    def check_ledger(self, revision: int) -> None:
-        """Every acknowledged put of a key that nobody else writes is on every member, as it was acknowledged."""
-        for member in self.cluster.members:
-            client = Client(member.endpoint)
-            there: dict[str, tuple[str, int]] = {}
-            key = b"ledger/"
-            while True:
-                answer = client.call(
-                    "KV.Range", timeout=30.0, key=key, range_end=b"ledger0", limit=5000, serializable=True,
-                    revision=revision,
-                )
-                if isinstance(answer, Failure):
-                    self.violations.add(f"the ledger cannot be read from {member.name}: {answer}")
-                    break
-                for kv in answer.kvs:
-                    there[kv.key.decode()] = (kv.value.decode(), kv.mod_revision)
-                if not answer.more:
-                    break
-                key = answer.kvs[-1].key + b"\0"
-            client.close()
-            lost = {key: value for key, value in self.shared.ledger.items() if there.get(key) != value}
-            if lost:
-                shown = ", ".join(f"{key} {value} is {there.get(key)}" for key, value in sorted(lost.items())[:10])
-                self.violations.add(f"{member.name} lost {len(lost)} acknowledged puts: {shown}")
-        self.tally.add("acknowledged puts of the ledger found on all", len(self.shared.ledger))
+    def check_contents(self, revision: int) -> None:
+        """Every member has exactly what was written and not deleted, and so has its database file by itself."""
+        members = self.cluster.members
+        served = [contents.served(member.endpoint, revision) for member in members]
+        large = {key: value for key, (value, _) in served[0].items() if key.startswith(PREFIX)}
+        # Puts of the ledger whose outcome is unknown may be there too.
+        ledger = {key.encode(): (value.encode(), changed) for key, (value, changed) in self.shared.ledger.items()}
+        found = {
+            f"the large store of {members[0].name}": contents.difference(large, self.ballast.expected()),
+            f"the ledger of {members[0].name}": contents.difference(
+                {key: served[0][key] for key in ledger if key in served[0]}, ledger),
+        }
+        # A member would wait for their streams.
+        for watcher in self.watchers:
+            watcher.close()
+        self.operations.stop(members)
+        with ThreadPoolExecutor(len(members)) as pool:
+            databases = list(pool.map(lambda one: contents.in_database(one.data_directory, one.directory / "alone"), members))
+        for member, own, alone in zip(members, served, databases):
+            found[f"{member.name} beside {members[0].name}"] = contents.difference(own, served[0])
+            found[f"the database of {member.name} by itself"] = contents.difference(alone, served[0])
+        for where, difference in found.items():
+            if difference:
+                self.violations.add(f"{where}: {difference}")
+        self.tally.add("acknowledged puts of the ledger found on all", len(ledger))
+        self.tally.add("keys found in each database by itself", len(served[0]))
 
     def check_watchers(self, revision: int) -> None:
-        until = time.monotonic() + CONVERGENCE_LIMIT
+        until = time.monotonic() + self.limit(CONVERGENCE_LIMIT)
         while any(watcher.revision < revision for watcher in self.watchers) and time.monotonic() < until:
             self.rest(0.1)
         shown = ", ".join(f"{one.member.name}: {one.events} to {one.revision}" for one in self.watchers)

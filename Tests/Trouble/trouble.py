@@ -1,4 +1,4 @@
-"""Three members in network namespaces, clients, and all the trouble that a seed makes.
+"""Three members in network namespaces, a large store, clients, and all the trouble that a seed makes.
 
     python Tests/Trouble/trouble.py --seconds 100 --seed 1 --members ours,ours,genuine
 
@@ -33,6 +33,8 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=None, help="decides the faults; random and printed by default")
     parser.add_argument("--members", default="ours,ours,ours", help="ours or genuine, three of them")
     parser.add_argument("--clients", type=int, default=8, help="clients at a time (8)")
+    parser.add_argument("--keys", type=int, default=105_000, help="keys in the store; the index is saved from 100,000 (105,000)")
+    parser.add_argument("--slowness", type=float, default=1.0, help="multiplies the time limits, for slow builds (1)")
     parser.add_argument("--round", type=float, default=20.0, help="seconds after which new keys are taken (20)")
     parser.add_argument("--only", default="", help="faults whose names have this in them")
     parser.add_argument("--directory", default="", help="where everything is written; kept")

@@ -12,14 +12,14 @@ from recording import Tally, Violations
 class Watcher(threading.Thread):
     """Watches all keys of one member. Events must come once and in the order of their revisions."""
 
-    def __init__(self, member: MemberProcess, tally: Tally, violations: Violations):
+    def __init__(self, member: MemberProcess, tally: Tally, violations: Violations, revision: int):
         super().__init__(name=f"watcher-{member.name}", daemon=True)
         self.member = member
         self.tally = tally
         self.violations = violations
         self.stop = threading.Event()
         # The revision of the last event.
-        self.revision = 1
+        self.revision = revision
         self.events = 0
         # A running checksum of all events: equal for all watchers in the end.
         self.digest = 0
