@@ -1,13 +1,16 @@
 # make run     builds the server and its tools, and starts a member on 127.0.0.1:2379 with its data in ./default.etcd
 # make cluster starts three members, see Scripts/cluster
+# make quick   the tests for between two edits: three minutes on an existing build
 # make test    all that CI does
+# make soak    sanitizers, many seeds and Kubernetes, for MINUTES=60; SEED names the first seed
 # make package packs the build for Debian, for other systems and as an OCI image, in dist/
 # make bench   genuine etcd and ours under the same load; with MEMBERS=3 also three members of each
 # More flags for the member or the members, as in: make run FLAGS="--data-dir /tmp/data"
 FLAGS ?=
 MEMBERS ?= 1
+MINUTES ?= 60
 
-.PHONY: build run cluster package test bench lint format clean
+.PHONY: build run cluster package quick test soak bench lint format clean
 
 build:
 	@Scripts/setup run
@@ -24,8 +27,14 @@ cluster: build
 package: build
 	@Scripts/package
 
+quick:
+	@Scripts/quick
+
 test:
 	@Scripts/test
+
+soak:
+	@Scripts/soak --minutes $(MINUTES) $(if $(SEED),--first $(SEED))
 
 bench:
 	@Scripts/setup bench
