@@ -57,7 +57,7 @@ public struct BackendSchedule<Waiter> {
         case restoring
     }
 
-    private let limits: Limits
+    var limits: Limits
     private var work = Work.none
     /// When the pending operations have waited long enough.
     private var dueAt: Int64
@@ -109,7 +109,9 @@ public struct BackendSchedule<Waiter> {
         let backend = core.applier.backend
         let pending = backend.pendingOperations
         let isDue = pending >= limits.operations || (now >= dueAt && pending > 0)
-        let isSnapshotDue = !isSnapshotting && core.isSnapshotDue(count: limits.snapshotCount)
+        // A snapshot goes with a commit. Without anything to commit it waits, or every turn would ask for the next one.
+        let isSnapshotDue =
+            !isSnapshotting && core.isSnapshotDue(count: limits.snapshotCount) && !backend.hasCommittedAll
         guard isDue || isWanted || isSnapshotDue else { return nil }
         dueAt = now + limits.milliseconds
         isWanted = false

@@ -98,6 +98,15 @@ import Testing
         #expect(try begun(schedule.beginIfDue(member.core, now: member.now)).snapshot != nil)
     }
 
+    @Test func aSnapshotThatIsDueWaitsQuietlyForSomethingToCommit() throws {
+        var (member, schedule) = try scene()
+        try put(51, member)
+        try member.commitNow()
+        #expect(schedule.beginIfDue(member.core, now: member.now) == nil)
+        try put(1, member)
+        #expect(try begun(schedule.beginIfDue(member.core, now: member.now)).snapshot != nil)
+    }
+
     @Test func aLeadersSnapshotWaitsForTheRunningCommitAndWhatIsBehindItForTheSnapshot() throws {
         var (member, schedule) = try scene()
         func order(_ term: UInt64, snapshot: Snapshot? = nil) -> Message {
