@@ -14,7 +14,8 @@ import Testing
 @testable import EtcdBackend
 @testable import EtcdMemberCore
 
-/// One member under a random load whose power goes at random moments, and beside it what must hold.
+/// One member under a random load whose power goes at random moments, and beside it what must hold. Its loop decides
+/// everything, as in a server; chance decides only when time passes and which thread gets on.
 ///
 /// Two things know what should be there: a list of the writes that were acknowledged, and a twin, a state machine that
 /// never crashes and is fed the same entries.
@@ -39,23 +40,38 @@ struct CrashRun {
         var value: String?
     }
 
-    private var waiting: [UInt64: Request] = [:]
+    /// By their tickets, like `reads`.
+    private var waiting: [UInt32: (id: UInt64, request: Request)] = [:]
     private var acknowledged: [Acknowledged] = []
-    private var reads: [UInt64: Int64] = [:]
+    private var reads: [UInt32: Int64] = [:]
     private var newestAcknowledged: Int64 = 1
-    private var lastToken: UInt64 = 0
+    private var lastTicket: UInt32 = 0
     private var lastValue = 0
     private(set) var crashes = 0
+    /// How often a start found a snapshot, and how many writes were acknowledged: a run without these shows little.
+    private(set) var startsFromSnapshots = 0
+    var acknowledgedWrites: Int { acknowledged.count }
     private(set) var digest: UInt64 = 0xcbf2_9ce4_8422_2325
 
     init(seed: UInt64) throws {
         self.seed = seed
         random = SplitMix64(seed: seed)
-        member = try SimulatedMember(disk: MemoryDisk(seed: seed), seed: seed)
+        var sizes = SplitMix64(seed: ~seed)
+        func upTo(_ bound: Int) -> Int { Int.random(in: 1...bound, using: &sizes) }
+        member = try SimulatedMember(
+            disk: MemoryDisk(seed: seed), seed: seed,
+            arguments: [
+                "--snapshot-count=\(upTo(20))", "--backend-batch-limit=\(upTo(40))", "--max-wals=\(upTo(3))",
+                "--max-snapshots=\(upTo(3))",
+            ])
+        member.actsUnasked = true
+        member.loop.pace.purge = Int64(upTo(2_000))
+        member.loop.pace.compactionStep = upTo(5)
+        member.loop.pace.defragmentationPiece = (bytes: 4_000, records: 10 + upTo(40))
         twin = try Twin(memberID: member.opened.memberID, clusterID: member.opened.clusterID)
         log.entries = try Self.entries(of: member)
         member.ordered = { [log] message in log.note(message.entries) }
-        try member.elect()
+        try member.settle()
     }
 
     /// The entries that the member was ordered to append, by index from 1 on.
@@ -111,6 +127,7 @@ struct CrashRun {
         waiting = [:]
         reads = [:]
         try member.reopen()
+        if member.core.snapshotIndex > 0 { startsFromSnapshots += 1 }
         try checkLog()
         let findings = try Check.findings(in: member.core.applier.backend.database)
         #expect(findings == [], "seed \(seed): the database is damaged")
@@ -119,9 +136,6 @@ struct CrashRun {
         if chance(2) {
             member.disk.faults.powerLoss = nil
             try settleAndVerify()
-        } else if chance(2) {
-            member.turn()
-            member.core.campaign()
         }
     }
 
@@ -129,41 +143,39 @@ struct CrashRun {
         if chance(50) { member.disk.faults.powerLoss = number(below: 25) + 1 }
         switch number(below: 100) {
         case 0..<40: for _ in 0...number(below: 3) { propose() }
-        case 40..<46:
-            lastToken += 1
-            reads[lastToken] = newestAcknowledged
-            member.core.read(lastToken)
-        case 46..<52: member.tick()
-        case 52..<62: try member.writeLog()
-        case 62..<74: try member.synchronizeLog()
-        case 74..<79: member.beginCommit(withSnapshot: chance(2))
-        case 79..<84: try member.runCommit()
-        case 84..<90: try member.finishCommit()
-        case 90..<93: _ = member.store.compactionStep(limit: 1 + number(below: 5))
-        case 93: member.core.revokeExpiredLeases(limit: 3, now: member.now)
-        case 94: try purge()
-        case 95: try member.settle()
-        case 97: try member.commitNow(withSnapshot: chance(2))
-        case 96 where chance(3):
+        case 40..<46: read()
+        case 46..<50: member.tick()
+        case 50..<58: member.now += Int64(number(below: 10))
+        case 58..<70: try member.writeLog()
+        case 70..<82: try member.synchronizeLog()
+        case 82..<88: try member.runCommit()
+        case 88..<94: try member.finishCommit()
+        // Long enough for leases to run out.
+        case 94: member.now += Int64(number(below: 4_000))
+        case 95, 96: try member.settle()
+        case 97: member.loop.defragment { _ in }
+        case 98 where chance(3):
             crashes += 1
             member.crash(random: &random)
             try recover()
         default: break
         }
-        // Seldom enough that an election can end before the next begins.
-        if !member.core.isLeader && chance(12) {
-            member.turn()
-            member.core.campaign()
-        }
         member.turn()
         try follow()
     }
 
-    private mutating func purge() throws {
-        try WriteAheadLogPurge.run(member, keeping: 1 + number(below: 3))
+    // MARK: Requests
+
+    private mutating func read() {
+        lastTicket += 1
+        reads[lastTicket] = newestAcknowledged
+        member.take(.reads(MemberLoop.Reads(origin: 0, ticket: lastTicket, count: 1, arrival: 0)))
     }
 
-    // MARK: Requests
+    private mutating func send(_ kind: RaftRequestView.Kind, _ bytes: [UInt8], as request: Request = .other) {
+        lastTicket += 1
+        waiting[lastTicket] = (member.request(kind, bytes, ticket: lastTicket), request)
+    }
 
     private mutating func propose() {
         let key = "k\(number(below: 12))"
@@ -172,15 +184,15 @@ struct CrashRun {
         case 0..<8:
             let value = newValue()
             let lease = chance(3) && member.core.applier.lessor.contains(lease) ? lease : 0
-            waiting[member.put(key, value, lease: lease)] = .put(key: key, value: value)
-        case 8..<11: waiting[member.propose(.deleteRange, Requests.delete(key))] = .delete(key: key)
-        case 11: waiting[member.propose(.deleteRange, Requests.delete("k1", end: "k3"))] = .other
-        case 12..<14: waiting[member.propose(.txn, Requests.txn(transaction(key)))] = .other
-        case 14..<16: waiting[member.propose(.leaseGrant, Requests.grant(lease, ttl: 2 + lease))] = .other
-        case 16: waiting[member.propose(.leaseRevoke, Requests.revoke(lease))] = .other
+            send(.put, Requests.put(key, value, lease: lease), as: .put(key: key, value: value))
+        case 8..<11: send(.deleteRange, Requests.delete(key), as: .delete(key: key))
+        case 11: send(.deleteRange, Requests.delete("k1", end: "k3"))
+        case 12..<14: send(.txn, Requests.txn(transaction(key)))
+        case 14..<16: send(.leaseGrant, Requests.grant(lease, ttl: 2 + lease))
+        case 16: send(.leaseRevoke, Requests.revoke(lease))
         default:
             let revision = max(1, member.store.currentRevision - Int64(number(below: 20)))
-            waiting[member.propose(.compaction, Requests.compaction(revision, physical: chance(2)))] = .other
+            send(.compaction, Requests.compaction(revision, physical: chance(2)))
         }
     }
 
@@ -203,16 +215,18 @@ struct CrashRun {
 
     /// Takes in what the member gave out in its last turn.
     private mutating func follow() throws {
+        if let end = member.end { throw end.error }
         let replies = try feedTwin()
-        for outcome in member.outcomes {
-            guard let request = waiting.removeValue(forKey: outcome.requestID) else { continue }
-            guard case .message(let message) = outcome.reply else { continue }
-            if let expected = replies[outcome.requestID] {
+        for answer in member.answers {
+            let (id, request) = try #require(waiting[answer.ticket], "seed \(seed): an answer that nobody waits for")
+            waiting[answer.ticket] = nil
+            guard case .success(let message) = answer.reply else { continue }
+            if let expected = replies[id] {
                 #expect(message == expected, "seed \(seed): the twin answers otherwise")
             }
             let revision = try Etcdserverpb_PutResponse(serializedBytes: message).header.revision
             newestAcknowledged = max(newestAcknowledged, revision)
-            mix(outcome.requestID, UInt64(bitPattern: revision))
+            mix(id, UInt64(bitPattern: revision))
             switch request {
             case .put(let key, let value):
                 acknowledged.append(Acknowledged(revision: revision, key: key, value: value))
@@ -221,13 +235,13 @@ struct CrashRun {
             case .other: break
             }
         }
-        member.outcomes = []
+        member.answers = []
         let view = member.store.publisher.latest()
-        for token in member.readyReads {
-            guard let newest = reads.removeValue(forKey: token) else { continue }
+        for (read, error) in member.answeredReads {
+            guard let newest = reads.removeValue(forKey: read.ticket), error == nil else { continue }
             #expect(view.currentRevision >= newest, "seed \(seed): a read misses what was acknowledged before it")
         }
-        member.readyReads = []
+        member.answeredReads = []
     }
 
     /// Gives the twin the entries that the member has applied; returns the answers.
@@ -272,12 +286,11 @@ struct CrashRun {
     }
 
     private mutating func settleAndVerify() throws {
-        try member.elect()
-        lastToken += 1
-        reads[lastToken] = newestAcknowledged
-        member.core.read(lastToken)
         try member.settle()
-        #expect(member.readyReads.contains(lastToken), "seed \(seed): a read is not answered")
+        read()
+        try member.settle()
+        let isAnswered = member.answeredReads.contains { $0.reads.ticket == lastTicket && $0.error == nil }
+        #expect(isAnswered, "seed \(seed): a read is not answered")
         try follow()
         let store = member.store
         #expect(store.currentRevision >= newestAcknowledged, "seed \(seed): the revision went back")

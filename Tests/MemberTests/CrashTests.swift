@@ -1,4 +1,3 @@
-import EtcdWriteAheadLog
 import Glibc
 import Testing
 
@@ -8,13 +7,17 @@ import Testing
     private static let seeds: UInt64 = getenv("MEMBER_CRASH_SEEDS").flatMap { UInt64(String(cString: $0)) } ?? 120
 
     @Test func nothingAcknowledgedIsLost() throws {
-        var crashes = 0
+        var (crashes, startsFromSnapshots, writes) = (0, 0, 0)
         for seed in 1...Self.seeds {
             var run = try CrashRun(seed: seed)
             do { try run.run(actions: 120) } catch { Issue.record("seed \(seed): \(error)") }
             crashes += run.crashes
+            startsFromSnapshots += run.startsFromSnapshots
+            writes += run.acknowledgedWrites
         }
         #expect(crashes > Int(Self.seeds))
+        #expect(startsFromSnapshots > Int(Self.seeds))
+        #expect(writes > 10 * Int(Self.seeds))
     }
 
     @Test func theSameSeedGivesTheSameRun() throws {
@@ -25,13 +28,5 @@ import Testing
             try second.run(actions: 120)
             #expect(first.digest == second.digest)
         }
-    }
-}
-
-/// Removes old files as the server does now and then.
-enum WriteAheadLogPurge {
-    static func run(_ member: SimulatedMember, keeping kept: Int) throws {
-        try WriteAheadLog.purge(disk: member.disk, directory: member.opened.paths.wal, keeping: kept)
-        try member.opened.snapshots.purge()
     }
 }

@@ -58,10 +58,8 @@ final class LoopTranscript {
         own = all[0]
         others = Array(all.dropFirst())
         now = own.now
-        loop = MemberLoop(own.core, own.configuration, now: now)
-        work = BackendWork(
-            disk: own.disk, walDirectory: own.opened.paths.wal, snapshots: own.opened.snapshots,
-            kept: BackendWork.Kept(own.configuration))
+        own.actsUnasked = true
+        (loop, work) = (own.loop, own.work)
         try rest()
         let first = try #require(all.first { $0.configuration.name == leader })
         if members > 1 { first.core.campaign() }

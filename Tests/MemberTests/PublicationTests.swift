@@ -5,10 +5,8 @@ import Testing
 
 /// When a member that starts is ready to serve.
 @Suite struct PublicationTests {
-    private let attributes = PublishedAttributes(name: "m", clientURLs: ["http://localhost:2379"])
-
     private func start(_ member: SimulatedMember) {
-        member.publication = Publication(attributes, now: member.now)
+        member.actsUnasked = true
     }
 
     /// Three members that serve, one of which leads.

@@ -17,26 +17,44 @@ import EtcdWriteAheadLog
 
 /// A member on a disk in memory, driven step by step in one thread.
 ///
-/// It does what the server's threads do, in whichever order the test says: the log is written and synchronised later, a
-/// commit of the backend is begun, run and finished at chosen moments.
+/// It stands in for the server's threads around the shipped ``MemberLoop``, ``LogBatch`` and ``BackendWork``, and decides
+/// nothing. The test says when each thread gets on: the log is written and synchronised later, a commit of the backend is run
+/// and finished at chosen moments.
 final class SimulatedMember {
     static let heartbeat: Int64 = 100
 
     let disk: MemoryDisk
     let configuration: MemberConfiguration
     private(set) var opened: OpenedMember
+    private(set) var loop: MemberLoop
+    private(set) var work: BackendWork
     /// Milliseconds on the clock of the test.
     var now: Int64 = 1_000
     private(set) var runs: UInt64 = 1
     private var random: SplitMix64
 
-    /// Orders for the log that were not written yet.
-    private(set) var orders: [Message] = []
-    /// Orders that were written and not synchronised.
-    private(set) var written: [Message] = []
-    private var mustSynchronize = false
-    private(set) var commit: (job: CommitJob, snapshot: Snapshot?, hasRun: Bool)?
+    /// Whether the member acts by itself, as a server does. Otherwise it ticks, campaigns, commits and compacts only when the
+    /// test says so.
+    var actsUnasked: Bool {
+        get { loop.pace.actsUnasked }
+        set { loop.pace.actsUnasked = newValue }
+    }
 
+    /// Orders for the log that were not written yet, and the batch that was written and not synchronised.
+    private var logOrders: [LogBatch.Order] = []
+    private var batch: LogBatch?
+    /// Orders for the backend's thread, and results of its work that the loop has not heard of.
+    private var backendOrders: [BackendWork.Order] = []
+    private var backendResults: [MemberLoop.Event] = []
+
+    /// The appends that were not written yet.
+    var orders: [Message] { logOrders.compactMap { if case .append(let message) = $0 { message } else { nil } } }
+
+    /// What the loop gave out for requests that came as its events, until the test takes it.
+    var answers: [MemberLoop.Answer] = []
+    var answeredReads: [(reads: MemberLoop.Reads, error: EtcdError?)] = []
+    /// Why the process would have ended.
+    private(set) var end: EndReason?
     /// What the core gave out, until the test takes it.
     var outcomes: [Applier.Outcome] = []
     var readyReads: [UInt64] = []
@@ -56,8 +74,7 @@ final class SimulatedMember {
     var refusal: StartError?
     /// Whether orders for the log wait and none comes back.
     var diskStalls = false
-    /// What the member tells of itself at its start, when a test says so, and the pairs that it served first.
-    var publication: Publication?
+    /// The pairs that the member served first. It becomes ready only if it acts unasked.
     private(set) var firstContents: [String: String]?
     var isReady: Bool { firstContents != nil }
     /// Told of each order for the log, before it is written.
@@ -84,6 +101,18 @@ final class SimulatedMember {
         self.disk = disk
         random = SplitMix64(seed: seed)
         opened = try Self.open(parsed, disk, seed: random.next(), run: 1, joining: joining)
+        var pace = MemberLoop.Pace()
+        pace.actsUnasked = false
+        loop = MemberLoop(opened.core, parsed, now: 1_000, pace: pace)
+        work = Self.work(for: opened, parsed, disk)
+    }
+
+    private static func work(
+        for opened: OpenedMember, _ configuration: MemberConfiguration, _ disk: MemoryDisk
+    ) -> BackendWork {
+        BackendWork(
+            disk: disk, walDirectory: opened.paths.wal, snapshots: opened.snapshots,
+            kept: BackendWork.Kept(configuration))
     }
 
     private static func open(
@@ -101,48 +130,80 @@ final class SimulatedMember {
 
     // MARK: Turns
 
-    /// Lets the core go on and notes what it gives out.
+    /// One turn of the loop; notes what it gives out.
     func turn() {
-        publication?.proposeIfDue(core, now: now)
-        let output = core.process(now: now)
-        if publication?.becomesReady(core, after: output) == true { firstContents = (try? contents()) ?? [:] }
-        for message in output.appends { ordered?(message) }
-        orders += output.appends
+        loop.wake(at: now)
+        let dispatch = loop.advance()
+        messages += dispatch.messages
+        snapshots += dispatch.snapshots
+        for message in dispatch.appends { order(message) }
+        logOrders += dispatch.recorded.map { .record($0) }
+        let orders = loop.settle()
+        end = end ?? dispatch.end ?? orders.end
+        backendOrders += orders.backendWork
+        answers += orders.answers.byOrigin.joined()
+        answeredReads += orders.reads
+        note(orders.applied)
+        for body in orders.callbacks { body() }
+        if orders.becomesReady { firstContents = (try? contents()) ?? [:] }
+        guard actsUnasked else { return }
+        beginCommitIfDue()
+        if loop.compactIfDue() { loop.compactionStepped(until: now) }
+    }
+
+    private func note(_ output: MemberCore.Output) {
         outcomes += output.outcomes
         readyReads += output.readyReads
         failedReads += output.failedReads
-        messages += output.messages
         commits += output.commits
         membership += output.membership
         changes += output.changes
         handovers += output.handovers
         if output.removedSelf { removedSelf = true }
-        for message in output.snapshotsToSend {
-            guard let database = try? core.applier.backend.snapshot() else { continue }
-            snapshots.append((message, database))
-        }
         if output.restored { restorations += 1 }
         if output.wantsCommit { wantsCommit = true }
         if let refusal = output.refusal { self.refusal = refusal }
         diskNotices += output.diskNotices
     }
 
+    /// Hands `event` to the loop, as at the beginning of a turn.
+    func take(_ event: MemberLoop.Event) {
+        loop.wake(at: now)
+        loop.take(event)
+    }
+
     /// One heartbeat interval passes.
     func tick() {
         now += Self.heartbeat
-        core.tick()
+        if actsUnasked { turn() } else { core.tick() }
     }
 
-    /// Turns, writes and synchronises until nothing more follows.
+    /// More rounds than any test needs until its member has nothing to do.
+    private static let mostRounds = 5_000
+
+    /// Turns, writes and synchronises until nothing more follows. A loop that keeps asking for turns would take a whole core.
     func settle() throws {
-        repeat {
+        for _ in 0..<Self.mostRounds {
             turn()
-            if diskStalls { continue }
-            try writeLog()
-            try synchronizeLog()
-            if wantsCommit && core.isLeader { try commitNow() }
-        } while core.raft.hasReady || core.hasMoreToApply || !(orders.isEmpty || diskStalls)
-        turn()
+            if !diskStalls { try workOnDisk() }
+            if core.raft.hasReady || core.hasMoreToApply || !(logOrders.isEmpty || diskStalls) { continue }
+            turn()
+            if !actsUnasked || diskStalls || loop.deadline > now && logOrders.isEmpty && backendOrders.isEmpty {
+                return
+            }
+        }
+        throw StartError("the member does not come to rest")
+    }
+
+    private func workOnDisk() throws {
+        try writeLog()
+        try synchronizeLog()
+        if actsUnasked {
+            try runCommit()
+            try finishCommit()
+        } else if wantsCommit && core.isLeader {
+            try commitNow()
+        }
     }
 
     /// Starts an election as the server does: when the log's first entries have told who votes.
@@ -154,26 +215,42 @@ final class SimulatedMember {
 
     // MARK: The log
 
-    func writeLog() throws {
-        while let message = orders.first {
-            if try opened.log.append(message, snapshots: opened.snapshots) { mustSynchronize = true }
-            written.append(orders.removeFirst())
-        }
+    private func order(_ message: Message) {
+        ordered?(message)
+        logOrders.append(.append(message))
     }
 
+    /// Writes what was ordered as one batch, unless the last one still waits to be synchronised.
+    func writeLog() throws {
+        guard batch == nil, !logOrders.isEmpty else { return }
+        batch = try LogBatch(logOrders, to: opened.log, opened.snapshots)
+        logOrders = []
+    }
+
+    /// Makes the batch durable and tells the loop. A leader's snapshot in it is installed at once.
     func synchronizeLog() throws {
-        if mustSynchronize { try opened.log.synchronize() }
-        mustSynchronize = false
-        if written.contains(where: { $0.snapshot?.isEmpty == false }) {
-            // No commit may be under way while the database is exchanged.
+        guard let batch else { return }
+        if batch.mustSynchronize { try opened.log.synchronize() }
+        self.batch = nil
+        batch.finish(opened.log)
+        if !batch.appended.isEmpty { take(.appended(batch.appended)) }
+        for snapshot in batch.snapshots {
+            try LogBatch.record(snapshot, in: opened.log)
+            take(.snapshotSaved(snapshot))
+        }
+        guard batch.appended.contains(where: { $0.snapshot?.isEmpty == false }) else { return }
+        while !loop.isBackendIdle {
+            turn()
             try runCommit()
             try finishCommit()
         }
-        let durable = written
-        written = []
-        for message in durable {
-            if let snapshot = message.snapshot { opened.log.releaseLocks(below: snapshot.metadata.index) }
-            try core.appended(message)
+    }
+
+    /// Everything that was ordered becomes durable.
+    private func drainLog() throws {
+        while batch != nil || !logOrders.isEmpty {
+            try writeLog()
+            try synchronizeLog()
         }
     }
 
@@ -196,38 +273,49 @@ final class SimulatedMember {
     // MARK: The backend
 
     @discardableResult
-    func beginCommit(withSnapshot: Bool = false) -> Bool {
-        guard commit == nil else { return false }
-        wantsCommit = false
-        core.backendCommitBegins()
-        guard let job = core.applier.backend.freezeCommit() else {
-            core.backendCommitted()
-            return false
-        }
-        commit = (job, withSnapshot ? core.planSnapshot().snapshot() : nil, false)
+    private func beginCommitIfDue() -> Bool {
+        guard let commit = loop.nextCommit() else { return false }
+        backendOrders.append(.commit(commit.job, commit.plan))
         return true
     }
 
-    func runCommit() throws {
-        guard let running = commit, !running.hasRun else { return }
-        try running.job.run()
-        if let snapshot = running.snapshot { try opened.snapshots.save(snapshot) }
-        commit?.hasRun = true
+    /// Asks the loop for a commit before its time, and returns whether one began.
+    @discardableResult
+    func beginCommit(withSnapshot: Bool = false) -> Bool {
+        guard loop.isBackendIdle else { return false }
+        wantsCommit = false
+        let usual = loop.schedule.limits
+        defer { loop.schedule.limits = usual }
+        if withSnapshot { loop.schedule.limits.snapshotCount = 0 }
+        loop.wake(at: now)
+        loop.schedule.want()
+        return beginCommitIfDue()
     }
 
+    /// The backend's thread carries out its orders, a commit among them, and takes a step of a defragmentation.
+    func runCommit() throws {
+        while !backendOrders.isEmpty {
+            try work.carryOut(backendOrders.removeFirst(), reached: { _ in }, tell: { backendResults.append($0) })
+        }
+        guard let defragmentation = work.defragmentation, let result = try work.stepDefragmentation() else { return }
+        switch result {
+        case .success:
+            let report = DefragmentationReport(nanoseconds: 0, pauseNanoseconds: 0, longestStepNanoseconds: 0)
+            backendResults.append(.defragmented(defragmentation, .done(report)))
+        case .failure(let error): backendResults.append(.defragmented(defragmentation, .failed(error)))
+        }
+    }
+
+    /// The loop hears what the backend's thread has done. Unless the member acts unasked, the log records a snapshot at once.
     func finishCommit() throws {
-        guard let finished = commit, finished.hasRun else { return }
-        commit = nil
-        core.applier.backend.finishCommit(finished.job)
-        store.publish()
-        core.backendCommitted()
-        guard let snapshot = finished.snapshot else { return }
-        // The order to record the snapshot stands behind all orders to append.
-        try writeLog()
-        try synchronizeLog()
-        try opened.log.saveSnapshot(WALSnapshot(snapshot.metadata))
-        opened.log.releaseLocks(below: snapshot.metadata.index)
-        core.snapshotSaved(snapshot)
+        let results = backendResults
+        backendResults = []
+        for result in results { take(result) }
+        guard !actsUnasked else { return }
+        for case .committed(_, _?) in results {
+            turn()
+            try drainLog()
+        }
     }
 
     /// A whole commit, after one that may be under way.
@@ -258,6 +346,15 @@ final class SimulatedMember {
         propose(.put, Requests.put(key, value, lease: lease))
     }
 
+    /// Hands a request to the loop, as a client's connection does; its answer comes in ``answers``. Returns its id.
+    func request(_ kind: RaftRequestView.Kind, _ request: [UInt8], ticket: UInt32) -> UInt64 {
+        let id = core.nextRequestID()
+        let entry = request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id) }
+        let proposal = MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: 0, ticket: ticket)
+        take(.proposals(MemberLoop.Proposals(origin: 0, proposals: [proposal], arrival: 0)))
+        return id
+    }
+
     /// The answer to the request `id`, once.
     func takeReply(_ id: UInt64) -> Applier.Reply? {
         guard let index = outcomes.firstIndex(where: { $0.requestID == id }) else { return nil }
@@ -279,10 +376,8 @@ final class SimulatedMember {
     /// The power goes. What was not synchronised survives in part; the member is gone until ``reopen()``.
     func crash(random: inout SplitMix64) {
         disk.crash(random: &random)
-        orders = []
-        written = []
-        mustSynchronize = false
-        commit = nil
+        answers = []
+        answeredReads = []
         outcomes = []
         readyReads = []
         failedReads = []
@@ -295,9 +390,12 @@ final class SimulatedMember {
     /// Starts the member from what its disk holds.
     func reopen() throws {
         runs += 1
-        publication = nil
         firstContents = nil
+        end = nil
+        (logOrders, batch, backendOrders, backendResults) = ([], nil, [], [])
         opened = try Self.open(configuration, disk, seed: random.next(), run: runs)
+        loop = MemberLoop(opened.core, configuration, now: now, pace: loop.pace)
+        work = Self.work(for: opened, configuration, disk)
     }
 
     /// A clean end and a new start.
@@ -310,6 +408,9 @@ final class SimulatedMember {
     func stop() throws {
         try settle()
         try commitNow()
+        if let message = loop.lastAppend() { order(message) }
+        try drainLog()
+        work.cancelDefragmentation()
         try opened.log.close()
         core.applier.backend.close()
     }

@@ -59,6 +59,8 @@ public final class MemberLoop {
         package var defragmentationPiece = Defragmentation.usualPiece
         /// The bytes that the backend may have to commit before requests for the log wait for it.
         package var uncommittedBytes = 256 << 20
+        /// Whether the loop does anything unasked. Tests of single steps tick, campaign and set the cluster's version themselves.
+        package var actsUnasked = true
 
         package init() {}
     }
@@ -185,15 +187,17 @@ public final class MemberLoop {
     /// out first.
     public func advance() -> Dispatch {
         wantsTurn = false
-        runTimers()
-        stopIfRemoved()
-        publication.proposeIfDue(core, now: now)
-        pending.asksVersions = versions.question(core, now: now)
+        if pace.actsUnasked {
+            runTimers()
+            stopIfRemoved()
+            publication.proposeIfDue(core, now: now)
+            pending.asksVersions = versions.question(core, now: now)
+        }
         requests.propose(
             to: core, now: now, stamp: stamp, elsewhere: requestsElsewhere, uncommittedLimit: pace.uncommittedBytes,
             &pending.answers)
         var output = core.process(now: now)
-        if !hasBegun { begin() }
+        if !hasBegun && pace.actsUnasked { begin() }
         var dispatch = Dispatch()
         dispatch.messages = output.messages
         output.messages = []
