@@ -25,6 +25,12 @@ public struct DatabaseState: Equatable, Sendable {
     public var fileSize: Int
     /// In nanoseconds of the system's clock.
     public var modifiedAt: Int64
+
+    package init(transaction: UInt64, fileSize: Int, modifiedAt: Int64) {
+        self.transaction = transaction
+        self.fileSize = fileSize
+        self.modifiedAt = modifiedAt
+    }
 }
 
 /// Gathers writes and commits them to a Bolt file in batches, as etcd's `backend` does.

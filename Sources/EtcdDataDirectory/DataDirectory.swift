@@ -145,11 +145,7 @@ public struct DataDirectory {
         let applier = try explaining("cannot restore the database") {
             try stateMachine.open(backend, snapshot: restored.snapshot)
         }
-        if applier.store.removedLeftovers > 0 {
-            restored.notes.append(
-                "removed \(applier.store.removedLeftovers) compacted records that an earlier version had left in "
-                    + "\(paths.database); take a new backup, since older ones of this member may have them")
-        }
+        if let note = SavedState.note(onLeftovers: applier.store) { restored.notes.append(note) }
         try restored.checkLog()
         try restored.commitApplied(backend)
         return DataDirectory(

@@ -11,7 +11,7 @@ package enum OfflineCheck {
     /// What is wrong, in words. `backend` is open for reading, and no file is changed.
     package static func findings(in backend: Backend, saved: SavedState) -> [String] {
         do {
-            let leftovers = try saved.index.leftovers(in: backend).count
+            let leftovers = try saved.index.leftovers(in: backend)?.count ?? 0
             guard leftovers == 0 else {
                 return [
                     "an earlier version has left \(leftovers) compacted records in the database; start this version on the "

@@ -25,6 +25,20 @@ package struct SavedState {
         freeList = SavedFreeList(disk: disk, path: path("free"), leastBytes: thresholds.savedFreeListBytes)
     }
 
+    /// What an operator is to know of the index that an earlier version has saved.
+    static func note(onLeftovers store: Store) -> String? {
+        let path = store.backend.path
+        guard let count = store.removedLeftovers else {
+            return
+                "the key index that an earlier version saved does not fit \(path), so it cannot show whether deleted "
+                + "keys were left there; compare the members' hashes, as the changelog says"
+        }
+        guard count > 0 else { return nil }
+        return
+            "removed \(count) compacted records that an earlier version had left in \(path); take a new backup, since "
+            + "older ones of this member may have them"
+    }
+
     /// Saves what is worth it. The database of `store` will not change until it is opened again.
     package func save(_ store: Store) throws {
         // After damage the next start is to read everything, and not to forget it.

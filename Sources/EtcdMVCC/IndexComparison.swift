@@ -9,6 +9,8 @@ struct IndexComparison {
     private(set) var leftovers: [RevisionKey] = []
     /// Everything else in which the two differ, in words.
     private(set) var differences: [String] = []
+    /// Whether both have the same changes of the same keys, leftovers aside, whatever they say about them.
+    private(set) var hasSameChanges = true
     /// The revision of the newest record.
     private(set) var newest: Int64 = 1
 
@@ -51,7 +53,11 @@ struct IndexComparison {
             ? state.isTombstone
             : !state.isTombstone && state.created == fields.createRevision && state.version == fields.version
                 && state.isLeased == (fields.lease != 0) && state.storedCount == value.count
-        if !isEqual { note("the index and the database differ about the change at revision \(revision)") }
+        if !isEqual {
+            note(
+                "the index and the database differ about the change at revision \(revision)",
+                isDetail: state.isTombstone == key.isTombstone)
+        }
         if state.isLeased && state.revision == record.current.revision { leased([UInt8](fields.key), fields.lease) }
     }
 
@@ -61,7 +67,8 @@ struct IndexComparison {
         return revision < oldest.revision && (revision.main < compactedRevision || oldest.main == compactedRevision)
     }
 
-    private mutating func note(_ difference: String) {
+    private mutating func note(_ difference: String, isDetail: Bool = false) {
+        if !isDetail { hasSameChanges = false }
         if differences.count < Self.differenceLimit { differences.append(difference) }
     }
 }

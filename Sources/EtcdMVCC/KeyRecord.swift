@@ -117,18 +117,22 @@ struct KeyRecord {
         return historyEnd == historyStart ? nil : olderState(at: revision)
     }
 
-    private func olderState(at revision: Int64) -> KeyState? {
+    private func olderState(at revision: Int64) -> KeyState? { olderState(where: { $0.main <= revision }) }
+
+    /// The newest of the older states that is `early`, as are all before it.
+    @inline(__always)
+    private func olderState(where early: (KeyState) -> Bool) -> KeyState? {
         var end = Int(historyEnd)
         var next = history
         while let run = next, end > historyStart {
             let header = run.header
             let first = max(header.base, Int(historyStart))
-            if run.states[first - header.base].main <= revision {
+            if early(run.states[first - header.base]) {
                 var low = first
                 var high = end
                 while high - low > 1 {
                     let middle = (low + high) / 2
-                    if run.states[middle - header.base].main <= revision { low = middle } else { high = middle }
+                    if early(run.states[middle - header.base]) { low = middle } else { high = middle }
                 }
                 return run.states[low - header.base]
             }
@@ -140,22 +144,24 @@ struct KeyRecord {
 
     /// The state that this very change made.
     func state(of revision: Revision) -> KeyState? {
-        if current.revision == revision { return current }
-        var (low, high) = (0, historyCount)
-        while low < high {
-            let middle = (low + high) / 2
-            let state = older(middle)
-            if state.revision == revision { return state }
-            if state.revision < revision { low = middle + 1 } else { high = middle }
-        }
-        return nil
+        let found = current.revision <= revision ? current : olderState(where: { $0.revision <= revision })
+        return found?.revision == revision ? found : nil
     }
 
     var oldest: KeyState { historyCount > 0 ? older(0) : current }
 
     /// Calls `body` with every state from the oldest on.
     func forEachState(_ body: (KeyState) -> Void) {
-        for index in 0..<historyCount { body(older(index)) }
+        if let history, historyCount > 0 {
+            // Runs are linked from the newest back.
+            var runs: [HistoryRun] = []
+            Self.forEachRun(history, fromStart: historyStart) { runs.append($0) }
+            for run in runs.reversed() {
+                let header = run.header
+                let end = min(header.base + header.capacity, Int(historyEnd))
+                for number in max(header.base, Int(historyStart))..<end { body(run.states[number - header.base]) }
+            }
+        }
         body(current)
     }
 

@@ -55,6 +55,10 @@ public struct SavedIndex {
         case former = 0x7864_6e69_2d74_6377
         /// "wct-ind2".
         case current = 0x3264_6e69_2d74_6377
+
+        init?(_ head: [UInt8]) {
+            self.init(rawValue: head.prefix(8).reversed().reduce(UInt64(0)) { $0 << 8 | UInt64($1) })
+        }
     }
 
     struct Head: Equatable {
@@ -85,19 +89,21 @@ public struct SavedIndex {
             return bytes
         }
 
-        init?(_ bytes: [UInt8], _ format: Format, for state: DatabaseState) {
-            guard bytes.count == Self.size else { return nil }
+        init?(_ bytes: [UInt8]) {
+            guard bytes.count == Self.size, let format = Format(bytes) else { return nil }
             let numbers = bytes.withUnsafeBytes { bytes in
                 (0..<9).map { UInt64(littleEndian: bytes.loadUnaligned(fromByteOffset: 8 * $0, as: UInt64.self)) }
             }
+            let state = DatabaseState(
+                transaction: numbers[3], fileSize: Int(truncatingIfNeeded: numbers[2]),
+                modifiedAt: Int64(bitPattern: numbers[1]))
             self.init(
                 state: state, currentRevision: Int64(bitPattern: numbers[4]),
                 compactedRevision: Int64(bitPattern: numbers[5]), finishedCompaction: Int64(bitPattern: numbers[6]),
                 keyCount: Int(truncatingIfNeeded: numbers[7]))
             self.format = format
             lastChecksum = UInt32(truncatingIfNeeded: numbers[8])
-            // One comparison checks the magic, the state and the checksum.
-            guard keyCount >= 0, self.bytes == bytes else { return nil }
+            guard keyCount >= 0, state.fileSize >= 0, self.bytes == bytes else { return nil }
         }
 
         init(
@@ -218,23 +224,17 @@ public struct SavedIndex {
         defer {
             for path in [unfinished, path] where !backend.isReadOnly && disk.exists(path) { try? disk.remove(path) }
         }
-        return try? read(.current, for: backend)
-    }
-
-    /// Nil unless the file is there, whole, of this format, and written for the present state of the database.
-    func read(_ format: Format, for backend: Backend) throws(BackendError) -> Restoration? {
-        guard disk.exists(path), let state = try backend.state() else { return nil }
-        do throws(DiskError) {
-            let file = try disk.open(path, .read)
-            defer { file.close() }
-            guard let head = Head(try file.read(at: 0, count: Head.size), format, for: state) else { return nil }
-            return try read(file, after: head)
-        } catch {
-            throw .disk(error)
+        guard disk.exists(path), let state = try? backend.state(), let file = try? disk.open(path, .read) else {
+            return nil
         }
+        defer { file.close() }
+        guard let head = try? Head(file.read(at: 0, count: Head.size)), head.format == .current, head.state == state
+        else { return nil }
+        return try? read(file, after: head)
     }
 
-    private func read(_ file: any DiskFile, after head: Head) throws(DiskError) -> Restoration? {
+    /// Nil unless the blocks are whole.
+    func read(_ file: any DiskFile, after head: Head) throws(DiskError) -> Restoration? {
         var reader = SavedIndexReader(head)
         var offset = Head.size
         let size = try file.size()

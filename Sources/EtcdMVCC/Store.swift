@@ -29,8 +29,9 @@ public final class Store {
 
     /// Whether the index came from a ``SavedIndex``.
     package let hasSavedIndex: Bool
-    /// The records that were removed as the store was opened; see `Leftovers.swift`.
-    package let removedLeftovers: Int
+    /// The records that were removed as the store was opened; see `Leftovers.swift`. Nil if there may be some that
+    /// cannot be told.
+    package let removedLeftovers: Int?
     package var dropQueueLimit = Store.usualDropQueueLimit
 
     let index: KeyIndex
@@ -51,7 +52,7 @@ public final class Store {
     public init(
         backend: Backend, publisher: StorePublisher? = nil, saved: SavedIndex? = nil
     ) throws(StoreError) {
-        removedLeftovers = try saved?.removeLeftovers(from: backend) ?? 0
+        if let saved { removedLeftovers = try saved.removeLeftovers(from: backend) } else { removedLeftovers = 0 }
         let found = saved?.take(for: backend)
         let restored: Restoration
         if let found { restored = found } else { restored = try Restoration.run(backend) }

@@ -33,8 +33,7 @@ import Testing
         func saveInFormerFormat(blocksOf earlier: [UInt8]? = nil) throws {
             try index.write(store)
             var bytes = try saved
-            let state = try #require(try backend.state())
-            var head = try #require(SavedIndex.Head(Array(bytes[..<80]), .current, for: state))
+            var head = try #require(SavedIndex.Head(Array(bytes[..<80])))
             head.format = .former
             head.lastChecksum = 0
             bytes = head.bytes + (earlier ?? bytes)[80...]
@@ -153,10 +152,12 @@ import Testing
             steps += 1
             try used.backend.commitNow()
             if inFormerFormat { try used.saveInFormerFormat() } else { try used.index.save(used.store) }
+            // The former index counts by its contents, also for another file.
+            if inFormerFormat && steps % 2 == 0 { try used.backend.defragment() }
             let found = try used.reopened(with: used.index)
             #expect(found.hasSavedIndex == (!inFormerFormat && used.store.queuedDrops == 0))
             #expect(found.removedLeftovers == (inFormerFormat ? used.store.queuedDrops : 0))
-            removed += found.removedLeftovers
+            removed += found.removedLeftovers ?? 0
             #expect(content(found) == content(try Store(backend: found.backend)), "after \(steps) steps")
             #expect(try keysAfterDeletingAll(found) == 0, "after \(steps) steps")
         }
@@ -185,7 +186,7 @@ import Testing
             try used.replaceSaved(by: used.saved[..<80] + earlier[80...])
         }
         let found = try used.reopened(with: used.index)
-        #expect(!found.hasSavedIndex && found.removedLeftovers == 0)
+        #expect(!found.hasSavedIndex && found.removedLeftovers == (inFormerFormat ? nil : 0))
         #expect(content(found) == content(used.store))
     }
 
