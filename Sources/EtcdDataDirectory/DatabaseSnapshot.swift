@@ -31,7 +31,8 @@ extension RestoredLog {
             return
         }
         let knownTerm = applied <= hardState.commit ? term(at: applied) : nil
-        try beginAtDatabase(backend, term: knownTerm ?? backend.term, snapshots)
+        let cluster = try explaining("cannot read \(backend.path)") { try Cluster(id: clusterID, storedIn: backend) }
+        try beginAtDatabase(backend, with: cluster, term: knownTerm ?? backend.term, snapshots)
         notes.append(
             "no snapshot file lists the members, as after etcd 3.8: made one of the database, at index \(applied)")
     }
@@ -39,11 +40,12 @@ extension RestoredLog {
     /// Saves a snapshot at the last entry that the database has applied, which has `term`, and lets the log begin there.
     ///
     /// The snapshot counts only once the hard state says that its index is committed, so after a crash this is done again.
-    mutating func beginAtDatabase(_ backend: Backend, term: UInt64, _ snapshots: SnapshotDirectory) throws(StartError) {
+    mutating func beginAtDatabase(
+        _ backend: Backend, with cluster: Cluster, term: UInt64, _ snapshots: SnapshotDirectory
+    ) throws(StartError) {
         let index = backend.consistentIndex
         try checkDistance(to: index)
         let made = try explaining("cannot make a snapshot of the database \(backend.path)") {
-            let cluster = try Cluster(id: clusterID, storedIn: backend)
             if let refusal = StartError(unlessServed: cluster.version) { throw refusal }
             let place = SnapshotMetadata(confState: cluster.confState, index: index, term: term)
             let made = Snapshot(data: try keyTree(upTo: index, cluster).encoded(), metadata: place)

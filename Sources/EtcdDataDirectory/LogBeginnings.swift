@@ -67,12 +67,10 @@ extension RestoredLog {
                     + "\(hardState.commit)")
             entries.removeSubrange(first...)
         }
-        // etcd's default. If the member has other URLs, they must be set with `MemberUpdate`.
-        let own = Member(id: memberID, peerURLs: ["http://localhost:2380"])
         let ids = members.voters.union(members.learners)
         var changes =
             ids.contains(memberID)
-            ? [] : [ConfigurationChange(nodeID: memberID, context: MemberJSON.encode(own))]
+            ? [] : [ConfigurationChange(nodeID: memberID, context: MemberJSON.encode(unlistedSelf))]
         // Raft must never be without a voter, so the others are removed only after this one is added.
         changes += ids.subtracting([memberID]).sorted().map { ConfigurationChange(type: .removeNode, nodeID: $0) }
         let added = changes.enumerated().map { position, change in
@@ -86,6 +84,9 @@ extension RestoredLog {
             "forcing a new cluster of this member alone: \(ids.subtracting([memberID]).count) others are removed")
     }
 
+    /// This member where nothing lists it, with etcd's default URL. If it has others, they must be set with `MemberUpdate`.
+    private var unlistedSelf: Member { Member(id: memberID, peerURLs: ["http://localhost:2380"]) }
+
     /// Lets the log begin at the database's state if it lacks entries that the database has applied, and no other member can
     /// send them. An etcd that lost its last writes to the log leaves such a directory. Otherwise the database would skip
     /// the next entries as already applied. The missing ones are not made up, because a new member would get those in place of the
@@ -95,14 +96,19 @@ extension RestoredLog {
         // An entry of an earlier term than the applied one was replaced in the part that is lost.
         if let logged = term(at: applied), applied <= hardState.commit || logged >= backend.term { return }
         let gap = "the write-ahead log \(log.path) lacks entries that the database has applied, up to index \(applied)"
-        let stored = try explaining("cannot read \(backend.path)") { try Cluster(id: clusterID, storedIn: backend) }
+        let stored = try explaining("cannot read \(backend.path)") {
+            // `etcdctl backup` of 3.4 takes all members out of the database, and shortens the log.
+            try isForced && backend.all(.members).isEmpty
+                ? Cluster(id: clusterID, members: [unlistedSelf]) : Cluster(id: clusterID, storedIn: backend)
+        }
         guard isForced || Array(stored.members.keys) == [memberID] else {
             if members.voters != [memberID] { return }
             throw StartError(
                 "\(gap), and the database lists other members: if they are gone, start with --force-new-cluster; "
                     + "otherwise \(Self.replacement)")
         }
-        try beginAtDatabase(backend, term: max(backend.term, hardState.term, term(at: lastIndex) ?? 0), snapshots)
+        try beginAtDatabase(
+            backend, with: stored, term: max(backend.term, hardState.term, term(at: lastIndex) ?? 0), snapshots)
         notes.append("\(gap): going on from a snapshot of the database; version-2 keys that they wrote are lost")
     }
 }

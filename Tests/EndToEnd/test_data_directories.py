@@ -2,6 +2,8 @@
 
 import random
 import shutil
+import subprocess
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -187,6 +189,32 @@ def test_a_database_ahead_of_its_log_reaches_new_members_of_etcd(cluster_with, d
     cluster.exchange(member, GO)
     assert cluster.add(GO).ask("KV.Range", key=b"k/", range_end=b"k0").count == 10
     cluster.assert_equal_hashes()
+
+
+@pytest.mark.parametrize("puts", (3, 70))
+def test_a_directory_from_the_backup_command_of_etcd_3_4(directory, puts):
+    """It has a shortened log and a database without members, before and after the first snapshot."""
+    with closing(Member(settings.GENUINE, directory / "genuine", FLAGS)) as genuine:
+        genuine.start()
+        with closing(Client(genuine.endpoint)) as client:
+            for number in range(puts):
+                call(client, "KV.Put", key=b"k/%d" % number)
+        # Each start leaves an entry that the command takes out.
+        genuine.stop()
+        genuine.start()
+        with closing(Client(genuine.endpoint)) as client:
+            call(client, "KV.Put", key=b"last")
+        genuine.stop()
+    with closing(Member(settings.UNDER_TEST, directory / "ours", ("--force-new-cluster",))) as ours:
+        command = [settings.ETCDCTL, "backup", "--with-v3", "--data-dir", genuine.data_dir, "--backup-dir", ours.data_dir]
+        subprocess.run(command, env={"ETCDCTL_API": "2"}, check=True, capture_output=True)
+        for run in range(2):
+            ours.start()
+            with closing(Client(ours.endpoint)) as client:
+                call(client, "KV.Put", key=b"k/after/%d" % run)
+                assert call(client, "KV.Range", key=b"k/", range_end=b"k0").count == puts + run + 1
+                assert len(call(client, "Cluster.MemberList").members) == 1
+            ours.kill()
 
 
 @pytest.mark.parametrize("first", ("genuine", "ours"))
