@@ -4,6 +4,7 @@ import EtcdBackend
 import EtcdBolt
 import EtcdConfiguration
 import EtcdDisk
+import EtcdMVCC
 import EtcdMembership
 import EtcdRaftMessages
 import EtcdStoreV2
@@ -168,6 +169,9 @@ public struct SnapshotRestoration {
         }
         backend.setConsistentIndex(place.index, term: place.term)
         try backend.commitNow()
+        // A right checksum says only that the file is as it was saved. No member starts from a history with gaps, unless a raised
+        // revision has just made it count as compacted.
+        try Store.checkHistory(in: backend)
     }
 
     private static func newestRevision(_ backend: Backend) throws -> Int64 {
