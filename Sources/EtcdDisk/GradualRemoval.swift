@@ -57,7 +57,10 @@ public final class GradualRemoval: Disk {
 
     /// Gives back what is due after a pause of so many milliseconds, and returns the next pause.
     package func giveBack(after pause: Int64) -> Int64 {
-        removed.withLock { removed in
+        // Closing a file may free all of it, which those who remove others need not wait for.
+        let released = removed.withLock { $0.last?.file }
+        defer { withExtendedLifetime(released) {} }
+        return removed.withLock { removed in
             let left = removed.reduce(0) { $0 + $1.left }
             guard var last = removed.popLast() else { return Self.pauseMilliseconds }
             // Whoever still has it open, such as a backup program, gets all of it, and frees it by closing it.
