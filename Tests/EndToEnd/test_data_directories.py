@@ -1,6 +1,7 @@
 """Data directories travel between etcd 3.4 and the server under test, both ways and back again."""
 
 import random
+import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -8,6 +9,7 @@ import pytest
 
 from harness import bolt, settings
 from harness.api import Client, Failure
+from harness.cluster import GO
 from harness.member import Member
 from harness.waiting import wait_until
 
@@ -164,6 +166,27 @@ def test_travels_there_and_back(member_with, directory, first, killed):
         journey.close(member, client, killed)
     snapshots = list((journey.data_dir / "member" / "snap").glob("*.snap"))
     assert snapshots, "no raft snapshot was made: the journey shows nothing about them"
+
+
+def test_a_database_ahead_of_its_log_reaches_new_members_of_etcd(cluster_with, directory):
+    """Ours starts from a log that lacks the last writes. Genuine etcd then takes the directory, and hands all keys on."""
+    cluster = cluster_with("ours")
+    member = cluster.members[0]
+    Journey.take_back(member, member.client)
+    log, earlier = member.data_dir / "member" / "wal", directory / "earlier"
+    member.stop()
+    shutil.copytree(log, earlier)
+    member.start()
+    for number in range(10):
+        member.put(f"k/{number}")
+    member.stop()
+    shutil.rmtree(log)
+    earlier.rename(log)
+    member.start()
+    assert "going on from a snapshot of the database" in member.log()
+    cluster.exchange(member, GO)
+    assert cluster.add(GO).ask("KV.Range", key=b"k/", range_end=b"k0").count == 10
+    cluster.assert_equal_hashes()
 
 
 @pytest.mark.parametrize("first", ("genuine", "ours"))

@@ -1,6 +1,7 @@
 """The key-value API through grpcio: the same requests to genuine etcd 3.4 and to the server under test."""
 
 import itertools
+import threading
 
 import grpc
 import pytest
@@ -418,6 +419,43 @@ def test_cluster(pair):
         calls("Cluster.MemberList")
 
     pair.compare_calls(script)
+
+
+@pytest.mark.ours_only
+def test_a_range_stream_of_keys_beside_writes_shows_one_revision(member_with):
+    """Keys come, change and go in its first and its last piece while it is read."""
+    calls = Calls(member_with().start())
+    done = threading.Event()
+
+    def name(number: int) -> str:
+        return f"{number:05}" + "k" * 2000
+
+    def write() -> None:
+        for turn in itertools.count():
+            if done.is_set():
+                return
+            gone = {"request_delete_range": {"key": name(999 - turn % 2).encode()}}
+            calls.quiet("KV.Txn", success=[put(name(turn % 7), "v"), put(name(998 + turn % 2), "v"), gone])
+
+    def read() -> None:
+        fields = {"key": b"0", "range_end": b"1", "keys_only": True}
+        revisions = set()
+        try:
+            while len(revisions) < 5:
+                pieces = [piece.range_response for piece in calls.quiet("KV.RangeStream", **fields)]
+                revisions.add(pieces[-1].header.revision)
+                whole = calls.quiet("KV.Range", revision=pieces[-1].header.revision, **fields)
+                assert len(pieces) > 2 and pieces[-1].count == whole.count
+                assert [pair for piece in pieces for pair in piece.kvs] == list(whole.kvs)
+        finally:
+            done.set()
+
+    try:
+        for start in range(0, 1000, 100):
+            calls.quiet("KV.Txn", success=[put(name(number), "v") for number in range(start, start + 100)])
+        in_parallel(2, lambda number: (read, write)[number]())
+    finally:
+        calls.close()
 
 
 @pytest.mark.ours_only

@@ -2,9 +2,11 @@
 
 import os
 import signal
+import threading
 
 import pytest
 
+from harness.api import Failure, in_parallel
 from harness.cluster import GO, OURS, Cluster, ClusterMember
 from harness.waiting import halt, wait_until
 from test_mixed_clusters import SNAPSHOTS, snapshots, write_much
@@ -79,6 +81,34 @@ def test_watchers_miss_nothing_and_hear_nothing_twice(cluster_with, leading, beh
         for watch in (synced, late, later):
             watch.close()
     cluster.assert_equal_hashes()
+
+
+def test_hashes_beside_an_installation_are_those_of_their_revisions(cluster_with):
+    """Each is that of the old store or of the new one, never of a mixture."""
+    cluster, leader, follower = three(cluster_with, OURS, OURS)
+    cluster.wait_applied(leader.put("k/first", "1").header.revision)
+    found = set()
+    done = threading.Event()
+
+    def ask() -> None:
+        answer = follower.call("Maintenance.HashKV", timeout=120.0)
+        assert not isinstance(answer, Failure), answer
+        found.add((answer.hash_revision, answer.hash))
+
+    def act(number: int) -> None:
+        if number == 0:
+            try:
+                stand_still(cluster, follower, lambda: put_many(leader, MISSED))
+            finally:
+                done.set()
+        while not done.is_set():
+            ask()
+
+    ask()
+    in_parallel(4, act)
+    ask()
+    assert len(found) > 1
+    assert found == {(revision, leader.ask("Maintenance.HashKV", revision=revision).hash) for revision, _ in found}
 
 
 @PAIRS

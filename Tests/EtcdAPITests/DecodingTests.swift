@@ -19,6 +19,13 @@ import Testing
         #expect(throws: error) { try PutRequest(bytes: bytes) }
     }
 
+    /// etcd 3.8 names the leader in field 5 of every header.
+    @Test func aHeaderOfALaterVersionIsRead() throws {
+        let bytes: [UInt8] = [0x08, 1, 0x10, 2, 0x28, 0xff, 0x7f, 0x18, 3, 0x20, 4]
+        let header = try bytes.withUnsafeBytes { try ResponseHeader(decoding: $0) }
+        #expect(header == ResponseHeader(clusterID: 1, memberID: 2, revision: 3, raftTerm: 4))
+    }
+
     @Test func unknownFieldsAreSkipped() throws {
         let bytes: [UInt8] = [
             0xf8, 0x01, 0x07,  // field 31, varint

@@ -33,6 +33,30 @@ import Testing
         #expect(memory.used == 0)
     }
 
+    /// Nothing is kept or sent for each frame, so the limits on bytes are limits on memory.
+    @Test func aRequestInFramesOfOneByteCostsItsBytes() throws {
+        let memory = RequestMemory(limit: 40_000)
+        let client = try RawClient(methods: Self.methods) { $0.requestMemory = memory }
+        try client.open()
+        try client.write(Frame.call("/t.T/Echo", stream: 1))
+        try client.write(Self.request(1, announced: 10_001, 0))
+        _ = try client.readFrames()
+        let bytes = Array(repeatElement(Frame(.data, stream: 1, [1]).bytes, count: 10_000).joined())
+        try client.write(bytes)
+        #expect(memory.used == 10_000)
+        #expect(try client.readFrames().count < 10)
+        try client.write(Frame(.data, flags: Frame.endStream, stream: 1, [1]))
+        #expect(try client.frames(.data).flatMap(\.payload).count == 10_006)
+        // Such frames do not get past the limit either.
+        try client.write(Frame.call("/t.T/Echo", stream: 3))
+        try client.write(Self.request(3, announced: 100_000, 0))
+        for _ in 0..<5 {
+            try client.write(Array(repeatElement(Frame(.data, stream: 3, [1]).bytes, count: 10_000).joined()))
+        }
+        #expect(try client.frames(.headers).map(\.stream) == [3])
+        #expect(memory.used == 0)
+    }
+
     @Test func largeHeadsOfOpenCallsCount() throws {
         let memory = RequestMemory(limit: 100_000)
         let client = try RawClient(methods: Self.methods) { $0.requestMemory = memory }

@@ -39,6 +39,9 @@ import Testing
             // It goes back to the target and stays there.
             ("3.7", "3.7 3.7", "3.4", "3.4"), ("3.4", "3.7 3.7", "3.4", "-"), ("3.7", "3.7 ?", "3.4", "-"),
             ("3.4", "3.7", "3.6", "-"),
+            // Beside etcd 3.8 the cluster stays at what this server knows.
+            ("-", "3.7 3.8.0-alpha.0 3.8", "-", "3.7"), ("3.7", "3.7 3.8 3.8", "-", "-"),
+            ("3.7", "3.7 3.8 ?", "-", "-"),
         ])
     func theLeadersDecision(cluster: String, servers: String, target: String, expected: String) {
         func version(_ text: String) -> ClusterVersion? { ClusterVersion(text, isLenient: true) }

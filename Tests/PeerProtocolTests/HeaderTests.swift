@@ -13,6 +13,7 @@ import Testing
         "Members of the same cluster get along when neither's version is too low for the other",
         arguments: [
             ("3.4.23", "3.0.0", nil), ("3.7.9", "3.7.0", nil), ("4.0.0", "3.0.0", nil), ("3.7.0-alpha.1", "3.0.0", nil),
+            ("3.8.0", "3.0.0", nil),
             ("2.3.8", "2.3.0", PeerRefusal.incompatibleVersion), ("4.0.0", "3.8.0", .incompatibleVersion),
             ("3.4", "3.0.0", .incompatibleVersion), ("3.4.x", "3.0.0", .incompatibleVersion),
             ("99999999999.0.0", "3.0.0", .incompatibleVersion), ("", "", .incompatibleVersion),

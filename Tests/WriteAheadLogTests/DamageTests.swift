@@ -105,7 +105,7 @@ import Testing
     @Test func recordsBehindOneThatWasNeverWrittenStayDead() throws {
         let offsets = try makeLog(entries: 4)
         // The second entry's first sector is gone, so the log ends there; what follows must not come back.
-        try overwrite(first, at: offsets[1], [UInt8](repeating: 0, count: 8))
+        try overwrite(first, at: offsets[1], [UInt8](repeating: 0, count: 512 - offsets[1] % 512))
         let (log, contents) = try WriteAheadLog.open(disk: disk, directory: "wal", options: large)
         #expect(contents.entries == [entry(1)])
         try log.save([entry(2, size: 10)])
@@ -159,6 +159,53 @@ import Testing
         guard case .corrupt(first, offsets[1], .length) = error({ _ = try open() }) else {
             Issue.record("a length of a terabyte was taken for a torn write")
             return
+        }
+    }
+
+    /// A length that grows reaches the zeros behind the log, or the end of the file; one that becomes zero looks like the end.
+    @Test func noFlippedBitOfALengthEndsTheLogEarly() throws {
+        let log = try WriteAheadLog.create(disk: disk, directory: "wal", metadata: [1], options: small)
+        var offsets: [Int] = []
+        for size in 1...24 {
+            offsets.append(try endOfLog().offset)
+            try log.save([entry(UInt64(size), size: size)])
+        }
+        try log.close()
+        let whole = try WriteAheadLog.read(disk: disk, directory: "wal")
+        for place in offsets.flatMap({ $0..<$0 + 8 }) {
+            let byte = try disk.open(first, .read).read(at: place, count: 1)[0]
+            for bit in 0..<8 {
+                try overwrite(first, at: place, [byte ^ 1 << bit])
+                let found = try? WriteAheadLog.read(disk: disk, directory: "wal")
+                #expect(found == nil || found == whole, "bit \(bit) of byte \(place)")
+            }
+            try overwrite(first, at: place, [byte])
+        }
+    }
+
+    /// The last batch is five sectors long, and a crash keeps any of them.
+    @Test(arguments: [0, 1, 2, 3, 500])
+    func aBatchTornInAnyOrderIsRepaired(shift: Int) throws {
+        let log = try WriteAheadLog.create(disk: disk, directory: "wal", metadata: [1], options: large)
+        try log.save([entry(1, size: 8 * shift + 1)], hardState: HardState(term: 1, commit: 1))
+        let start = try endOfLog().offset
+        let batch = [
+            entry(2, size: 700), Entry(term: 1, index: 3, data: [UInt8](repeating: 0, count: 900)), entry(4, size: 300),
+        ]
+        try log.save(batch, hardState: HardState(term: 1, commit: 4))
+        try log.close()
+        let whole = try disk.open(first, .read).read(at: 0, count: large.segmentSize)
+        for lost in 0..<32 {
+            var bytes = whole
+            for sector in 0..<5 where lost >> sector & 1 == 1 {
+                let first = (start / 512 + sector) * 512
+                for place in max(start, first)..<first + 512 { bytes[place] = 0 }
+            }
+            try overwrite(first, at: 0, bytes)
+            let (log, contents, _) = try WriteAheadLog.openRepairing(
+                disk: disk, directory: "wal", at: WALSnapshot(), options: large, commitsAreDurable: { _ in true })
+            #expect(contents.entries.first?.index == 1 && batch.starts(with: contents.entries.dropFirst()))
+            try log.close()
         }
     }
 

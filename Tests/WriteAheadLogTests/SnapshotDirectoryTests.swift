@@ -107,4 +107,20 @@ import Testing
             }
         }
     }
+
+    /// The log may record a leader's snapshot as soon as its database is kept, so name and bytes must be durable by then.
+    @Test(arguments: 0..<16 as Range<UInt64>)
+    func aReceivedDatabaseOutlastsAPowerLoss(seed: UInt64) throws {
+        let disk = MemoryDisk()
+        try disk.createDirectory("received")
+        try disk.synchronizeDirectory(".")
+        let directory = SnapshotDirectory(disk: disk, path: "received")
+        let bytes = [UInt8](repeating: 7, count: 3_000)
+        let incoming = try directory.receiveDatabase(index: 5, serial: 1)
+        try bytes.withUnsafeBytes { try incoming.append($0) }
+        try incoming.keep()
+        var random = SplitMix64(seed: seed)
+        disk.crash(random: &random)
+        #expect(try disk.open(directory.databasePath(index: 5), .read).read(at: 0, count: 4_000) == bytes)
+    }
 }

@@ -1,0 +1,109 @@
+import EtcdDataDirectory
+import EtcdRaftMessages
+import Testing
+
+@testable import EtcdMemberCore
+
+/// Starts with a database that has applied more than the log holds, or than it calls committed.
+@Suite struct DatabaseAheadTests {
+    private static let lenient = ["--strict-reconfig-check=false"]
+    private static let force = ["--force-new-cluster"]
+    private let contents = ["before": "1", "lost 0": "1", "lost 1": "1", "lost 2": "1"]
+
+    /// The leader's files, with the log as it was before `change` and three more writes.
+    private func withShortLog(_ trio: inout Trio, change: (inout Trio) throws -> Void = { _ in }) throws
+        -> DirectoryImage
+    {
+        let leader = try trio.elect()
+        leader.put("before", "1")
+        leader.putV2("/1/before", "1")
+        try trio.settle()
+        let earlier = try DirectoryImage(of: leader)
+        try change(&trio)
+        for number in 0..<3 { leader.put("lost \(number)", "1") }
+        try trio.settle()
+        try leader.stop()
+        var image = try DirectoryImage(of: leader)
+        image.takeLog(of: earlier)
+        return image
+    }
+
+    /// The member leads alone and writes on, and after a restart a new member gets all that it has.
+    private func checkHandsOn(_ contents: [String: String], _ member: SimulatedMember) throws {
+        try member.elect()
+        #expect(member.core.isLeader && member.core.applier.storedMembers.count == 1)
+        member.put("after", "1")
+        try member.restart()
+        var trio = Trio(of: [member])
+        let learner = try trio.addLearner()
+        let expected = contents.merging(["after": "1"]) { $1 }
+        #expect(try member.contents() == expected)
+        #expect(try learner.contents() == expected)
+        #expect(learner.core.applier.cluster == member.core.applier.cluster)
+        #expect(learner.core.applier.keyTree.value(at: "/1/before") == Array("1".utf8))
+    }
+
+    enum Situation: CaseIterable {
+        case alone, forced, othersWereRemoved
+    }
+
+    @Test(arguments: Situation.allCases)
+    func aNewMemberGetsWhatTheLogLacks(situation: Situation) throws {
+        var trio = try situation == .alone ? Trio(of: [SimulatedMember()]) : Trio(seed: 1, arguments: Self.lenient)
+        let image = try withShortLog(&trio) { if situation == .othersWereRemoved { try $0.shrinkToLeader() } }
+        try image.startLosingPower(situation == .forced ? Self.force : []) { try checkHandsOn(contents, $0) }
+    }
+
+    /// The log is long enough, but its last entries are a deposed leader's, which the database never saw.
+    @Test(arguments: [false, true])
+    func entriesThatWereReplacedDoNotCount(isForced: Bool) throws {
+        var trio = try Trio(seed: 2)
+        let deposed = try trio.elect()
+        deposed.putV2("/1/before", "1")
+        try trio.settle()
+        trio.cut = [deposed.core.settings.memberID]
+        for number in 0..<9 { deposed.put("never \(number)", "1") }
+        try deposed.settle()
+        try trio.settle()
+        let earlier = try DirectoryImage(of: deposed)
+        try trio.elect().put("instead", "1")
+        try trio.settle()
+        trio.cut = []
+        for _ in 0..<3 { try trio.tick() }
+        let applied = deposed.core.appliedIndex
+        try deposed.stop()
+        var image = try DirectoryImage(of: deposed)
+        image.takeLog(of: earlier)
+        if isForced {
+            try checkHandsOn(["instead": "1"], try image.start(Self.force))
+        } else {
+            #expect(try image.start().core.committedIndex < applied)
+        }
+    }
+
+    /// Alone it would write what the members that it has forgotten do not get.
+    @Test func aLogThatLacksNewMembersIsRefusedUnlessForced() throws {
+        var trio = Trio(of: [try SimulatedMember()])
+        let image = try withShortLog(&trio) { _ = try $0.addLearner() }
+        #expect { try image.start() } throws: { "\($0)".contains("start with --force-new-cluster") }
+        try checkHandsOn(contents, try image.start(Self.force))
+    }
+
+    /// The last commit index is never synchronised.
+    @Test(arguments: 0..<8 as Range<UInt64>)
+    func theLastMemberLeadsAfterAPowerLoss(seed: UInt64) throws {
+        var trio = try Trio(seed: seed, arguments: Self.lenient)
+        let member = try trio.elect()
+        try trio.shrinkToLeader()
+        try member.commitNow()
+        let applied = member.core.appliedIndex
+        var random = SplitMix64(seed: seed)
+        for _ in 0..<2 {
+            member.crash(random: &random)
+            try member.reopen()
+            #expect(member.core.committedIndex == applied)
+        }
+        try member.elect()
+        #expect(member.core.isLeader)
+    }
+}

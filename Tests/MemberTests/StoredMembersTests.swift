@@ -1,0 +1,40 @@
+import EtcdBackend
+import EtcdMembership
+import Testing
+
+@testable import EtcdMemberCore
+
+/// The database's list of members, by which etcd goes from 3.6 on, after what older versions left in it.
+@Suite struct StoredMembersTests {
+    enum Leftover: CaseIterable {
+        case formerMember, unreadableMember, stillLearner, unlisted, listedAsRemoved
+    }
+
+    @Test(arguments: Leftover.allCases, [false, true])
+    func theListIsCorrected(leftover: Leftover, byVersion: Bool) throws {
+        let trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        let applier = leader.core.applier
+        var other = try #require(applier.cluster.sortedMembers.first { $0.id != leader.core.settings.memberID })
+        let key = Array(Identity.text(other.id).utf8)
+        other.isLearner = true
+        switch leftover {
+        case .formerMember:
+            applier.backend.put(.members, Array("7".utf8), MemberJSON.encode(Member(id: 7, peerURLs: ["http://x:1"])))
+        case .unreadableMember: applier.backend.put(.members, Array("7".utf8), [0])
+        case .stillLearner: applier.backend.put(.members, key, MemberJSON.encode(other))
+        case .unlisted: applier.backend.delete(.members, key)
+        case .listedAsRemoved: applier.backend.put(.membersRemoved, key, Array("removed".utf8))
+        }
+        try leader.commitNow()
+        if byVersion {
+            leader.core.decideClusterVersion([.server, .server, .server], now: leader.now)
+        } else {
+            leader.core.publish(.init(name: "leader", clientURLs: ["http://x:2"]), now: leader.now)
+        }
+        try trio.settle()
+        for member in trio.members { try member.commitNow() }
+        #expect(applier.storedMembers.sorted { $0.id < $1.id } == applier.cluster.sortedMembers)
+        #expect(Set(try trio.members.map { try $0.core.applier.backend.snapshot().hash() }).count == 1)
+    }
+}
