@@ -122,11 +122,14 @@ import Testing
             var (scene, message, database) = try scene()
             let late = scene.late
             late.disk.faults.powerLoss = operation
-            let isInstalled =
-                (try? {
-                    try late.receiveSnapshot(message, database)
-                    try late.settle()
-                }()) != nil && !late.disk.hasLostPower
+            do {
+                try late.receiveSnapshot(message, database)
+                try late.settle()
+            } catch {
+                #expect(late.disk.hasLostPower, "operation \(operation): \(error)")
+                if !late.disk.hasLostPower { return }
+            }
+            let isInstalled = !late.disk.hasLostPower
             if isInstalled {
                 late.disk.faults.powerLoss = nil
                 #expect(late.restorations == 1 && late.core.applier.cluster == scene.leader.core.applier.cluster)
