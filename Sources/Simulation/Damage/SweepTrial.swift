@@ -15,6 +15,9 @@ final class SweepTrial {
     /// The member does not start, or has ended.
     struct Refused: Error {}
 
+    /// The number of a member that joins: none that a simulated cluster has.
+    private static let newcomer = 99
+
     let member: SweepMember
     let cluster: SweepCluster
     /// What the store may hold: several states while it is not known whether a write was kept.
@@ -151,13 +154,13 @@ final class SweepTrial {
     func addMember() throws -> SweepMember {
         var members: [Member]?
         member.loop?.change({ core, now throws(MembershipChangeError) in
-            try core.addMember(peerURLs: [SweepMember.url(1)], isLearner: true, unixSeconds: now, now: now)
+            try core.addMember(peerURLs: [SweepMember.url(Self.newcomer)], isLearner: true, unixSeconds: now, now: now)
         }) { members = (try? $0.get()) ?? [] }
         let core = try wait(for: "a new member") { members != nil }
         guard let members, let own = members.first(where: \.isLearner) else {
             throw SweepViolation(description: "no member can be added")
         }
-        let other = try SweepMember(number: 1, style)
+        let other = try SweepMember(number: Self.newcomer, style)
         other.joining = (RunningCluster(id: core.applier.cluster.id, members: members), own)
         cluster.members.append(other)
         return other
