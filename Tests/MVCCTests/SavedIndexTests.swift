@@ -183,7 +183,7 @@ import Testing
             try used.saveInFormerFormat(blocksOf: earlier)
         } else {
             try used.index.save(used.store)
-            try used.replaceSaved(by: used.saved[..<80] + earlier[80...])
+            try used.replaceSaved(by: Array(used.saved[..<80]) + earlier[80...])
         }
         let found = try used.reopened(with: used.index)
         #expect(!found.hasSavedIndex && found.removedLeftovers == (inFormerFormat ? nil : 0))
