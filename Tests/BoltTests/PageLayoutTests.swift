@@ -2,7 +2,7 @@ import EtcdBolt
 import EtcdDisk
 import Testing
 
-/// Pages have no checksums, yet no flipped bit in what gives them their shape goes for other contents.
+/// Pages have no checksums, yet flipped bits in what gives them their shape are noticed.
 @Suite struct PageLayoutTests {
     private static let pageSize = 1024
 
@@ -37,11 +37,17 @@ import Testing
             let start = page * Self.pageSize
             guard bytes[start + 1] == 0 else { continue }
             let isLeaf = bytes[start + 8] == 2
-            for offset in start..<start + 16 + 16 * Int(bytes[start + 10]) {
+            let end = start + 16 + 16 * Int(bytes[start + 10])
+            for offset in start..<end {
                 // The flags of an element are for those to judge who know which keys are buckets.
                 if isLeaf && offset >= start + 16 && offset % 16 < 4 { continue }
                 for bit in 0..<8 {
-                    try file.write([bytes[offset] ^ 1 << bit], at: offset)
+                    let flipped = bytes[offset] ^ 1 << bit
+                    // The last element may grow into the zeros behind it: that is for those who know its length.
+                    if isLeaf && offset >= end - 8 && flipped > bytes[offset] { continue }
+                    // Nor has an empty leaf, as page 3 of a new file is, a first key to be held against its parent's.
+                    if !isLeaf && offset % 16 == 8 && flipped == 3 { continue }
+                    try file.write([flipped], at: offset)
                     #expect(throws: BoltError.self, "page \(page), byte \(offset - start)") { try contents(database) }
                     flips += 1
                 }

@@ -28,6 +28,8 @@ import Testing
         let file = try disk.open(path, .create)
         try file.truncate(to: 0)
         try file.write(bytes, at: 0)
+        // Until then the disk keeps every removed file, for a crash to bring it back.
+        try disk.synchronizeDirectory("/")
     }
 
     @Test func itCountsOnceAndOnlyForItsOwnState() throws {

@@ -25,7 +25,8 @@ struct RestorationFuzzTests {
         guard let store = try? Store(backend: backend) else { return }
         store.begin()
         store.put(key: [1], value: [2], lease: 3)
-        store.deleteRange(key: [0], end: [0])
+        // Damage may have made a key empty.
+        store.deleteRange(key: [], end: [0])
         store.put(key: [2], value: [2], lease: 0)
         let commit = store.end()
         #expect(commit.revision == store.currentRevision)

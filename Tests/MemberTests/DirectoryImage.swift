@@ -82,7 +82,9 @@ extension Trio {
     mutating func addLearner() throws -> SimulatedMember {
         let leader = try elect()
         let url = "http://127.0.0.1:9"
-        _ = try leader.core.addMember(peerURLs: [url], isLearner: true, unixSeconds: 7, now: leader.now)
+        // The time is part of the id, which must not be that of a learner that was removed.
+        let time = Int64(leader.core.committedIndex)
+        _ = try leader.core.addMember(peerURLs: [url], isLearner: true, unixSeconds: time, now: leader.now)
         try settle()
         let cluster = leader.core.applier.cluster
         let own = try #require(cluster.sortedMembers.first { $0.peerURLs == [url] })
