@@ -18,6 +18,21 @@ public struct RevisionHash: Sendable, Equatable {
     /// The store's current revision.
     public var currentRevision: Int64
 
+    /// The same history by the other of etcd's two rules, where they differ: when the last key is deleted at the hashed revision.
+    /// For the hash of a compaction, etcd from 3.5.16 on takes that tombstone for a key that exists.
+    package var byOtherRule: UInt32?
+
+    /// This hash, as a compaction at its revision leaves it.
+    package var ofCompaction: RevisionHash {
+        guard let byOtherRule else { return self }
+        var other = self
+        (other.hash, other.byOtherRule) = (byOtherRule, hash)
+        return other
+    }
+
+    /// Whether a member that answers `other` has the same history. It may have compacted at this revision or not.
+    package func matches(_ other: UInt32) -> Bool { other == hash || other == byOtherRule }
+
     /// A hash that was computed elsewhere.
     public init(hash: UInt32, revision: Int64, compactRevision: Int64, currentRevision: Int64) {
         self.hash = hash
@@ -50,9 +65,14 @@ public struct RevisionHash: Sendable, Equatable {
             }
             return hasKeys
         }
-        if !keep(at: revision) { _ = keep(at: compactedRevision) }
-        kept.sort()
         var crc = CRC32C.update(0, BackendBucket.key.name)
+        var byOtherRule: UInt32?
+        if !keep(at: revision), keep(at: compactedRevision) {
+            index.forEach { _, record in
+                if record.pointee.state(at: revision)?.main == revision { byOtherRule = crc }
+            }
+        }
+        kept.sort()
         var position = 0
         var bytesRead = 0
         do throws(BackendError) {
@@ -70,14 +90,17 @@ public struct RevisionHash: Sendable, Equatable {
                     while position < kept.count && kept[position] < change { position += 1 }
                     guard position < kept.count, kept[position] == change else { return true }
                 }
-                crc = key.withBytes { CRC32C.update(crc, $0) }
-                crc = CRC32C.update(crc, value)
+                func update(_ crc: UInt32) -> UInt32 { CRC32C.update(key.withBytes { CRC32C.update(crc, $0) }, value) }
+                crc = update(crc)
+                if key.main > compactedRevision { byOtherRule = byOtherRule.map(update) }
                 return true
             }
         } catch {
             throw .backend(error)
         }
-        return RevisionHash(
+        var hash = RevisionHash(
             hash: crc, revision: revision, compactRevision: compactedRevision, currentRevision: currentRevision)
+        hash.byOtherRule = byOtherRule
+        return hash
     }
 }

@@ -23,7 +23,7 @@ public struct MemberHash: Equatable, Sendable {
 public enum CorruptionVerdict {
     /// The members whose data differs from `own`, hashed at the same revision. A member checks this before it serves.
     public static func differing(from own: RevisionHash, _ peers: [MemberHash]) -> [UInt64] {
-        peers.filter { $0.compactRevision == own.compactRevision && $0.hash != own.hash }.map(\.memberID)
+        peers.filter { $0.compactRevision == own.compactRevision && !own.matches($0.hash) }.map(\.memberID)
     }
 
     /// The member whose data must be wrong; nil if there is none. Before this, the leader hashed its data (`before`),
@@ -33,14 +33,14 @@ public enum CorruptionVerdict {
         leader: UInt64, before: RevisionHash, after: RevisionHash, _ peers: [MemberHash]
     ) -> UInt64? {
         if before.revision == after.revision && before.compactRevision == after.compactRevision
-            && before.hash != after.hash
+            && !before.matches(after.hash)
         {
             return leader
         }
         let wrong = peers.first { peer in
             // No member can be ahead of what the leader has applied after it confirmed that it leads.
             peer.currentRevision > after.currentRevision || peer.compactRevision > after.compactRevision
-                || (peer.compactRevision == before.compactRevision && peer.hash != before.hash)
+                || (peer.compactRevision == before.compactRevision && !before.matches(peer.hash))
         }
         return wrong?.memberID
     }
@@ -63,7 +63,9 @@ public enum CorruptionVerdict {
     ) -> Compaction {
         var members: [UInt32: [UInt64]] = [own.hash: [leader]]
         let comparable = peers.compactMap { $0 }.filter { $0.compactRevision == own.compactRevision }
-        for peer in comparable { members[peer.hash, default: []].append(peer.memberID) }
+        for peer in comparable {
+            members[own.matches(peer.hash) ? own.hash : peer.hash, default: []].append(peer.memberID)
+        }
         if members.count == 1 { return comparable.count == peers.count ? .equal : .incomplete }
         let quorum = (peers.count + 1) / 2 + 1
         guard let right = members.first(where: { $0.value.count >= quorum })?.key else { return .undecided }

@@ -98,6 +98,26 @@ def test_members_that_agree_are_left_in_peace(cluster_with):
     leader.put("b", "1")
 
 
+@pytest.mark.parametrize("later_writes", (0, 1))
+def test_a_compaction_without_keys_has_the_hash_of_etcd(cluster_with, later_writes):
+    """etcd has rules of their own for a store without keys, and for a compaction at the revision that deleted the last one."""
+    cluster = cluster_with(OURS, "3.5")
+    ours, genuine = cluster.members
+    for _ in range(2):
+        ours.put("a", "1")
+    for member in cluster.members:
+        member.ask("KV.Range", key=b"a")
+    genuine.ask("KV.Compact", revision=cluster.revision(), physical=True)
+    revision = ours.ask("KV.DeleteRange", key=b"a").header.revision
+    for _ in range(later_writes):
+        ours.put("b", "1")
+        revision = ours.ask("KV.DeleteRange", key=b"b").header.revision
+    genuine.ask("KV.Compact", revision=revision, physical=True)
+    ours.ask("KV.Range", key=b"a")
+    theirs, own = (member.ask("Maintenance.HashKV", revision=revision) for member in (genuine, ours))
+    assert (own.hash, own.compact_revision) == (theirs.hash, theirs.compact_revision)
+
+
 @WHO_FINDS_WHOM
 def test_a_damaged_member_does_not_start(cluster_with, leading, damaged):
     if damaged == GO:

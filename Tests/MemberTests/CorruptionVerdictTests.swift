@@ -21,6 +21,18 @@ import Testing
         #expect(CorruptionVerdict.differing(from: own(7), []) == [])
     }
 
+    @Test func aHashByEitherOfEtcdsRulesIsRight() {
+        var hash = own(7)
+        hash.byOtherRule = 8
+        let peers = [peer(2, 7), peer(3, 8)]
+        for hash in [hash, hash.ofCompaction] {
+            #expect(CorruptionVerdict.differing(from: hash, peers + [peer(4, 9)]) == [4])
+            #expect(CorruptionVerdict.wrongMember(leader: 1, before: hash, after: hash.ofCompaction, peers) == nil)
+            #expect(CorruptionVerdict.compaction(leader: 1, hash, peers: peers) == .equal)
+            #expect(CorruptionVerdict.compaction(leader: 1, hash, peers: [peer(2, 8), peer(3, 9)]) == .corrupt([3]))
+        }
+    }
+
     @Test func theLeaderComparesAtOneRevision() {
         let cases: [(after: RevisionHash, peers: [MemberHash], wrong: UInt64?)] = [
             (own(7), [peer(2, 7), peer(3, 7)], nil),

@@ -26,8 +26,10 @@ package struct CompactionHashes: Sendable {
 
     package init() {}
 
+    /// `hash` is that of the store before a compaction at its revision.
     package mutating func keep(_ hash: RevisionHash) {
-        newestFirst.insert(hash, at: newestFirst.firstIndex { $0.revision <= hash.revision } ?? newestFirst.count)
+        newestFirst.insert(
+            hash.ofCompaction, at: newestFirst.firstIndex { $0.revision <= hash.revision } ?? newestFirst.count)
         if newestFirst.count > Self.limit { newestFirst.removeLast() }
     }
 
@@ -145,7 +147,7 @@ extension MemberLoop {
         // No majority shows which members are right, so the alarm is for the whole cluster.
         case .undecided: wrong = [0]
         }
-        for case let answer? in answers where answer.hash != own.hash {
+        for case let answer? in answers where !own.matches(answer.hash) {
             note(.hashCheck(.compactionDiffers(own: own, answer)))
         }
         for member in wrong { raiseAlarm(for: member) }
