@@ -53,6 +53,16 @@ import Testing
         #expect(script.errands.isEmpty)
     }
 
+    @Test func renewalsThatTimedOutUnsentHoldNoOthersUp() throws {
+        let script = try LoopTranscript(leader: "b")
+        try script.play((1...100).map { "renew \($0)" })
+        try script.play(["wait \(script.loop.core.settings.requestTimeout)"])
+        let answers = try script.finishErrands { _ in .renewal(.gone) }
+        #expect(answers.count { $0.contains("(gone)") } == 16)
+        #expect(answers.count { $0.contains("(failed(") } == 84)
+        #expect(script.errands.isEmpty)
+    }
+
     @Test func aMemberThatStopsAnswersAllThatWaits() throws {
         let script = try LoopTranscript(leader: "b")
         let promoted = Replies<MemberRequest.Members>()

@@ -41,9 +41,9 @@ extension MemberLoop {
     }
 
     private func sendRenewal() {
-        guard leaseForwarding.renewals < LeaseForwarding.concurrency, let lease = leaseForwarding.queue.popFirst(),
-            let shared = leaseForwarding.unsent.removeValue(forKey: lease)
-        else { return }
+        guard leaseForwarding.renewals < LeaseForwarding.concurrency, let (lease, shared) = nextRenewal() else {
+            return
+        }
         leaseForwarding.renewals += 1
         forward(renewal(of: lease, since: shared.since)) { [unowned self] result in
             switch result {
@@ -53,6 +53,17 @@ extension MemberLoop {
             leaseForwarding.renewals -= 1
             sendRenewal()
         }
+    }
+
+    /// Those that timed out in the queue get no attempt. After an outage they would keep the newer ones waiting until these time
+    /// out, too.
+    private func nextRenewal() -> (lease: Int64, LeaseForwarding.Shared)? {
+        while let lease = leaseForwarding.queue.popFirst() {
+            guard let shared = leaseForwarding.unsent.removeValue(forKey: lease) else { continue }
+            if now < shared.since + core.settings.requestTimeout { return (lease, shared) }
+            answer(shared, lease, .failed(core.leader == 0 ? .noLeader : .timeout))
+        }
+        return nil
     }
 
     private func renewal(of lease: Int64, since: Int64) -> Forwarding<RenewalOutcome> {
