@@ -4,6 +4,8 @@ struct DamageCase: CustomStringConvertible {
         case flippedBit(Int)
         /// Of the block of this size that the place is in. A stale one is what an earlier image has there.
         case zeroedBlock(Int), repeatedBlock(Int), staleBlock(Int, image: Int)
+        /// From the place on, the file is what an earlier image has there: a new file in the blocks of its predecessor.
+        case staleRest(image: Int)
         case cut
         case missing
         /// All files whose paths begin so are those of an earlier image.
@@ -23,7 +25,7 @@ struct DamageCase: CustomStringConvertible {
         case .flippedBit: offset..<offset + 1
         case .zeroedBlock(let size), .repeatedBlock(let size), .staleBlock(let size, _):
             offset / size * size..<(offset / size + 1) * size
-        case .cut, .missing, .staleCopy: nil
+        case .staleRest, .cut, .missing, .staleCopy: nil
         }
     }
 
@@ -39,6 +41,7 @@ struct DamageCase: CustomStringConvertible {
         case .zeroedBlock: copy(from: [])
         case .repeatedBlock(let size): copy(from: sound.files[path] ?? [], shift: range.lowerBound > 0 ? -size : size)
         case .staleBlock(_, let number): copy(from: earlier[number].files[path] ?? [])
+        case .staleRest(let number): bytes[offset...] = (earlier[number].files[path] ?? []).dropFirst(offset)
         case .cut: bytes.removeLast(bytes.count - offset)
         case .missing:
             image.files = image.files.filter { !$0.key.hasPrefix(path) }
@@ -66,12 +69,16 @@ struct DamageCase: CustomStringConvertible {
                 let others: [Harm] = [
                     .zeroedBlock(size), .repeatedBlock(size), .staleBlock(size, image: random.below(earlier)), .cut,
                 ]
-                let flips = kind == DatabaseMap.child ? 6 : 1
+                // Most flips in a page's number lead out of the file, so these get more.
+                let flips = kind == DatabaseMap.child || kind == DatabaseMap.listed ? 6 : 1
                 for harm in (0..<flips).map({ _ in Harm.flippedBit(random.below(8)) }) + [random.pick(others)] {
                     let range = random.pick(places).range
                     let offset = range.lowerBound + random.below(range.count)
                     cases.append(DamageCase(path: path, place: kind, offset: offset, harm: harm))
                 }
+                guard path != DirectoryImage.database, !path.hasSuffix(".wal") else { continue }
+                let offset = random.pick(places).range.lowerBound
+                cases.append(DamageCase(path: path, place: kind, offset: offset, harm: .staleRest(image: earlier - 1)))
             }
         }
         return cases

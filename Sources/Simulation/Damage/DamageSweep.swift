@@ -93,14 +93,22 @@ package struct DamageSweep {
         let life = try newTrial()
         var states: [ExpectedStore] = [ExpectedStore()]
         var earlier: [DirectoryImage] = []
-        try live(life, writes: Self.writes) {
+        try live(life, writes: Self.writes) { [style = self.style] in
             states.append(life.expected)
-            if states.count % 7 == 0 { earlier.append(try DirectoryImage(life.member.disk)) }
+            if states.count == Self.writes - 1, style.isLarge {
+                // The last of the earlier images has what a stop saves.
+                life.member.stop(.orderly, &life.random)
+                earlier.append(try DirectoryImage(life.member.disk))
+                try life.start()
+            } else if states.count % 7 == 0 {
+                earlier.append(try DirectoryImage(life.member.disk))
+            }
         }
         guard let core = life.member.core else { throw SweepTrial.Refused() }
         let sender = Sender(
             id: core.settings.memberID, term: core.term, tree: core.applier.keyTree.encoded(),
             cluster: RunningCluster(id: core.applier.cluster.id, members: core.applier.cluster.sortedMembers))
+        life.member.leavesFreeList = seed & 4 == 0
         life.member.stop(stop, &life.random)
         let sound = try DirectoryImage(life.member.disk)
         guard let map = DatabaseMap(sound.files[DirectoryImage.database] ?? []) else {

@@ -39,7 +39,9 @@ struct DatabaseMap {
         _ = try tree(try number(meta + 32, 8), bucket: nil)
         if let list = bytes.number(at: meta + 48, size: 8) {
             used.insert(list)
-            add("free list", list * Self.pageSize, 16 + 8 * (try number(list * Self.pageSize + 10, 2)))
+            let (start, count) = (list * Self.pageSize, try number(list * Self.pageSize + 10, 2))
+            add("free list", start, 16 + 8 * count)
+            for entry in 0..<count { add(Self.listed, start + 16 + 8 * entry, 1) }
         }
         for page in 2..<max(2, pages) where !used.contains(page) {
             add("free page", page * Self.pageSize, Self.pageSize)
@@ -100,6 +102,7 @@ struct DatabaseMap {
 
     /// The kind of the places that lead to another page.
     static let child = "number of a child"
+    static let listed = "number of a free page"
 
     private mutating func leaf(_ key: ArraySlice<UInt8>, _ value: Range<Int>, flags: Int, in bucket: String?) throws {
         func bigEndian(_ bytes: ArraySlice<UInt8>) -> Int { bytes.prefix(8).reduce(0) { $0 &* 256 &+ Int($1) } }

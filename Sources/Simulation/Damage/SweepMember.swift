@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdBackend
+import EtcdBolt
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdDisk
@@ -32,6 +33,8 @@ final class SweepMember {
 
     let disk = MemoryDisk()
     var configuration: MemberConfiguration
+    /// Whether an orderly stop leaves a list of free pages in the database, as bbolt's tools and earlier releases do.
+    var leavesFreeList = false
     var joining: (cluster: RunningCluster, own: Member)?
     /// Why it did not start, or has ended.
     private(set) var refusal: String?
@@ -97,6 +100,7 @@ final class SweepMember {
                 for case .committed(let job, _) in process.events { process.loop.take(.committed(job, nil)) }
                 if let message = process.loop.lastAppend() { try write([.append(message)], process.opened) }
                 try process.opened.log.close()
+                if leavesFreeList { try process.loop.core.applier.backend.database.storeFreeList() }
                 try process.loop.leaveForNextStart()
             } catch {
                 refusal = "\(error)"
