@@ -47,6 +47,7 @@ extension RestoredLog {
         try checkDistance(to: index)
         let made = try explaining("cannot make a snapshot of the database \(backend.path)") {
             if let refusal = StartError(unlessServed: cluster.version) { throw refusal }
+            guard !cluster.confState.voters.isEmpty else { throw StartError("it lists no member that votes") }
             let place = SnapshotMetadata(confState: cluster.confState, index: index, term: term)
             let made = Snapshot(data: try keyTree(upTo: index, cluster).encoded(), metadata: place)
             try snapshots.save(made)
@@ -77,15 +78,15 @@ extension RestoredLog {
 }
 
 extension Cluster {
-    /// The cluster as the database has it.
-    init(id: UInt64, storedIn backend: Backend) throws {
+    /// The cluster as the database has it. `voter` votes whatever that says: early patches of etcd 3.5 do not store promotions.
+    init(id: UInt64, storedIn backend: Backend, voter: UInt64? = nil) throws {
         let members = try backend.all(.members).map { record in
-            guard let member = MemberJSON.member(record.value) else {
+            guard var member = MemberJSON.member(record.value) else {
                 throw StartError("its member \(String(decoding: record.key, as: UTF8.self)) cannot be read")
             }
+            if member.id == voter { member.isLearner = false }
             return member
         }
-        guard members.contains(where: { !$0.isLearner }) else { throw StartError("it lists no member that votes") }
         let removed = try backend.all(.membersRemoved).compactMap {
             UInt64(String(decoding: $0.key, as: UTF8.self), radix: 16)
         }

@@ -54,7 +54,7 @@ extension RestoredLog {
     }
 
     /// Makes this member the only one of its cluster, as `--force-new-cluster` asks: what is not committed is dropped,
-    /// and entries that remove the others (and add this one, should it be missing) are appended as committed.
+    /// and entries that remove the others (and add or promote this one, should it not vote) are appended as committed.
     ///
     /// The log of a member that was killed may lack its cluster's last commit index. But its database has applied
     /// entries up to `applied`, so these are committed. New entries must come after them, because the
@@ -71,7 +71,10 @@ extension RestoredLog {
         var changes =
             ids.contains(memberID)
             ? [] : [ConfigurationChange(nodeID: memberID, context: MemberJSON.encode(unlistedSelf))]
-        // Raft must never be without a voter, so the others are removed only after this one is added.
+        if members.learners.contains(memberID) {
+            changes = [ConfigurationChange(nodeID: memberID, context: MemberJSON.promotion(of: memberID))]
+        }
+        // Raft must never be without a voter, so the others are removed only after this one is added or promoted.
         changes += ids.subtracting([memberID]).sorted().map { ConfigurationChange(type: .removeNode, nodeID: $0) }
         let added = changes.enumerated().map { position, change in
             Entry(
@@ -99,7 +102,8 @@ extension RestoredLog {
         let stored = try explaining("cannot read \(backend.path)") {
             // `etcdctl backup` of 3.4 takes all members out of the database, and shortens the log.
             try isForced && backend.all(.members).isEmpty
-                ? Cluster(id: clusterID, members: [unlistedSelf]) : Cluster(id: clusterID, storedIn: backend)
+                ? Cluster(id: clusterID, members: [unlistedSelf])
+                : Cluster(id: clusterID, storedIn: backend, voter: memberID)
         }
         guard isForced || Array(stored.members.keys) == [memberID] else {
             if members.voters != [memberID] { return }

@@ -81,6 +81,25 @@ import Testing
         }
     }
 
+    @Test(arguments: [false, true]) func aLearnerThatForcesANewClusterVotes(hasShortLog: Bool) throws {
+        var trio = Trio(of: [try SimulatedMember()])
+        let leader = try trio.elect()
+        leader.put("before", "1")
+        leader.putV2("/1/before", "1")
+        let learner = try trio.addLearner()
+        let earlier = try DirectoryImage(of: learner)
+        for number in 0..<3 { leader.put("lost \(number)", "1") }
+        try trio.settle()
+        try trio.tick()
+        try learner.stop()
+        var image = try DirectoryImage(of: learner)
+        if hasShortLog { image.takeLog(of: earlier) }
+        let member = try image.start(Self.force)
+        try member.elect()
+        #expect(member.core.isLeader && member.core.confState.voters == [learner.core.settings.memberID])
+        #expect(try member.contents() == contents)
+    }
+
     /// Alone it would write what the members that it has forgotten do not get.
     @Test func aLogThatLacksNewMembersIsRefusedUnlessForced() throws {
         var trio = Trio(of: [try SimulatedMember()])
