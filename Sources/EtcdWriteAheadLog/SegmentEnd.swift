@@ -9,7 +9,7 @@ import Glibc
 struct SegmentEnd {
     /// The smallest unit that a disk writes as a whole.
     private static let sectorSize = 512
-    /// How far records are looked for behind the last one found: beyond the usual limit of a request, and little to read at a start.
+    /// So many zeros in a row are the end of the log: more than the usual limit of a request, and little to read at a start.
     private static let longestHole = 4 << 20
     private static let zeros = [UInt8](repeating: 0, count: 4096)
 
@@ -47,7 +47,10 @@ struct SegmentEnd {
         while position + Frame.headerSize <= segment.size, position - lastFound < Self.longestHole {
             guard let head = try head(at: position), try field(at: position) == Frame.header(head.length) else {
                 (previous, commits) = (nil, false)
-                position += try isZero(at: position, count: Self.zeros.count) ? Self.zeros.count : Frame.alignment
+                let isHole = try isZero(at: position, count: Self.zeros.count)
+                position += isHole ? Self.zeros.count : Frame.alignment
+                // The rest of a record may be of any length.
+                if !isHole { lastFound = position }
                 continue
             }
             if commits { return true }
