@@ -25,7 +25,8 @@ extension MemberCore {
     func revokeExpiredLeases(limit: Int, now: Int64) -> Int {
         guard isLeader else { return 0 }
         var requests: [[UInt8]] = []
-        for lease in applier.lessor.expired(now: now, limit: limit) {
+        // Times are rounded down, so a renewal may have come up to a millisecond later than it says.
+        for lease in applier.lessor.expired(now: now - 1, limit: limit) {
             var writer = WireWriter()
             writer.int64(1, lease)
             requests.append(entry(.leaseRevoke, writer.bytes, caller: rootCaller).data)

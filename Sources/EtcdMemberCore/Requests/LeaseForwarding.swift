@@ -20,6 +20,7 @@ struct LeaseForwarding {
 
     fileprivate struct Shared {
         var clients: [(origin: Int, ticket: UInt32)] = []
+        /// When the last of them came, which must have its time, too.
         var since: Int64
     }
 
@@ -37,6 +38,7 @@ extension MemberLoop {
     func forwardRenewal(of lease: Int64, origin: Int, ticket: UInt32) {
         if leaseForwarding.unsent[lease] == nil { leaseForwarding.queue.append(lease) }
         leaseForwarding.unsent[lease, default: .init(since: now)].clients.append((origin, ticket))
+        leaseForwarding.unsent[lease]?.since = now
         sendRenewal()
     }
 
