@@ -277,7 +277,7 @@ import Testing
         member.now += 100_000
         member.core.revokeExpiredLeases(limit: 10, now: member.now)
         try member.elect()
-        member.now += 10_999
+        member.now += 11_000
         member.core.revokeExpiredLeases(limit: 10, now: member.now)
         try member.settle()
         #expect(try member.contents() == ["a": "1", "b": "1"])
