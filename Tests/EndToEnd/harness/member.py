@@ -10,7 +10,6 @@ from pathlib import Path
 
 from . import settings
 from .ports import free_port
-from .second_run import ForeignTimeout
 from .waiting import wait_until
 
 # The URLs a default member advertises. Every member of the suite says the same, whatever port it listens on,
@@ -112,6 +111,8 @@ class Member:
         try:
             wait_until(healthy, f"{self.binary} on {self.endpoint} to be healthy", timeout)
         except TimeoutError as late:
+            # Not at the top: scripts use members where there is no pytest.
+            from .second_run import ForeignTimeout
             raise (ForeignTimeout if self.is_foreign else TimeoutError)(f"{late}\n{self.log_end()}") from None
 
     def is_healthy(self) -> bool:
