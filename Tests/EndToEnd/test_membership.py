@@ -1,5 +1,6 @@
 """Members that are added, promoted, updated and removed while the cluster runs, and the leadership that moves."""
 
+import re
 import http.client
 import json
 import signal
@@ -92,7 +93,7 @@ class Transcript:
         for found, name in self.names.items():
             text = text.replace(found, name)
         # In sentences ids are padded to sixteen places.
-        text = text.replace("  ", " ")
+        text = re.sub(" +", " ", text)
         # The members stand in the order of their ids, and that of a new one follows from the time.
         command, *lines = text.splitlines()
         self.blocks.append("\n".join([command, *sorted(lines)]))
