@@ -53,6 +53,8 @@ struct ListLookups: ~Copyable {
 
     @inline(__always)
     private func approach(_ index: Int) {
+        // Swift 6.3 cannot compile an inout access through the stored property for the thread sanitizer.
+        let group = self.group
         let state = group[index].state
         reader.backend.approach(main: state.main, sub: Int64(state.sub), from: &group[index].place)
     }
