@@ -35,6 +35,10 @@ struct SegmentEnd {
 
     /// Whether a whole record that continues the checksum `crc` is there, whatever its length field says.
     func hasWholeRecord(after crc: UInt32) throws(WALError) -> Bool {
+        // A segment begins with a checksum record, which has no data and lies in one sector: it is all there or not at all.
+        if offset == 0, segment.size >= Frame.headerSize + RecordHead.longest {
+            return try !isUnwritten(from: Frame.headerSize)
+        }
         guard let head = try head(at: offset) else { return false }
         return try checkedData(of: head, at: offset, after: crc) != nil
     }

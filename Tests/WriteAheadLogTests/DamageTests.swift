@@ -165,7 +165,8 @@ import Testing
     /// A length that grows reaches the zeros behind the log, or the end of the file; one that becomes zero looks like the end.
     @Test func noFlippedBitOfALengthEndsTheLogEarly() throws {
         let log = try WriteAheadLog.create(disk: disk, directory: "wal", metadata: [1], options: small)
-        var offsets: [Int] = []
+        // The segment's first record, its checksum, has no data.
+        var offsets = [0]
         for size in 1...24 {
             offsets.append(try endOfLog().offset)
             try log.save([entry(UInt64(size), size: size)])
