@@ -133,6 +133,13 @@ package struct DamageSweep {
                 trial.isDamaged = true
                 try damaged.plant(on: trial.member.disk)
                 let isThrough = try trial.followUp()
+                // To tell of damage does not excuse having done it.
+                if damage.path != DirectoryImage.database || damage.extent.map(map.isLive) == false,
+                    damaged.files[DirectoryImage.database] != nil,
+                    let after = try DirectoryImage(trial.member.disk).files[DirectoryImage.database]
+                {
+                    try trial.require(DatabaseMap(after) != nil, "it has ruined a database that was whole")
+                }
                 if damage.path == DirectoryImage.database, let database = damaged.files[damage.path] {
                     trial.possible = [possible(from: map.consistentIndex)[0]]
                     try sender.send(database, at: map.consistentIndex, trial)

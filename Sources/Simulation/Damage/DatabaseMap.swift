@@ -9,6 +9,8 @@ struct DatabaseMap {
     private var revisions: [(main: Int, sub: Int)] = []
     private var compacted = 1
     private var used: Set<Int> = []
+    /// The meta pages and the pages of the trees.
+    private var live: Set<Int> = []
     private let bytes: [UInt8]
 
     private struct Malformed: Error {}
@@ -17,6 +19,11 @@ struct DatabaseMap {
     init?(_ bytes: [UInt8]) {
         self.bytes = bytes
         do { try read() } catch { return nil }
+    }
+
+    /// Whether these bytes are part of what the database holds, as opposed to free pages and their list.
+    func isLive(_ range: Range<Int>) -> Bool {
+        (range.lowerBound / Self.pageSize...(range.upperBound - 1) / Self.pageSize).contains(where: live.contains)
     }
 
     private func number(_ offset: Int, _ size: Int) throws -> Int {
@@ -37,6 +44,7 @@ struct DatabaseMap {
         let pages = try number(meta + 56, 8)
         try require(pages * Self.pageSize <= bytes.count)
         _ = try tree(try number(meta + 32, 8), bucket: nil)
+        live = used.union([0, 1])
         if let list = bytes.number(at: meta + 48, size: 8) {
             used.insert(list)
             let (start, count) = (list * Self.pageSize, try number(list * Self.pageSize + 10, 2))
