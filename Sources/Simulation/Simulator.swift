@@ -8,12 +8,15 @@ final class Simulator {
     let recorder: Recorder
     private var random: SimulationRandom
     private var queue: [Event] = []
+    /// What the events do, apart from them, so that the heap moves plain numbers.
+    private var bodies: [(() -> Void)?] = []
+    private var freeSlots: [Int] = []
     private var planned: UInt64 = 0
 
     private struct Event {
         var time: Int64
         var order: UInt64
-        var body: () -> Void
+        var slot: Int
 
         static func < (left: Event, right: Event) -> Bool {
             left.time != right.time ? left.time < right.time : left.order < right.order
@@ -34,7 +37,9 @@ final class Simulator {
     /// Plans `body` for a time that is not past.
     func at(_ time: Int64, _ body: @escaping () -> Void) {
         planned += 1
-        queue.append(Event(time: max(now, time), order: planned, body: body))
+        let slot = freeSlots.popLast() ?? bodies.count
+        if slot == bodies.count { bodies.append(body) } else { bodies[slot] = body }
+        queue.append(Event(time: max(now, time), order: planned, slot: slot))
         siftUp(queue.count - 1)
     }
 
@@ -44,13 +49,15 @@ final class Simulator {
             let event = pop()
             now = event.time
             recorder.time = now
-            event.body()
+            let body = bodies[event.slot].take()
+            freeSlots.append(event.slot)
+            body?()
         }
         if recorder.violation == nil { now = max(now, end) }
     }
 
     /// Forgets what was planned. Plans hold those who made them, so a world that is not ended is never freed.
-    func end() { queue = [] }
+    func end() { (queue, bodies, freeSlots) = ([], [], []) }
 
     // MARK: The heap
 
@@ -78,9 +85,9 @@ final class Simulator {
         var position = start
         while true {
             var least = position
-            for child in [2 * position + 1, 2 * position + 2] where child < queue.count {
-                if queue[child] < queue[least] { least = child }
-            }
+            let left = 2 * position + 1
+            if left < queue.count, queue[left] < queue[least] { least = left }
+            if left + 1 < queue.count, queue[left + 1] < queue[least] { least = left + 1 }
             if least == position { return }
             queue.swapAt(position, least)
             position = least
