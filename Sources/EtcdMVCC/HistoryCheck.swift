@@ -12,9 +12,13 @@ struct HistoryCheck {
     private let compacted: Int64
     /// The change before; at first, what would come before the first one.
     private var previous: Revision
+    private let view: BackendView
+    /// Looked for at the first gap.
+    private lazy var migrated = Self.lastMigrated(in: view)
 
-    /// For the changes from `start` on, of a store that is compacted at `compacted`.
-    init(from start: Revision = Revision(main: 0, sub: 0), compacted: Int64) {
+    /// For the changes in `view` from `start` on, of a store that is compacted at `compacted`.
+    init(_ view: BackendView, from start: Revision = Revision(main: 0, sub: 0), compacted: Int64) {
+        self.view = view
         // An empty store is at revision 1.
         self.compacted = max(compacted, 1)
         previous =
@@ -44,16 +48,31 @@ struct HistoryCheck {
         let follows =
             key.sub == 0
             ? key.main == max(previous.main, compacted) + 1 : previous == Revision(main: key.main, sub: key.sub - 1)
-        guard follows || key.main <= compacted else {
+        guard follows || key.main <= compacted || key.main <= migrated else {
             throw .corrupt(revision: revision, what: "the change before it is missing")
         }
         return fields
     }
 
     /// The error unless the changes so far reach the revision.
-    func gap(upTo main: Int64) -> StoreError? {
-        guard max(previous.main, compacted) < main else { return nil }
+    mutating func gap(upTo main: Int64) -> StoreError? {
+        guard max(previous.main, compacted) < main, migrated < main else { return nil }
         return .corrupt(revision: Revision(main: main, sub: 0), what: "it is missing")
+    }
+
+    /// The last revision that `etcdctl migrate` may have written; 0 if none. That tool begins a store with each version-2 key at
+    /// its index, which leaves gaps: one key a revision, at version 1, without a lease, and none as early as an ordinary first write.
+    private static func lastMigrated(in view: BackendView) -> Int64 {
+        var last: Int64 = 0
+        // What cannot be read is not excused.
+        try? view.forEach(fromMain: 0) { key, value in
+            guard key.main > 2, key.sub == 0, !key.isTombstone, let fields = try? StoredKeyValue.fields(value),
+                fields.modRevision == key.main, fields.version == 1, fields.lease == 0
+            else { return false }
+            last = key.main
+            return true
+        }
+        return last
     }
 }
 
