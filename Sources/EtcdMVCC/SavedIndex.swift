@@ -72,12 +72,14 @@ public struct SavedIndex {
         var keyCount: Int
         /// The checksum of the last block; 0 in the former format.
         var lastChecksum: UInt32 = 0
+        /// The checksum of what the database says of itself; 0 in the former format.
+        var marks: UInt32 = 0
 
         private var numbers: [UInt64] {
             [
                 format.rawValue, UInt64(bitPattern: state.modifiedAt), UInt64(state.fileSize), state.transaction,
                 UInt64(bitPattern: currentRevision), UInt64(bitPattern: compactedRevision),
-                UInt64(bitPattern: finishedCompaction), UInt64(keyCount), UInt64(lastChecksum),
+                UInt64(bitPattern: finishedCompaction), UInt64(keyCount), UInt64(marks) << 32 | UInt64(lastChecksum),
             ]
         }
 
@@ -103,6 +105,7 @@ public struct SavedIndex {
                 keyCount: Int(truncatingIfNeeded: numbers[7]))
             self.format = format
             lastChecksum = UInt32(truncatingIfNeeded: numbers[8])
+            marks = UInt32(numbers[8] >> 32)
             guard keyCount >= 0, state.fileSize >= 0, self.bytes == bytes else { return nil }
         }
 
@@ -116,6 +119,15 @@ public struct SavedIndex {
             self.finishedCompaction = finishedCompaction
             self.keyCount = keyCount
         }
+    }
+
+    /// A lost write can bring an earlier consistent index back in a file that looks unchanged. The log would then be applied twice.
+    private static func marks(in backend: Backend) throws(BackendError) -> UInt32 {
+        var checksum: UInt32 = 0
+        for key in [MetaKey.consistentIndex, MetaKey.scheduledCompactRevision, MetaKey.finishedCompactRevision] {
+            checksum = CRC32C.update(checksum, key + (try backend.get(.meta, key) ?? []))
+        }
+        return checksum
     }
 
     // MARK: Saving
@@ -154,6 +166,7 @@ public struct SavedIndex {
                 state: state, currentRevision: store.currentRevision, compactedRevision: store.compactedRevision,
                 finishedCompaction: store.finishedCompaction, keyCount: count)
             head.lastChecksum = writer.checksum
+            head.marks = try Self.marks(in: store.backend)
             try file.write(head.bytes, at: 0)
             try disk.rename(unfinished, to: path)
         } catch {
@@ -228,7 +241,8 @@ public struct SavedIndex {
             return nil
         }
         defer { file.close() }
-        guard let head = try? Head(file.read(at: 0, count: Head.size)), head.format == .current, head.state == state
+        guard let head = try? Head(file.read(at: 0, count: Head.size)), head.format == .current, head.state == state,
+            head.marks == (try? Self.marks(in: backend))
         else { return nil }
         return try? read(file, after: head)
     }

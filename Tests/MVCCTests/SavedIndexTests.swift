@@ -35,7 +35,7 @@ import Testing
             var bytes = try saved
             var head = try #require(SavedIndex.Head(Array(bytes[..<80])))
             head.format = .former
-            head.lastChecksum = 0
+            (head.lastChecksum, head.marks) = (0, 0)
             bytes = head.bytes + (earlier ?? bytes)[80...]
             var offset = 80
             while offset < bytes.count {
@@ -112,6 +112,17 @@ import Testing
         }
         try found.backend.commitNow()
         #expect(content(found) == content(try Store(backend: found.backend)))
+    }
+
+    @Test func itDoesNotCountForAnotherConsistentIndexInAFileThatLooksTheSame() throws {
+        let used = try Used(seed: 1)
+        try used.index.save(used.store)
+        var head = try #require(SavedIndex.Head(Array(try used.saved[..<80])))
+        used.backend.put(.meta, MetaKey.consistentIndex, [0, 0, 0, 0, 0, 0, 0, 7])
+        try used.backend.commitNow()
+        head.state = try #require(try used.backend.state())
+        try used.replaceSaved(by: head.bytes + used.saved[80...])
+        #expect(try !used.reopened(with: used.index).hasSavedIndex)
     }
 
     @Test func itDoesNotCountOnceTheDatabaseHasChanged() throws {
