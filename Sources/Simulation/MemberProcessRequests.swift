@@ -130,7 +130,7 @@ extension MemberProcess {
             ask({ .timeToLiveForPeer(lease: lease, keys: keys, $0) }) { result in
                 if case .success(let report) = result { answer(.timeToLive(report)) } else { answer(.failed) }
             }
-        case .promotion(let id):
+        case .promotion(let id, _):
             ask({ .promoteForPeer(id, $0) }) { [self] result in
                 if case .success = result { world.recorder.note(.promotionForwarded, machine.number, id) }
                 answer(.promotion(result))

@@ -376,3 +376,16 @@ def test_directories_travel_with_users(member_with, directory, first):
             user(member, f"user{past}", "p").close()
         bob.close()
         journey.close(member, root, killed=False)
+
+
+def test_a_follower_of_ours_shows_the_leader_who_promotes(cluster_with):
+    cluster = cluster_with("3.5", OURS, **{"bcrypt-cost": 4})
+    leader, follower = cluster.members
+    cluster.move_leader(leader)
+    learner = cluster.add(OURS, learner=True, start=False)
+    learner.launch()
+    wait_until(lambda: not isinstance(learner.call("Maintenance.Status", timeout=2.0), Failure), "the learner to answer")
+    identity = learner.id
+    set_up(UserCalls(leader))
+    root = user(follower, "root", "root")
+    wait_until(lambda: not isinstance(root.call("Cluster.MemberPromote", ID=identity), Failure), "the promotion", interval=0.1)

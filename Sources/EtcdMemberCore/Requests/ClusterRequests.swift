@@ -10,7 +10,8 @@ package enum MemberChange: Sendable {
     case add(peerURLs: [String], isLearner: Bool, unixSeconds: Int64)
     case remove(UInt64)
     case update(UInt64, peerURLs: [String])
-    case promote(UInt64)
+    /// With the caller's token, for the leader.
+    case promote(UInt64, token: String? = nil)
 }
 
 /// What a client asks about taking the cluster back to an earlier version, which it names as text.
@@ -42,14 +43,15 @@ extension MemberLoop {
             change({ core, now throws(MembershipChangeError) in try core.removeMember(id, now: now) }, changed)
         case .update(let id, let urls):
             change({ core, now in core.updateMember(id, peerURLs: urls, now: now) }, changed)
-        case .promote(let id): promote(id, changed)
+        case .promote(let id, let token): promote(id, token: token, changed)
         }
     }
 
     /// Only the leader knows how much of its log a learner has.
-    private func promote(_ id: UInt64, _ done: @escaping (Changed) -> Void) {
+    private func promote(_ id: UInt64, token: String?, _ done: @escaping (Changed) -> Void) {
         let promotion = Forwarding<Changed>(
-            deadline: now + core.settings.requestTimeout, pause: Self.promotionPause, question: .promotion(id),
+            deadline: now + core.settings.requestTimeout, pause: Self.promotionPause,
+            question: .promotion(id, token: token),
             read: { answer in
                 guard case .promotion(let result) = answer else { return nil }
                 switch result {

@@ -16,7 +16,7 @@ package struct Errand: Sendable {
     package enum Question: Sendable {
         case renewal(lease: Int64)
         case timeToLive(lease: Int64, keys: Bool)
-        case promotion(UInt64)
+        case promotion(UInt64, token: String? = nil)
         case hash(revision: Int64)
         /// Whether its server can apply an entry with a write of the version-2 API.
         case readsStoreV2

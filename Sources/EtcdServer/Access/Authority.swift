@@ -147,7 +147,7 @@ final class Authority: Sendable {
     }
 
     /// The token of a call; clients send it as `token`, JSON clients as `authorization`, with or without `Bearer`.
-    private static func token(in metadata: Metadata) -> String? {
+    static func token(in metadata: Metadata) -> String? {
         guard let text = metadata.first("token") ?? metadata.first("authorization") else { return nil }
         let prefix = "bearer "
         guard text.utf8.count > prefix.utf8.count, text.prefix(prefix.count).lowercased() == prefix else { return text }

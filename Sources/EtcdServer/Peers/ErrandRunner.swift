@@ -41,8 +41,9 @@ struct ErrandRunner: Sendable {
             if response.status == 404 { return .timeToLive(nil) }
             guard response.status == 200 else { return nil }
             return LeaseInternal.timeToLive(in: response.body, of: lease).map { .timeToLive($0) }
-        case .promotion(let id):
-            let response = try? await peers.request(Promotion.request(id), urls: member.peerURLs, timeout: timeout)
+        case .promotion(let id, let token):
+            let request = Promotion.request(id, token: token)
+            let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
             return response.flatMap(Promotion.result).map { .promotion($0) }
         case .hash(let revision): return await hash(of: member, at: revision, timeout: timeout).map { .peerHash($0) }
         case .readsStoreV2:

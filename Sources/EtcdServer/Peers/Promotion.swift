@@ -8,7 +8,11 @@ enum Promotion {
     /// The learner's id follows in decimal.
     static let path = "/members/promote/"
 
-    static func request(_ id: UInt64) -> PeerRequest { PeerRequest("POST", "\(path)\(id)") }
+    /// etcd's leaders check the caller again, by `token`.
+    static func request(_ id: UInt64, token: String?) -> PeerRequest {
+        let isText = token?.utf8.allSatisfy { (0x21..<0x7F).contains($0) } ?? false
+        return PeerRequest("POST", "\(path)\(id)", headers: isText ? [("authorization", token ?? "")] : [])
+    }
 
     /// What the leader's answer says; nil if it names no result.
     static func result(_ answer: PeerResponse) -> Result<[Member], MembershipChangeError>? {

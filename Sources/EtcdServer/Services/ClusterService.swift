@@ -70,7 +70,7 @@ final class ClusterService: Sendable {
     private func promote(_ call: UnaryCall, _ message: [UInt8]) {
         call.answering {
             let request = try Etcdserverpb_MemberPromoteRequest(serializedBytes: message)
-            change(.promote(request.id), call) { header, members in
+            change(.promote(request.id, token: Authority.token(in: call.metadata)), call) { header, members in
                 var response = Etcdserverpb_MemberPromoteResponse()
                 response.header = header
                 response.members = members
