@@ -1,4 +1,3 @@
-import EtcdInvariants
 import EtcdMessages
 import EtcdWireFormat
 import NIOCore
@@ -15,9 +14,9 @@ package final class ClientSession {
         static let callWindow = 4 << 20
         /// How many bytes of replies may be under way on the connection.
         static let connectionWindow = 64 << 20
-        /// The largest frame. Larger ones than HTTP/2's default gain nothing.
+        /// The largest frame in both directions. Larger ones than HTTP/2's default would let one call keep the others waiting.
         static let frame = 16_384
-        /// The largest head, in bytes. etcd's have less than a hundred, and error texts some hundreds.
+        /// The largest head in both directions, in bytes. etcd's have less than a hundred, and tokens some thousands.
         static let head = 64 << 10
         /// The largest reply: what gRPC's own clients of etcd allow.
         static let message = Int(Int32.max)
@@ -28,29 +27,32 @@ package final class ClientSession {
     /// The bytes that begin every connection (RFC 9113, section 3.4).
     private static let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
-    private var output = ByteBuffer()
+    var output = ByteBuffer()
     /// The beginning of a frame whose rest has not come.
-    private var partial = ByteBuffer()
-    private var heads: RequestHeads
-    private var responseHeads = ResponseHeads()
-    private var calls: [Int32: RemoteCall] = [:]
+    var partial = ByteBuffer()
+    var heads: RequestHeads
+    var responseHeads = ResponseHeads()
+    var calls: [Int32: RemoteCall] = [:]
     /// Calls that wait until the server takes more.
-    private var unopened: [(call: RemoteCall, path: String, extra: [(String, String)])] = []
-    private var nextStream: Int32 = 1
+    private var unopened = CircularBuffer<(call: RemoteCall, path: String, extra: [(String, String)])>()
+    /// How many of them have not been cancelled.
+    private var unopenedCount = 0
+    var nextStream: Int32 = 1
     /// How many calls the server takes at a time.
-    private var maximumCalls = Limit.firstCalls
+    var maximumCalls = Limit.firstCalls
     /// How many more bytes the server takes on the connection, and on a new stream.
-    private var window = 65_535
-    private var firstWindow = 65_535
-    private var maximumFrame = 16_384
+    var window = 65_535
+    var firstWindow = 65_535
     /// Received bytes that the server does not know to be taken yet.
-    private var taken = 0
+    var taken = 0
     /// A head that continues in the next frame, and the stream and flags it began with.
-    private var openHead: (stream: Int32, flags: UInt8, block: ByteBuffer)?
-    /// Whether the server has begun to speak. Before that, it has not begun with any call either.
-    private var isAnswered = false
-    /// The pings that have no answer yet.
-    package private(set) var openPings = 0
+    var openHead: (stream: Int32, flags: UInt8, block: ByteBuffer)?
+    /// Whether the server's SETTINGS have come, by which a connection is ready.
+    package internal(set) var isReady = false
+    /// How many acknowledgements of pings and settings have been written.
+    package internal(set) var acknowledgements = 0
+    /// Whether the server has said that it gets too many pings.
+    package internal(set) var hasPingedTooOften = false
 
     /// Why the connection takes no new calls, if so.
     package private(set) var refusal: EtcdError?
@@ -71,7 +73,7 @@ package final class ClientSession {
     }
 
     /// The calls under way and those that wait to begin.
-    package var callCount: Int { calls.count + unopened.count }
+    package var callCount: Int { calls.count + unopenedCount }
 
     /// What is to be sent. Once it is, ``reuse(_:)`` saves the next allocation.
     package func takeOutput() -> ByteBuffer? {
@@ -94,39 +96,46 @@ package final class ClientSession {
 
     /// Begins a call of the method at `path`. Its head has the fields `extra` besides the connection's.
     package func open(_ call: RemoteCall, path: String, extra: [(String, String)] = []) {
-        if let refusal { return call.observer.finished(.unprocessed(refusal)) }
-        guard calls.count < maximumCalls, unopened.isEmpty else {
+        if let refusal { return finish(call, .unprocessed(refusal), .broken) }
+        guard calls.count < maximumCalls, unopenedCount == 0 else {
             unopened.append((call, path, extra))
+            unopenedCount += 1
+            call.isQueued = true
             return
         }
         begin(call, path, extra)
     }
 
     private func begin(_ call: RemoteCall, _ path: String, _ extra: [(String, String)]) {
-        let head: ByteBuffer
+        var head: ByteBuffer
         do {
             head = try heads.encode(path: path, extra: extra)
         } catch {
-            return call.observer.finished(.unprocessed(EtcdError(.internal, "the request's head: \(error)")))
+            return finish(call, .failed(error), .status)
         }
         call.stream = nextStream
         call.window = firstWindow
         nextStream += 2
         calls[call.stream] = call
-        // Heads are far below the smallest frame that a server may ask for.
-        writeHead(.headers, flags: FrameFlag.endHeaders, stream: call.stream, length: head.readableBytes)
+        var kind = FrameKind.headers
+        while head.readableBytes > Limit.frame, let piece = head.readSlice(length: Limit.frame) {
+            writeHead(kind, stream: call.stream, length: Limit.frame)
+            output.writeImmutableBuffer(piece)
+            kind = .continuation
+        }
+        writeHead(kind, flags: FrameFlag.endHeaders, stream: call.stream, length: head.readableBytes)
         output.writeImmutableBuffer(head)
+        send(call)
         // Stream numbers end; the next connection begins anew.
         if nextStream > Int32.max - 2 { refuse(EtcdError(.unavailable, "the connection has had all its calls")) }
-        send(call)
     }
 
     /// Sends `message` on `call`, and with `isLast` that nothing follows it.
     package func send(_ message: [UInt8], on call: RemoteCall, isLast: Bool) {
-        guard !call.isHalfClosed else { return }
+        guard !call.isHalfClosed, call.isOpen || call.isQueued else { return }
         call.isHalfClosed = isLast
         let length = message.count + MessageReader.prefixLength
-        if call.isOpen, call.waitingBytes == 0, length <= min(window, call.window, maximumFrame) {
+        if call.isOpen, call.waitingBytes == 0, length <= min(window, call.window, Limit.frame) {
             window -= length
             call.window -= length
             call.hasEnded = isLast
@@ -143,17 +152,10 @@ package final class ClientSession {
         if call.isOpen { send(call) }
     }
 
-    /// Says that nothing more is sent on `call`.
-    package func halfClose(_ call: RemoteCall) {
-        guard !call.isHalfClosed else { return }
-        call.isHalfClosed = true
-        if call.isOpen { send(call) }
-    }
-
     /// Sends as much of what waits as the windows allow.
-    private func send(_ call: RemoteCall) {
+    func send(_ call: RemoteCall) {
         while call.waitingBytes > 0 {
-            let length = min(call.waitingBytes, window, call.window, maximumFrame)
+            let length = min(call.waitingBytes, window, call.window, Limit.frame)
             guard length > 0 else { return }
             let isLast = call.isHalfClosed && length == call.waitingBytes
             window -= length
@@ -165,16 +167,16 @@ package final class ClientSession {
         }
         call.waiting = []
         call.waitingFrom = 0
-        if call.isHalfClosed, !call.hasEnded {
-            call.hasEnded = true
-            writeHead(.data, flags: FrameFlag.endStream, stream: call.stream, length: 0)
-        }
     }
 
     /// Ends `call` on the server, too. Its observer hears nothing more.
     package func cancel(_ call: RemoteCall) {
-        if let place = unopened.firstIndex(where: { $0.call === call }) {
-            unopened.remove(at: place)
+        call.isOver = true
+        if call.isQueued {
+            call.isQueued = false
+            unopenedCount -= 1
+            // Taking them out costs little if it is done rarely.
+            if unopened.count > 2 * unopenedCount { unopened.removeAll { !$0.call.isQueued } }
         } else if call.isOpen {
             reset(call, .cancel)
         }
@@ -194,246 +196,75 @@ package final class ClientSession {
             call.held = []
             call.heldFrom = 0
         }
-        if let outcome = call.outcome, !call.isPaused {
-            call.outcome = nil
-            call.observer.finished(outcome)
-        }
+        if let outcome = call.outcome.take() { finish(call, outcome, call.ending) }
     }
 
     /// Asks for a sign of life.
     package func ping() {
-        openPings += 1
         writeHead(.ping, length: 8)
         output.writeInteger(0 as UInt64)
     }
 
-    /// The connection is gone: what was under way fails with `error`.
+    /// The connection is gone: what was under way fails with `error`. The server may have begun with any of it, whether or not it
+    /// has said a word.
     package func lost(_ error: EtcdError) {
-        refuse(error)
         isOver = true
+        refuse(error)
         let ended = calls.values.sorted { $0.stream < $1.stream }
         calls = [:]
-        for call in ended { finish(call, isAnswered ? .failed(error) : .unprocessed(error)) }
+        for call in ended { call.stream = 0 }
+        for call in ended { finish(call, .failed(error), .broken) }
     }
 
     /// Takes no new calls. Those that have not begun can be made elsewhere.
-    private func refuse(_ error: EtcdError) {
+    package func refuse(_ error: EtcdError) {
         guard refusal == nil else { return }
         refusal = error
-        let waiting = unopened
-        unopened = []
-        for one in waiting { one.call.observer.finished(.unprocessed(error)) }
+        while let one = takeUnopened() { finish(one.call, .unprocessed(error), .broken) }
     }
 
-    // MARK: What the server sends
-
-    /// Takes bytes from the server.
-    package func receive(_ bytes: ByteBuffer) {
-        var bytes = bytes
-        // A frame that came in pieces is put together; all others are read where they are.
-        while partial.readableBytes > 0, bytes.readableBytes > 0, !isOver {
-            var needed = FrameHead.length
-            if partial.readableBytes >= FrameHead.length {
-                needed += partial.withUnsafeReadableBytes { min(FrameHead($0).payload, Limit.frame) }
-            }
-            if var piece = bytes.readSlice(length: min(needed - partial.readableBytes, bytes.readableBytes)) {
-                partial.writeBuffer(&piece)
-            }
-            if partial.withUnsafeReadableBytes({ readFrames($0) }) > 0 { partial.clear() }
+    private func takeUnopened() -> (call: RemoteCall, path: String, extra: [(String, String)])? {
+        while let next = unopened.popFirst() {
+            guard next.call.isQueued else { continue }
+            next.call.isQueued = false
+            unopenedCount -= 1
+            return next
         }
-        guard !isOver, bytes.readableBytes > 0 else { return }
-        bytes.moveReaderIndex(forwardBy: bytes.withUnsafeReadableBytes { readFrames($0) })
-        if bytes.readableBytes > 0, !isOver { partial.writeBuffer(&bytes) }
+        return nil
     }
 
-    /// Handles all whole frames in `bytes` and returns their length.
-    private func readFrames(_ bytes: UnsafeRawBufferPointer) -> Int {
-        var position = 0
-        while !isOver, bytes.count - position >= FrameHead.length {
-            let head = FrameHead(UnsafeRawBufferPointer(rebasing: bytes[position...]))
-            guard head.payload <= Limit.frame else {
-                fail(.frameSizeError, "a frame of \(head.payload) bytes")
-                break
-            }
-            let end = position + FrameHead.length + head.payload
-            guard end <= bytes.count else { break }
-            received(head, UnsafeRawBufferPointer(rebasing: bytes[position + FrameHead.length..<end]))
-            position = end
-        }
-        return position
-    }
-
-    private func received(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
-        if let openHead, head.kind != FrameKind.continuation.rawValue || head.stream != openHead.stream {
-            return fail(.protocolError, "a head does not continue")
-        }
-        // Frames of unknown kinds are to be ignored.
-        switch FrameKind(rawValue: head.kind) {
-        case .data: receivedData(head, payload)
-        case .headers: receivedHead(head, payload)
-        case .continuation: receivedContinuation(head, payload)
-        case .resetStream: receivedReset(head, payload)
-        case .settings: receivedSettings(head, payload)
-        case .ping: receivedPing(head, payload)
-        case .goAway: receivedGoAway(payload)
-        case .windowUpdate: receivedWindowUpdate(head, payload)
-        case .pushPromise: fail(.protocolError, "a pushed response")
-        case .priority, nil: break
+    func openWaiting() {
+        while unopenedCount > 0, refusal == nil, calls.count < maximumCalls, let next = takeUnopened() {
+            begin(next.call, next.path, next.extra)
         }
     }
 
-    /// The payload without the padding that its flags announce, and without `skipped` bytes before the content.
-    private func content(
-        _ head: FrameHead, _ payload: UnsafeRawBufferPointer, skipped: Int = 0
-    ) -> UnsafeRawBufferPointer? {
-        let isPadded = head.has(FrameFlag.padded)
-        let start = (isPadded ? 1 : 0) + skipped
-        let padding = isPadded ? Int(payload.first ?? 0) : 0
-        guard start + padding <= payload.count else {
-            fail(.protocolError, "a frame of padding alone")
-            return nil
-        }
-        return UnsafeRawBufferPointer(rebasing: payload[start..<payload.count - padding])
-    }
-
-    private func receivedData(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
-        guard head.stream != 0 else { return fail(.protocolError, "data without a stream") }
-        taken += payload.count
-        if taken >= Limit.connectionWindow / 2 {
-            writeWindowUpdate(stream: 0, taken)
-            taken = 0
-        }
-        guard let content = content(head, payload), let call = calls[head.stream] else { return }
-        if call.isPaused {
-            // The server may send what its window allows, and no more.
-            guard call.held.count - call.heldFrom + content.count <= Limit.callWindow else {
-                return fail(.flowControlError, "more data than the window allows")
-            }
-            // Moving the rest to the front costs little if it is done rarely.
-            if call.heldFrom * 2 > call.held.count {
-                call.held.removeFirst(call.heldFrom)
-                call.heldFrom = 0
-            }
-            call.held.append(contentsOf: content)
-        } else {
-            let count = take(content, for: call)
-            if count < content.count { call.held = Array(content[count...]) }
-        }
-        if head.has(FrameFlag.endStream), call.isOpen {
-            end(call, .failed(EtcdError(.internal, "server closed the stream without sending trailers")))
-        }
-    }
-
-    /// Gives the observer the messages that `bytes` complete, and the server room for more. Returns how many bytes were taken: not
-    /// all if the observer pauses.
-    private func take(_ bytes: UnsafeRawBufferPointer, for call: RemoteCall) -> Int {
-        var rest = bytes
-        defer {
-            // What is held has not been taken: the server has no room for more in its place.
-            call.taken += bytes.count - (call.isPaused ? rest.count : 0)
-            if call.taken >= Limit.callWindow / 2, call.isOpen {
-                writeWindowUpdate(stream: call.stream, call.taken)
-                call.taken = 0
-            }
-        }
-        do {
-            while let message = try call.reader.next(&rest, maximum: Limit.message) {
-                guard !message.isCompressed else {
-                    refuse(call, EtcdError(.internal, "grpc: the reply is compressed, which was not asked for"))
-                    return bytes.count
-                }
-                call.observer.received(message.bytes)
-                if call.isPaused { return bytes.count - rest.count }
-            }
-        } catch {
-            refuse(call, EtcdError(.internal, "grpc: received unexpected payload format"))
-        }
-        return bytes.count
-    }
-
-    /// Ends a call whose answer makes no sense.
-    private func refuse(_ call: RemoteCall, _ error: EtcdError) {
-        if call.isOpen { reset(call, .cancel) }
-        finish(call, .failed(error))
-    }
-
-    private func receivedHead(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
-        guard head.stream != 0 else { return fail(.protocolError, "a head without a stream") }
-        guard let block = content(head, payload, skipped: head.has(FrameFlag.priority) ? 5 : 0) else { return }
-        if head.has(FrameFlag.endHeaders) {
-            received(ByteBuffer(bytes: block), stream: head.stream, isLast: head.has(FrameFlag.endStream))
-        } else {
-            openHead = (head.stream, head.flags, ByteBuffer(bytes: block))
-        }
-    }
-
-    private func receivedContinuation(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
-        guard var open = openHead else { return fail(.protocolError, "a continuation without a head") }
-        guard open.block.readableBytes + payload.count <= Limit.head, !payload.isEmpty else {
-            return fail(.enhanceYourCalm, "a head that does not end")
-        }
-        open.block.writeBytes(payload)
-        openHead = open
-        guard head.has(FrameFlag.endHeaders) else { return }
-        openHead = nil
-        received(open.block, stream: open.stream, isLast: open.flags & FrameFlag.endStream != 0)
-    }
-
-    private func received(_ block: ByteBuffer, stream: Int32, isLast: Bool) {
-        let head: ResponseHead
-        do {
-            // Heads of calls that are over must be decoded, too: they may change the table.
-            head = try responseHeads.decode(block)
-        } catch {
-            return fail(.compressionError, "a head that cannot be decoded: \(error)")
-        }
-        guard let call = calls[stream] else { return }
-        guard isLast else {
-            // Interim responses announce the real one.
-            if call.head == nil, !(100..<200).contains(head.httpStatus) { call.head = head }
-            return
-        }
-        end(call, Self.outcome(first: call.head ?? head, last: head))
-    }
-
-    /// What the trailers say, and where gRPC's are missing, the HTTP status.
-    private static func outcome(first: ResponseHead, last: ResponseHead) -> CallOutcome {
-        if let status = last.status {
-            return status == 0 ? .succeeded : .failed(EtcdError(RPCCode(rawValue: status) ?? .unknown, last.message))
-        }
-        let text = "unexpected HTTP status \(first.httpStatus) and no grpc-status"
-        // Source: gRPC, "HTTP to gRPC Status Code Mapping".
-        switch first.httpStatus {
-        case 400: return .failed(EtcdError(.internal, text))
-        case 401: return .failed(EtcdError(.unauthenticated, text))
-        case 403: return .failed(EtcdError(.permissionDenied, text))
-        case 404: return .failed(EtcdError(.unimplemented, text))
-        case 429, 502, 503, 504: return .failed(EtcdError(.unavailable, text))
-        default: return .failed(EtcdError(.unknown, text))
-        }
-    }
-
-    /// The server is done with `call`.
-    private func end(_ call: RemoteCall, _ outcome: CallOutcome) {
-        // A server that has answered needs no more requests.
-        if call.hasEnded { close(call) } else { reset(call, .cancel) }
-        finish(call, outcome)
-    }
+    // MARK: The end of a call
 
     /// Tells the observer the end, unless it still has messages to take.
-    private func finish(_ call: RemoteCall, _ outcome: CallOutcome) {
-        call.stream = 0
-        if call.isPaused { call.outcome = outcome } else { call.observer.finished(outcome) }
+    func finish(_ call: RemoteCall, _ outcome: CallOutcome, _ ending: RemoteCall.Ending) {
+        guard !call.isOver else { return }
+        call.ending = ending
+        guard !call.isPaused else {
+            call.outcome = outcome
+            return
+        }
+        call.isOver = true
+        if case .succeeded = outcome, !call.reader.isBetweenMessages {
+            call.ending = .broken
+            return call.observer.finished(.failed(EtcdError(.internal, "unexpected EOF")))
+        }
+        call.observer.finished(outcome)
     }
 
-    private func reset(_ call: RemoteCall, _ code: ErrorCode) {
+    func reset(_ call: RemoteCall, _ code: ErrorCode) {
         writeHead(.resetStream, stream: call.stream, length: 4)
         output.writeInteger(code.rawValue)
         close(call)
     }
 
     /// The stream is over for both sides, and another call may have its place.
-    private func close(_ call: RemoteCall) {
+    func close(_ call: RemoteCall) {
         calls[call.stream] = nil
         call.stream = 0
         call.waiting = []
@@ -441,127 +272,14 @@ package final class ClientSession {
         openWaiting()
     }
 
-    private func openWaiting() {
-        guard !unopened.isEmpty, refusal == nil else { return }
-        while calls.count < maximumCalls, !unopened.isEmpty {
-            let next = unopened.removeFirst()
-            begin(next.call, next.path, next.extra)
-        }
-    }
-
-    private func receivedReset(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
-        guard payload.count == 4 else { return fail(.frameSizeError, "a reset of \(payload.count) bytes") }
-        guard let call = calls[head.stream] else { return }
-        let number = payload.bigEndian(at: 0, as: UInt32.self)
-        let text = "stream terminated by RST_STREAM with error code: \(Self.name(number))"
-        close(call)
-        switch ErrorCode(rawValue: number) {
-        case .refusedStream: finish(call, .unprocessed(EtcdError(.unavailable, text)))
-        case .cancel: finish(call, .failed(EtcdError(.cancelled, text)))
-        case .enhanceYourCalm: finish(call, .failed(EtcdError(.resourceExhausted, text)))
-        case .inadequateSecurity: finish(call, .failed(EtcdError(.permissionDenied, text)))
-        default: finish(call, .failed(EtcdError(.internal, text)))
-        }
-    }
-
-    private static func name(_ code: UInt32) -> String { ErrorCode(rawValue: code).map { "\($0)" } ?? "\(code)" }
-
-    private func receivedSettings(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
-        guard !head.has(FrameFlag.acknowledgement) else { return }
-        isAnswered = true
-        guard payload.count % 6 == 0 else { return fail(.frameSizeError, "settings of \(payload.count) bytes") }
-        for offset in stride(from: 0, to: payload.count, by: 6) {
-            let value = Int(payload.bigEndian(at: offset + 2, as: UInt32.self))
-            switch payload.bigEndian(at: offset, as: UInt16.self) {
-            case 1:
-                do {
-                    try heads.limitTable(value)
-                } catch {
-                    return fail(.compressionError, "a table of \(value) bytes: \(error)")
-                }
-            case 3: maximumCalls = value
-            case 4:
-                guard value <= Int(Int32.max) else { return fail(.flowControlError, "a window of \(value) bytes") }
-                for call in calls.values { call.window += value - firstWindow }
-                firstWindow = value
-            case 5:
-                guard (16_384...16_777_215).contains(value) else {
-                    return fail(.protocolError, "frames of \(value) bytes")
-                }
-                // Longer frames would let one call keep the others waiting.
-                maximumFrame = min(value, Limit.frame)
-            default: break
-            }
-        }
-        writeHead(.settings, flags: FrameFlag.acknowledgement, length: 0)
-        sendWaiting()
-        openWaiting()
-    }
-
-    private func receivedPing(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
-        guard payload.count == 8 else { return fail(.frameSizeError, "a ping of \(payload.count) bytes") }
-        if head.has(FrameFlag.acknowledgement) {
-            openPings = 0
-        } else {
-            writeHead(.ping, flags: FrameFlag.acknowledgement, length: 8)
-            output.writeBytes(payload)
-        }
-    }
-
-    private func receivedGoAway(_ payload: UnsafeRawBufferPointer) {
-        guard payload.count >= 8 else { return fail(.frameSizeError, "a farewell of \(payload.count) bytes") }
-        let last = Int32(bitPattern: payload.bigEndian(at: 0, as: UInt32.self) & 0x7FFF_FFFF)
-        let code = payload.bigEndian(at: 4, as: UInt32.self)
-        var text = "the server closes the connection"
-        if code != 0 {
-            text += ": \(Self.name(code)) \(String(decoding: payload[8...], as: UTF8.self))"
-        }
-        let error = EtcdError(.unavailable, text)
-        refuse(error)
-        // Calls after the last one that the server knows were never begun.
-        for call in calls.values.filter({ $0.stream > last }).sorted(by: { $0.stream < $1.stream }) {
-            close(call)
-            finish(call, .unprocessed(error))
-        }
-    }
-
-    private func receivedWindowUpdate(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
-        guard payload.count == 4 else { return fail(.frameSizeError, "a window update of \(payload.count) bytes") }
-        let increment = Int(payload.bigEndian(at: 0, as: UInt32.self) & 0x7FFF_FFFF)
-        if head.stream == 0 {
-            window += increment
-            guard window <= Int(Int32.max) else { return fail(.flowControlError, "a window of \(window) bytes") }
-            sendWaiting()
-        } else if let call = calls[head.stream] {
-            call.window += increment
-            guard call.window <= Int(Int32.max) else {
-                return fail(.flowControlError, "a window of \(call.window) bytes")
-            }
-            send(call)
-        }
-    }
-
-    /// The connection's window or the settings allow more: the oldest calls go first.
-    private func sendWaiting() {
-        guard calls.values.contains(where: { $0.waitingBytes > 0 }) else { return }
-        for call in calls.values.filter({ $0.waitingBytes > 0 }).sorted(by: { $0.stream < $1.stream }) { send(call) }
-    }
-
-    /// The server breaks HTTP/2's rules: the connection ends.
-    private func fail(_ code: ErrorCode, _ what: String) {
-        writeHead(.goAway, length: 8)
-        output.writeMultipleIntegers(0 as UInt32, code.rawValue)
-        lost(EtcdError(.unavailable, "the server's HTTP/2 cannot be understood: \(what)"))
-    }
-
     // MARK: Frames
 
-    private func writeHead(_ kind: FrameKind, flags: UInt8 = 0, stream: Int32 = 0, length: Int) {
+    func writeHead(_ kind: FrameKind, flags: UInt8 = 0, stream: Int32 = 0, length: Int) {
         output.writeMultipleIntegers(
             UInt32(length) << 8 | UInt32(kind.rawValue), flags, UInt32(bitPattern: stream))
     }
 
-    private func writeWindowUpdate(stream: Int32, _ increment: Int) {
+    func writeWindowUpdate(stream: Int32, _ increment: Int) {
         writeHead(.windowUpdate, stream: stream, length: 4)
         output.writeInteger(UInt32(increment))
     }

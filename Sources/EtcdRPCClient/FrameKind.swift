@@ -57,6 +57,16 @@ enum ErrorCode: UInt32 {
     case enhanceYourCalm = 11
     case inadequateSecurity = 12
     case http11Required = 13
+
+    /// The RFC's name of `code`, as other clients show it.
+    static func name(_ code: UInt32) -> String {
+        let names = [
+            "NO_ERROR", "PROTOCOL_ERROR", "INTERNAL_ERROR", "FLOW_CONTROL_ERROR", "SETTINGS_TIMEOUT", "STREAM_CLOSED",
+            "FRAME_SIZE_ERROR", "REFUSED_STREAM", "CANCEL", "COMPRESSION_ERROR", "CONNECT_ERROR", "ENHANCE_YOUR_CALM",
+            "INADEQUATE_SECURITY", "HTTP_1_1_REQUIRED",
+        ]
+        return code < names.count ? names[Int(code)] : "\(code)"
+    }
 }
 
 extension UnsafeRawBufferPointer {

@@ -21,7 +21,23 @@ package enum CallOutcome: Sendable {
 
 /// A call on one connection. Belongs to the connection's event loop.
 package final class RemoteCall {
+    /// Who ended a call.
+    package enum Ending: Sendable {
+        /// The server, by gRPC's status.
+        case status
+        /// Something on the way, by an answer that is not gRPC.
+        case http
+        /// Nobody: the stream or the connection broke.
+        case broken
+    }
+
     package let observer: any CallObserver
+    /// Known when the observer hears of the end.
+    package internal(set) var ending = Ending.status
+    /// Whether the observer has heard all that it will.
+    var isOver = false
+    /// Whether it waits until the server takes more calls.
+    var isQueued = false
     /// The stream, 0 before it is opened and after it is over.
     var stream: Int32 = 0
     /// How many more bytes the server takes on the stream.
@@ -37,6 +53,8 @@ package final class RemoteCall {
     var head: ResponseHead?
     /// Received bytes that the server does not know to be taken yet.
     var taken = 0
+    /// How many more bytes the server may send on the stream.
+    var credit = ClientSession.Limit.callWindow
     /// Whether the observer wants no more messages for now.
     var isPaused = false
     /// What came meanwhile.

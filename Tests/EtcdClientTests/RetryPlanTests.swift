@@ -1,5 +1,6 @@
 import EtcdMessages
 import EtcdRPCClient
+import NIOCore
 import Testing
 
 @testable import EtcdClient
@@ -7,58 +8,54 @@ import Testing
 private typealias Answer = EtcdMessages.EtcdError
 
 @Suite struct RetryPlanTests {
-    /// What follows the first failure of a read and of a write.
-    @Test(arguments: [
-        (
-            CallOutcome.unprocessed(Answer(.unavailable, "refused")), RetryPlan.Step.again(afterPause: false),
-            RetryPlan.Step.again(afterPause: false)
-        ),
-        (.failed(.leaderChanged), .again(afterPause: false), .fail),
-        (.failed(Answer(.unavailable, "the connection was lost")), .again(afterPause: false), .fail),
-        (.failed(.deadlineExceeded), .again(afterPause: false), .fail),
-        (.failed(.compacted), .fail, .fail),
-        (.failed(.noSpace), .fail, .fail),
-        (.failed(.invalidAuthToken), .renewToken, .renewToken),
-        (.failed(.authOldRevision), .renewToken, .renewToken),
-    ])
-    func readsAreRepeatedAndWritesOnlyIfNobodyBegan(
-        _ outcome: CallOutcome, _ read: RetryPlan.Step, _ write: RetryPlan.Step
-    ) {
-        var reading = RetryPlan(isRepeatable: true, hasCredentials: true)
-        var writing = RetryPlan(isRepeatable: false, hasCredentials: true)
-        #expect(reading.next(after: outcome, endpoints: 3) == read)
-        #expect(writing.next(after: outcome, endpoints: 3) == write)
+    private static let lost = Answer(.unavailable, "the connection was lost")
+
+    /// What follows the first failure of a read and of a write, and whether the write may have happened.
+    @Test(
+        arguments: [
+            (.unprocessed(lost), .broken, "again, again, no"),
+            (.failed(lost), .broken, "again, fail, maybe"),
+            (.failed(Answer(.internal, "RST_STREAM")), .broken, "again, fail, maybe"),
+            (.failed(Answer(.unavailable, "502")), .http, "again, fail, maybe"),
+            (.failed(Answer(.unimplemented, "404")), .http, "fail, fail, maybe"),
+            (.failed(.leaderChanged), .status, "again, fail, maybe"),
+            (.failed(Answer(.unknown, Answer.timeout.message)), .status, "again, fail, maybe"),
+            (.failed(.deadlineExceeded), .status, "again, fail, maybe"),
+            (.failed(.noLeader), .status, "again, fail, no"),
+            (.failed(.notSupportedForLearner), .status, "again, again, no"),
+            (.failed(Answer(.unavailable, Answer.notSupportedForLearner.message)), .status, "again, again, no"),
+            (.failed(.compacted), .status, "fail, fail, no"),
+            (.failed(.permissionDenied), .status, "fail, fail, no"),
+            (.failed(.tooManyRequests), .status, "fail, fail, no"),
+            (.failed(.noSpace), .status, "fail, fail, maybe"),
+            (.failed(.invalidAuthToken), .status, "token, token, no"),
+            (.failed(.authOldRevision), .status, "token, token, no"),
+        ] as [(CallOutcome, RemoteCall.Ending, String)])
+    func readsAreRepeatedAndWritesOnlyIfNobodyBegan(_ outcome: CallOutcome, _ ending: RemoteCall.Ending, _ said: String)
+    {
+        var plans = [true, false].map { RetryPlan(isRepeatable: $0, canRenewToken: true) }
+        let steps = plans.indices.map { place in
+            switch plans[place].next(after: outcome, ending, endpoints: 3) {
+            case .fail: "fail"
+            case .again(_, let isRenewing): isRenewing ? "token" : "again"
+            }
+        }
+        #expect((steps + [plans[1].mayHaveHappened ? "maybe" : "no"]).joined(separator: ", ") == said)
     }
 
     @Test func onePauseComesWithEachRoundOverAQuorum() {
-        var plan = RetryPlan(isRepeatable: true, hasCredentials: false)
-        let pauses = (1...9).map { _ in plan.next(after: .failed(.noLeader), endpoints: 5) == .again(afterPause: true) }
+        var plan = RetryPlan(isRepeatable: true, canRenewToken: false)
+        let pauses = (1...9).map { _ in plan.next(after: .failed(.noLeader), endpoints: 5) != .again(after: .zero) }
         #expect(pauses == [false, false, true, false, false, true, false, false, true])
     }
 
-    @Test func aTokenIsRenewedOnce() {
-        var plan = RetryPlan(isRepeatable: false, hasCredentials: true)
-        #expect(plan.next(after: .failed(.invalidAuthToken), endpoints: 1) == .renewToken)
-        #expect(plan.next(after: .failed(.invalidAuthToken), endpoints: 1) == .fail)
-    }
-
-    @Test func aReadEndsSometime() {
-        var plan = RetryPlan(isRepeatable: true, hasCredentials: false)
-        let attempts = (1...200).prefix { _ in plan.next(after: .failed(.noLeader), endpoints: 3) != .fail }
-        #expect(attempts.count == RetryPlan.attempts - 1)
-    }
-
-    @Test func connectionsTakeTurns() {
-        final class Connection {}
-        let connections = [Connection(), Connection(), Connection()]
-        var balancer = Balancer<Connection>()
-        #expect(balancer.next() == nil)
-        for connection in connections { balancer.add(connection) }
-        func turns(_ count: Int) -> [Int?] {
-            (0..<count).map { _ in balancer.next().flatMap { next in connections.firstIndex { $0 === next } } }
-        }
-        #expect(turns(4) == [0, 1, 2, 0])
-        balancer.remove(connections[0])
-        #expect(turns(3) == [1, 2, 1])
+    @Test(
+        arguments: [
+            (.timeout, true, RetryPlan.attempts - 1), (.invalidAuthToken, true, RetryPlan.tokens),
+            (.invalidAuthToken, false, 0), (.authOldRevision, false, RetryPlan.attempts - 1), (.noLeader, false, 2),
+        ] as [(EtcdMessages.EtcdError, Bool, Int)])
+    func everyRetryEnds(error: EtcdMessages.EtcdError, canRenewToken: Bool, retries: Int) {
+        var plan = RetryPlan(isRepeatable: true, canRenewToken: canRenewToken, requiresLeader: true)
+        #expect((1...200).prefix { _ in plan.next(after: .failed(error), endpoints: 3) != .fail }.count == retries)
     }
 }

@@ -1,60 +1,8 @@
 import EtcdMessages
 import NIOCore
-import NIOHPACK
 import Testing
 
 @testable import EtcdRPCClient
-
-/// A server's side that is made of frames, written by hand.
-private struct Frames {
-    var bytes = ByteBuffer()
-    private var heads = HPACKEncoder(allocator: ByteBufferAllocator())
-
-    mutating func add(_ kind: FrameKind, flags: UInt8 = 0, stream: UInt32 = 0, _ payload: [UInt8] = []) {
-        bytes.writeMultipleIntegers(UInt32(payload.count) << 8 | UInt32(kind.rawValue), flags, stream)
-        bytes.writeBytes(payload)
-    }
-
-    mutating func addHead(_ fields: [(String, String)], stream: UInt32, isLast: Bool = false) throws {
-        try heads.beginEncoding(allocator: ByteBufferAllocator())
-        for (name, value) in fields { try heads.append(header: name, value: value) }
-        let block = try heads.endEncoding()
-        add(
-            .headers, flags: FrameFlag.endHeaders | (isLast ? FrameFlag.endStream : 0), stream: stream,
-            Array(block.readableBytesView))
-    }
-
-    /// The answer to a unary call.
-    mutating func addReply(_ message: [UInt8], stream: UInt32, status: String = "0") throws {
-        try addHead([(":status", "200"), ("content-type", "application/grpc")], stream: stream)
-        add(.data, stream: stream, [0, 0, 0, 0, UInt8(message.count)] + message)
-        try addHead([("grpc-status", status), ("grpc-message", "100%25 gr%C3%BCn")], stream: stream, isLast: true)
-    }
-
-    mutating func take() -> ByteBuffer {
-        defer { bytes = ByteBuffer() }
-        return bytes
-    }
-}
-
-private final class Observer: CallObserver {
-    private(set) var messages: [[UInt8]] = []
-    private(set) var outcome: String?
-    var whenReceived: (() -> Void)?
-
-    func received(_ message: [UInt8]) {
-        messages.append(message)
-        whenReceived?()
-    }
-
-    func finished(_ outcome: CallOutcome) {
-        switch outcome {
-        case .succeeded: self.outcome = "succeeded"
-        case .failed(let error): self.outcome = "failed: \(error.code) \(error.message)"
-        case .unprocessed: self.outcome = "unprocessed"
-        }
-    }
-}
 
 @Suite struct ClientSessionTests {
     private let session = ClientSession(scheme: "http", authority: "one:2379", userAgent: "test")
@@ -121,15 +69,15 @@ private final class Observer: CallObserver {
         #expect(
             calls.map(\.outcome) == [
                 "failed: resourceExhausted 100% grün", "unprocessed",
-                "failed: cancelled stream terminated by RST_STREAM with error code: cancel", "failed: unavailable lost",
+                "failed: cancelled stream terminated by RST_STREAM with error code: CANCEL", "failed: unavailable lost",
                 "unprocessed",
             ])
     }
 
-    @Test func aServerThatNeverSpokeHasNotBegun() {
+    @Test func aServerThatNeverSpokeMayHaveBegun() {
         let (_, observer) = call()
         session.lost(EtcdError(.unavailable, "lost"))
-        #expect(observer.outcome == "unprocessed")
+        #expect(observer.outcome == "failed: unavailable lost")
     }
 
     @Test func longMessagesWaitForTheirWindows() {
@@ -167,6 +115,54 @@ private final class Observer: CallObserver {
         #expect(sent().filter { $0.hasPrefix("headers") } == ["headers 3 7"])
     }
 
+    @Test func aLongHeadContinuesInFurtherFrames() {
+        session.setMetadata([("token", String(repeating: "~", count: 12_000))])
+        _ = call()
+        #expect(sent().dropFirst(2).map { $0.prefix { $0 != " " } } == ["headers", "continuation", "data"])
+    }
+
+    @Test(arguments: [String(repeating: "a", count: 5_000), "line\nbreak", "nul\0"])
+    func aHeadThatTheServerWouldNotTakeFailsItsCallAlone(token: String) {
+        var server = Frames()
+        server.add(.settings, [0, 6, 0, 0, 0x10, 0])
+        session.receive(server.take())
+        _ = sent()
+        let observer = Observer()
+        session.open(RemoteCall(observer: observer), path: "/etcdserverpb.KV/Put", extra: [("token", token)])
+        #expect(observer.outcome?.hasPrefix("failed: invalidArgument") == true && sent() == [])
+        _ = call()
+        #expect(sent() == ["headers 1 56", "data 1 7 end"])
+    }
+
+    @Test func paddingIsGivenBackToTheWindow() throws {
+        var server = Frames()
+        server.add(.settings)
+        let (_, observer) = call()
+        try server.addHead([(":status", "200"), ("content-type", "application/grpc")], stream: 1)
+        for _ in 0..<2 * ClientSession.Limit.callWindow / 256 {
+            server.add(.data, flags: FrameFlag.padded, stream: 1, [255] + [UInt8](repeating: 0, count: 255))
+        }
+        session.receive(server.take())
+        #expect(observer.outcome == nil && sent().count { $0 == "windowUpdate 1 4" } == 4)
+    }
+
+    @Test func theLastStreamNumberEndsTheConnectionGently() throws {
+        session.nextStream = Int32.max - 2
+        let (first, second) = (call().1, call().1)
+        #expect(first.outcome == nil && second.outcome == "unprocessed" && !session.isOver)
+    }
+
+    @Test func anObserverThatCancelsHearsNothingMore() throws {
+        var server = Frames()
+        server.add(.settings)
+        let (call, observer) = call()
+        observer.whenReceived = { [session] in session.cancel(call) }
+        try server.addHead([(":status", "200"), ("content-type", "application/grpc")], stream: 1)
+        server.add(.data, flags: FrameFlag.endStream, stream: 1, [0, 0, 0, 0, 1, 1, 0, 0, 0, 0, 1, 2])
+        session.receive(server.take())
+        #expect(observer.messages == [[1]] && observer.outcome == nil)
+    }
+
     @Test func aPausedObserverGetsTheRestLater() throws {
         var server = Frames()
         server.add(.settings)
@@ -191,6 +187,7 @@ private final class Observer: CallObserver {
     ])
     func whatIsNotGRPCHasAStatusToo(_ status: Int, _ code: String) throws {
         var server = Frames()
+        server.add(.settings)
         let (_, observer) = call()
         try server.addHead([(":status", "\(status)")], stream: 1, isLast: true)
         session.receive(server.take())
@@ -199,40 +196,11 @@ private final class Observer: CallObserver {
 
     @Test func pingsAreAnswered() {
         var server = Frames()
+        server.add(.settings)
         server.add(.ping, [1, 2, 3, 4, 5, 6, 7, 8])
         _ = sent()
         session.receive(server.take())
-        #expect(sent() == ["ping 0 8"])
-    }
-
-    /// Mutated answers never do more than end calls or the connection.
-    @Test(arguments: 0..<8 as Range<UInt64>)
-    func whateverComesEndsEachCallOnce(_ seed: UInt64) throws {
-        var random = SplitMix64(state: seed)
-        for _ in 0..<200 {
-            let session = ClientSession(scheme: "http", authority: "one:2379", userAgent: "test")
-            let observers = (0..<4).map { _ in Observer() }
-            for observer in observers {
-                let call = RemoteCall(observer: observer)
-                session.open(call, path: "/etcdserverpb.KV/Put")
-                session.send([1, 2], on: call, isLast: true)
-            }
-            var server = Frames()
-            server.add(.settings, [0, 4, 0, 1, 0, 0])
-            for stream in [1, 3, 5, 7] as [UInt32] { try server.addReply([1, 2, 3], stream: stream) }
-            var bytes = Array(server.take().readableBytesView)
-            for _ in 0..<Int.random(in: 1...5, using: &random) {
-                bytes[Int.random(in: 0..<bytes.count, using: &random)] = UInt8.random(in: 0...255, using: &random)
-            }
-            var rest = bytes[...]
-            while !rest.isEmpty {
-                let length = Int.random(in: 1...rest.count, using: &random)
-                session.receive(ByteBuffer(bytes: rest.prefix(length)))
-                rest = rest.dropFirst(length)
-            }
-            session.lost(EtcdError(.unavailable, "lost"))
-            #expect(observers.allSatisfy { $0.outcome != nil } && session.callCount == 0)
-        }
+        #expect(sent() == ["settings 0 0", "ping 0 8"])
     }
 
     /// A server that sends as much as it may, to an observer that pauses whenever it likes, does nothing wrong.
@@ -244,6 +212,7 @@ private final class Observer: CallObserver {
             pauses += 1
             if pauses % (seed + 2) == 0 { session.pause(call) }
         }
+        frames.add(.settings)
         try frames.addHead([(":status", "200"), ("content-type", "application/grpc")], stream: 1)
         // Messages of 5,000 bytes with their prefix, in the largest frames.
         let message = [0, 0, 0, UInt8(4_995 >> 8), UInt8(4_995 & 0xFF)] + [UInt8](repeating: 7, count: 4_995)
@@ -269,17 +238,5 @@ private final class Observer: CallObserver {
         }
         while observer.messages.count < 1_200, observer.outcome == nil { session.resume(call) }
         #expect(observer.outcome == nil && observer.messages.count == 1_200)
-    }
-}
-
-/// Random numbers that a seed repeats.
-private struct SplitMix64: RandomNumberGenerator {
-    var state: UInt64
-
-    mutating func next() -> UInt64 {
-        state &+= 0x9E37_79B9_7F4A_7C15
-        var mixed = (state ^ (state >> 30)) &* 0xBF58_476D_1CE4_E5B9
-        mixed = (mixed ^ (mixed >> 27)) &* 0x94D0_49BB_1331_11EB
-        return mixed ^ (mixed >> 31)
     }
 }

@@ -10,7 +10,8 @@ extension Etcd {
     ) async throws -> [UInt8] {
         var writer = WireWriter()
         write(&writer)
-        return try await engine.call(method, writer.bytes, isRepeatable: isRepeatable, timeout: limit ?? timeout)
+        return try await engine.call(
+            method, writer.bytes, isRepeatable: isRepeatable, requiresLeader: requiresLeader, timeout: limit ?? timeout)
     }
 
     /// Makes a call that is answered by a stream, and returns the bytes of each reply.

@@ -17,19 +17,22 @@ extension Etcd {
         public var credentials: Credentials?
         /// A token to show instead of logging in, such as a JSON Web Token that was made elsewhere.
         public var token: String?
+        /// Gives a token that was made elsewhere: before the first call, and whenever a member has refused the last one. It goes
+        /// before ``credentials``. What it throws, the calls that wait for it throw.
+        public var tokenSource: (@Sendable () async throws -> String)?
         /// How long a call may take, with all its retries, unless the call says otherwise. `nil` waits for ever.
         public var timeout: Duration? = .seconds(5)
-        /// How long connecting to one endpoint may take.
+        /// How long one attempt to connect may take, with the name's lookup and the handshakes of TLS and HTTP/2. Zero is no limit.
         public var connectTimeout: Duration = .seconds(5)
-        /// How often a silent connection with calls under way is asked for a sign of life. etcd's members close connections that
-        /// ask more often than every five seconds.
+        /// After how long a silent connection with calls or watches gets a keepalive ping; never if zero. etcd's members close
+        /// connections that ping more often than every five seconds, and the interval is then doubled.
         public var keepaliveInterval: Duration = .seconds(10)
-        /// How long the sign of life may take.
+        /// How long the answer to a ping may take before the connection is closed.
         public var keepaliveTimeout: Duration = .seconds(5)
-        /// Whether connections without calls are asked, too.
+        /// Whether connections without calls are pinged, too.
         package var keepsIdleConnectionsAlive = false
         /// Whether members that have lost their leader end watches and renewals, so that the client moves them to a member that
-        /// has one.
+        /// has one. For other calls there is ``Etcd/requiringLeader()``.
         public var requiresLeader = true
         /// How often the endpoints are replaced by the cluster's list of members; never if `nil`.
         public var synchronizationInterval: Duration?
@@ -43,11 +46,17 @@ extension Etcd {
 
         /// Called on the event loop when the last copy of the client is gone.
         package var ended: (@Sendable () -> Void)?
+        /// What the client has in place of the network and the clock.
+        package var surroundings: (any Surroundings)?
 
         /// Settings for a cluster with these members.
         public init(endpoints: [Endpoint]) {
             self.endpoints = endpoints
         }
+
+        var canRenewToken: Bool { credentials != nil || tokenSource != nil }
+
+        func isSecure(_ endpoint: Endpoint) -> Bool { endpoint.isSecure ?? (tls != nil) }
     }
 }
 

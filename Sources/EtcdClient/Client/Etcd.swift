@@ -1,4 +1,5 @@
 internal import NIOCore
+internal import NIOPosix
 
 /// A client of an etcd cluster.
 ///
@@ -11,17 +12,26 @@ internal import NIOCore
 public struct Etcd: Sendable {
     let owner: EngineOwner
     var keyspace: Namespace
-    /// How long a call may take, where it is not the client's time-out.
+    /// How long a call may take, where it is not the client's timeout.
     var limit: Duration??
     /// What reads must not be behind; see ``ordered()``.
     var floor: RevisionFloor?
+    /// See ``requiringLeader()``.
+    var requiresLeader = false
 
     var engine: Engine { owner.engine }
 
     /// A client with the given settings.
     public init(_ configuration: Configuration) throws(ConfigurationError) {
         guard !configuration.endpoints.isEmpty else { throw ConfigurationError("a client needs at least one endpoint") }
-        owner = EngineOwner(Engine(configuration))
+        var configuration = configuration
+        if let surroundings = configuration.surroundings {
+            owner = EngineOwner(Engine(configuration, surroundings))
+        } else {
+            let loop = configuration.eventLoop ?? MultiThreadedEventLoopGroup.singleton.next()
+            configuration.eventLoop = loop
+            owner = EngineOwner(Engine(configuration, Network(on: loop, configuration)))
+        }
         keyspace = Namespace()
     }
 
@@ -50,7 +60,15 @@ public struct Etcd: Sendable {
         return copy
     }
 
-    /// From now on, calls go to `endpoints`.
+    /// The same client, whose calls fail at once with ``EtcdError/noLeader`` if no member has a leader, where they would wait for
+    /// an election. A write that fails so has not happened.
+    public func requiringLeader() -> Etcd {
+        var copy = self
+        copy.requiresLeader = true
+        return copy
+    }
+
+    /// From now on, calls go to `endpoints`. Those under way end where they are. An empty list changes nothing.
     public func setEndpoints(_ endpoints: [Endpoint]) {
         let engine = engine
         engine.post(.run { engine.use(endpoints) })

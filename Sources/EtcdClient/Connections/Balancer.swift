@@ -1,25 +1,29 @@
-/// Chooses the connection of each call, in turn among those that are ready.
-struct Balancer<Connection: AnyObject> {
-    private(set) var ready: [Connection] = []
+/// Chooses the link of each call, in turn among the best that there are.
+struct Balancer {
+    /// All links, in the order of their endpoints.
+    var links: [Link] = [] {
+        didSet { position = 0 }
+    }
     private var position = 0
 
-    /// Takes `connection` into the round.
-    mutating func add(_ connection: Connection) {
-        if !ready.contains(where: { $0 === connection }) { ready.append(connection) }
-    }
+    /// Whether any link has nothing against it.
+    var hasGoodLink: Bool { links.contains { $0.standing == .good && $0.isUsable } }
 
-    /// Takes `connection` out of the round.
-    mutating func remove(_ connection: Connection) {
-        guard let place = ready.firstIndex(where: { $0 === connection }) else { return }
-        ready.remove(at: place)
-        if place < position { position -= 1 }
-    }
-
-    /// The connection whose turn it is.
-    mutating func next() -> Connection? {
-        guard !ready.isEmpty else { return nil }
-        if position >= ready.count { position = 0 }
-        defer { position += 1 }
-        return ready[position]
+    /// The link whose turn it is. Nil if a call had better wait. `avoided` is taken only if no other is as good.
+    mutating func next(avoiding avoided: Link? = nil) -> Link? {
+        var best: Int?
+        for step in links.indices {
+            let place = (position + step) % links.count
+            let link = links[place]
+            guard link.isUsable else { continue }
+            let isBetter = best.map {
+                link.standing < links[$0].standing || (link.standing == links[$0].standing && links[$0] === avoided)
+            }
+            if isBetter ?? true { best = place }
+            if link.standing == .good, link !== avoided { break }
+        }
+        guard let best, links[best].standing < .doubted || !links.contains(where: \.isPromising) else { return nil }
+        position = best + 1
+        return links[best]
     }
 }

@@ -1,69 +1,59 @@
 internal import EtcdMessages
 internal import EtcdRPCClient
-internal import EtcdWireFormat
 internal import Logging
 internal import NIOCore
-internal import NIOPosix
 internal import Synchronization
 
-/// Everything of a client that is under way: links to the endpoints, calls, watches and renewals. One event loop owns it;
-/// what other threads want of it goes through ``post(_:)``.
+/// Everything of a client that is under way: links to the endpoints, calls, watches and renewals. It has no clock, thread or socket
+/// but its ``Surroundings``. One thread owns it; what others want of it goes through ``post(_:)``.
 final class Engine: @unchecked Sendable {
     /// What other threads ask for.
     enum Order {
-        case start(UnaryCall, UnsafeContinuation<[UInt8], any Error>)
-        case cancel(UnaryCall)
+        case start(Call, UnsafeContinuation<[UInt8], any Error>)
+        case cancel(Call)
         case run(@Sendable () -> Void)
     }
 
     private struct Inbox {
         var orders: [Order] = []
-        /// Whether the event loop is going to look into it.
+        /// Whether the owner is going to look into it.
         var isNoticed = false
     }
 
-    let loop: any EventLoop
+    let surroundings: any Surroundings
     let configuration: Configuration
     let observation = Observation()
+    let states = ConnectionStates()
     private let inbox = Mutex(Inbox())
 
-    private var links: [Endpoint: Link] = [:]
-    private var balancer = Balancer<Link>()
-    /// All calls that have no result yet.
-    private var calls: [UnaryCall] = []
-    /// Those of them that wait for a connection or a token.
-    private var waiting: [UnaryCall] = []
-    /// Others that wait for the same.
-    private var waitingForConnection: [((any Error)?) -> Void] = []
-    private var nextCheck: NIODeadline?
-    private var token: Token
-    private var isClosed = false
+    private var balancer = Balancer()
+    /// Links to former endpoints that finish their calls.
+    private var retired: [Link] = []
+    private var hadGoodLink = false
+    private var streams: [LastingStream] = []
+    private var synchronization: ScheduledWork?
+    /// Whether ``linksChanged()`` is at work, and whether there is news for it.
+    private var change = (isHandled: false, isNew: false)
+    private(set) var isClosed = false
 
+    private(set) lazy var calls = CallList(engine: self)
+    private(set) lazy var login = Login(engine: self)
     private(set) lazy var watches = WatchHub(engine: self)
     private(set) lazy var leases = LeaseHub(engine: self)
 
-    /// The state of logging in.
-    private enum Token: Equatable {
-        case unneeded
-        case missing
-        case underWay
-        case known(String)
-    }
-
-    init(_ configuration: Configuration) {
+    init(_ configuration: Configuration, _ surroundings: any Surroundings) {
         self.configuration = configuration
-        loop = configuration.eventLoop ?? MultiThreadedEventLoopGroup.singleton.next()
-        token = configuration.token.map { .known($0) } ?? (configuration.credentials == nil ? .unneeded : .missing)
+        self.surroundings = surroundings
     }
 
-    /// Has `order` carried out on the event loop, after all that were posted before.
+    /// Has `order` carried out by the owner, after all that were posted before.
     func post(_ order: Order) {
         let isFirst = inbox.withLock { inbox in
             inbox.orders.append(order)
             defer { inbox.isNoticed = true }
             return !inbox.isNoticed
         }
-        if isFirst { loop.execute { self.readInbox() } }
+        if isFirst { surroundings.execute { self.readInbox() } }
     }
 
     private func readInbox() {
@@ -81,247 +71,124 @@ final class Engine: @unchecked Sendable {
         flush()
     }
 
-    /// How many endpoints calls go to in turn.
-    var endpointCount: Int { links.isEmpty ? configuration.endpoints.count : links.count }
-
-    /// Sends what calls have written.
-    func flush() {
-        for link in balancer.ready { link.connection?.flush() }
-    }
-
-    // MARK: Links
-
-    /// Connects to all endpoints, the first time that anything needs one.
-    private func connect() {
-        guard links.isEmpty, !isClosed else { return }
-        use(configuration.endpoints)
-        scheduleSynchronization()
-    }
-
-    /// From now on, calls go to `endpoints`. Links to those that stay are kept.
-    func use(_ endpoints: [Endpoint]) {
-        guard !isClosed else { return }
-        for (endpoint, link) in links where !endpoints.contains(endpoint) {
-            links[endpoint] = nil
-            link.retire()
-        }
-        for endpoint in endpoints where links[endpoint] == nil {
-            let link = Link(endpoint, engine: self)
-            links[endpoint] = link
-            link.connect()
-        }
-    }
-
-    func connected(_ link: Link) {
-        configuration.logger.debug("connected", metadata: ["endpoint": "\(link.endpoint)"])
-        if case .known(let token) = token { link.connection?.setMetadata(Self.metadata(token)) }
-        balancer.add(link)
-        startWaiting()
-        flush()
-    }
-
-    func lost(_ link: Link) { balancer.remove(link) }
-
-    /// The connection whose turn it is, once the client is logged in.
-    func nextConnection(forLogin isLogin: Bool = false) -> (any CallConnection)? {
-        connect()
-        if !isLogin, token == .missing || token == .underWay {
-            logIn()
-            return nil
-        }
-        while let link = balancer.next() {
-            if let connection = link.connection, connection.isUsable { return connection }
-            // It takes no more calls and will close.
-            balancer.remove(link)
-        }
-        return nil
-    }
-
-    /// Calls `body` when there is a connection again, or with the reason why logging in was refused.
-    func whenConnected(_ body: @escaping ((any Error)?) -> Void) { waitingForConnection.append(body) }
-
-    private func startWaiting() {
-        let calls = waiting
-        let others = waitingForConnection
-        waiting = []
-        waitingForConnection = []
-        for call in calls where call.place != nil { send(call) }
-        for body in others { body(nil) }
-    }
-
-    // MARK: Calls
-
-    func begin(_ call: UnaryCall) {
-        guard !isClosed else { return call.end(.failure(EtcdError.closed)) }
-        call.place = calls.count
-        calls.append(call)
-        if call.deadline < nextCheck ?? .distantFuture { scheduleCheck(call.deadline) }
-        send(call)
-    }
-
-    private func send(_ call: UnaryCall) {
-        guard let connection = nextConnection(forLogin: call.isLogin) else {
-            call.waitingSince = call.waitingSince ?? .now()
-            return waiting.append(call)
-        }
-        let remote = RemoteCall(observer: call)
-        call.attempt = (remote, connection)
-        connection.open(remote, path: call.path, extra: call.fields)
-        connection.send(call.request, on: remote, isLast: true)
-    }
-
-    /// An attempt did not go well.
-    func failed(_ call: UnaryCall, _ outcome: CallOutcome) {
-        switch outcome {
-        case .succeeded: break
-        case .failed(let error), .unprocessed(let error): call.failure = error
-        }
-        switch call.plan.next(after: outcome, endpoints: links.count) {
-        case .fail: call.end(.failure(EtcdError(call.failure ?? .canceled)))
-        case .again(let afterPause):
-            configuration.logger.debug(
-                "asking again", metadata: ["method": "\(call.path)", "reason": "\(call.failure?.message ?? "")"])
-            guard afterPause else {
-                send(call)
-                return flush()
-            }
-            let pause = RetryPlan.pauseMilliseconds * .random(in: 0.9...1.1)
-            loop.scheduleTask(in: .microseconds(Int64(pause * 1_000))) {
-                guard call.place != nil else { return }
-                self.send(call)
-                self.flush()
-            }
-        case .renewToken:
-            renewToken()
-            send(call)
+    /// Does `body` later, unless the client is closed by then, and sends what it has written.
+    @discardableResult
+    func after(_ delay: TimeAmount, _ body: @escaping () -> Void) -> ScheduledWork {
+        surroundings.schedule(in: delay) { [weak self] in
+            guard let self, !isClosed else { return }
+            body()
             flush()
         }
     }
 
-    func ended(_ call: UnaryCall) {
-        guard let place = call.place else { return }
-        call.place = nil
-        let last = calls.removeLast()
-        if last !== call {
-            calls[place] = last
-            last.place = place
+    /// Sends what calls have written.
+    func flush() {
+        for link in balancer.links { link.connection?.flush() }
+    }
+
+    // MARK: Links
+
+    /// How many endpoints calls go to in turn.
+    var endpointCount: Int { balancer.links.isEmpty ? configuration.endpoints.count : balancer.links.count }
+
+    /// From now on, calls go to `endpoints`. Links to those that stay are kept.
+    func use(_ endpoints: [Endpoint]) {
+        guard !isClosed, !endpoints.isEmpty else { return }
+        let old = balancer.links
+        var links: [Link] = []
+        for endpoint in endpoints where !links.contains(where: { $0.endpoint == endpoint }) {
+            links.append(old.first { $0.endpoint == endpoint } ?? Link(endpoint, engine: self))
         }
-    }
-
-    /// Looks at the time when the first of all deadlines has come.
-    private func scheduleCheck(_ time: NIODeadline) {
-        nextCheck = time
-        loop.scheduleTask(deadline: time) { [weak self] in
-            guard let self, nextCheck == time else { return }
-            nextCheck = nil
-            let now = NIODeadline.now()
-            for call in calls.filter({ $0.deadline <= now }) { expire(call) }
-            if let next = calls.lazy.map(\.deadline).min(), next < .distantFuture { scheduleCheck(next) }
+        balancer.links = links
+        for link in old where !endpoints.contains(link.endpoint) {
+            link.retire()
+            retired.append(link)
         }
-    }
-
-    private func expire(_ call: UnaryCall) {
-        waiting.removeAll { $0 === call }
-        let wasSent = call.attempt != nil
-        call.abandon()
-        call.end(.failure(wasSent ? EtcdError.deadlineExceeded : unreached(by: call)))
-    }
-
-    /// Refuses the calls that have waited for a connection since `time`.
-    func refuseWaiting(since time: NIODeadline) {
-        guard !waiting.isEmpty else { return }
-        let refused = waiting.filter { $0.waitingSince.map { $0 <= time } ?? false }
-        waiting.removeAll { $0.waitingSince.map { $0 <= time } ?? false }
-        for call in refused { call.end(.failure(unreached(by: call))) }
-    }
-
-    /// Why a call never got to a member, or only to such as refused it.
-    private func unreached(by call: UnaryCall) -> EtcdError {
-        let reasons = links.values.compactMap { link in link.failure.map { "\(link.endpoint): \($0.message)" } }
-        let reason =
-            reasons.isEmpty ? call.failure?.message ?? "no endpoint answered" : reasons.sorted().joined(separator: "; ")
-        return .unreached(reason)
-    }
-
-    /// Makes a call for the engine itself.
-    func ask(_ method: EtcdMethod, _ request: [UInt8], _ completion: @escaping (Result<[UInt8], any Error>) -> Void) {
-        let bound = NIOLoopBound(completion, eventLoop: loop)
-        Task {
-            let result: Result<[UInt8], any Error>
-            do {
-                result = .success(try await call(method, request, isRepeatable: true))
-            } catch {
-                result = .failure(error)
+        retired.removeAll(where: \.isGone)
+        for link in links where !old.contains(where: { $0 === link }) {
+            if configuration.tls != nil, link.endpoint.isSecure == false {
+                configuration.logger.warning(
+                    "the endpoint's scheme turns TLS off, though the client has settings for it",
+                    metadata: ["endpoint": "\(link.endpoint)"])
             }
-            loop.execute { bound.value(result) }
+            link.begin()
         }
+        if old.isEmpty { scheduleSynchronization() }
+        linksChanged()
     }
 
-    // MARK: Logging in
-
-    /// The token that calls carry is no longer good.
-    func renewToken() {
-        if case .known = token, configuration.credentials != nil { token = .missing }
+    /// Where the next call goes, with the token that it will carry; nil if it has to wait for ``linksChanged()``.
+    func nextWay(needsToken: Bool = true, avoiding avoided: Link? = nil) -> Way? {
+        // The first thing that needs a connection makes them all.
+        if balancer.links.isEmpty { connectFirst() }
+        guard !needsToken || login.isDone(), let link = balancer.next(avoiding: avoided),
+            let connection = link.connection
+        else { return nil }
+        return Way(link: link, connection: connection, token: login.generation)
     }
 
-    private func logIn() {
-        guard token == .missing, let credentials = configuration.credentials else { return }
-        token = .underWay
-        var request = WireWriter()
-        request.string(1, credentials.user)
-        request.string(2, credentials.password)
-        ask(.authenticate, request.bytes) { result in
-            switch result.flatMap({ reply in Result { try Self.token(in: reply) } }) {
-            case .success(let token): self.use(token)
-            // The user is only needed once users are turned on.
-            case .failure(EtcdError.authenticationNotEnabled): self.use("")
-            case .failure(let error): self.refuseLogin(error)
-            }
+    private func connectFirst() {
+        // Whoever asks is not among those that wait yet.
+        let before = change
+        change.isHandled = true
+        use(configuration.endpoints)
+        change = before
+        publishState()
+    }
+
+    /// Lets go on what waits, and moves what is stuck, if there is a way now.
+    func linksChanged() {
+        change.isNew = true
+        guard !change.isHandled, !isClosed else { return }
+        change.isHandled = true
+        while change.isNew {
+            change.isNew = false
+            let hasGoodLink = balancer.hasGoodLink
+            let hasLostLast = hadGoodLink && !hasGoodLink
+            hadGoodLink = hasGoodLink
+            if hasLostLast { for link in balancer.links where link.connection == nil { link.hurry() } }
+            calls.goOn(canMove: hasGoodLink)
+            for stream in streams { stream.goOn(canMove: hasGoodLink) }
         }
-    }
-
-    private static func token(in reply: [UInt8]) throws -> String {
-        try reply.withUnsafeBytes { bytes in
-            var reader = WireReader(bytes)
-            var token = ""
-            while let tag = try reader.next() {
-                switch tag.field {
-                case 2: token = String(decoding: try reader.bytes(tag), as: UTF8.self)
-                default: try reader.skip(tag)
-                }
-            }
-            return token
-        }
-    }
-
-    private func use(_ token: String) {
-        self.token = .known(token)
-        for link in balancer.ready { link.connection?.setMetadata(Self.metadata(token)) }
-        startWaiting()
+        change.isHandled = false
+        publishState()
         flush()
     }
 
-    private static func metadata(_ token: String) -> [(String, String)] { token.isEmpty ? [] : [("token", token)] }
+    private func publishState() {
+        let links = balancer.links
+        if links.contains(where: \.isUsable) { return states.set(.ready) }
+        states.set(links.allSatisfy { $0.failure != nil } ? .transientFailure(reason: obstacles ?? "") : .connecting)
+    }
 
-    private func refuseLogin(_ error: any Error) {
-        token = .missing
-        let refused = waiting.filter { !$0.isLogin }
-        waiting.removeAll { !$0.isLogin }
-        for call in refused { call.end(.failure(error)) }
-        let others = waitingForConnection
-        waitingForConnection = []
-        for body in others { body(error) }
+    /// What is wrong with each endpoint, if anything is known.
+    var obstacles: String? {
+        let reasons = balancer.links.compactMap { link in link.failure.map { "\(link.endpoint): \($0.message)" } }
+        return reasons.isEmpty ? login.failure?.message : reasons.sorted().joined(separator: "; ")
+    }
+
+    func add(_ stream: LastingStream) { streams.append(stream) }
+    func remove(_ stream: LastingStream) { streams.removeAll { $0 === stream } }
+
+    // MARK: Logging in
+
+    func tokenChanged() {
+        for link in balancer.links { link.connection?.setMetadata(login.metadata) }
+    }
+
+    func loginRefused(_ error: any Error) {
+        calls.refuseWaiting(error)
+        for stream in streams { stream.loginRefused(error) }
     }
 
     // MARK: Members
 
     private func scheduleSynchronization() {
-        guard let interval = configuration.synchronizationInterval else { return }
-        loop.scheduleTask(in: TimeAmount(interval)) { [weak self] in
-            guard let self, !isClosed else { return }
-            Task {
+        guard let interval = configuration.synchronizationInterval, interval > .zero, !isClosed else { return }
+        synchronization = after(TimeAmount(interval)) { [self] in
+            spawn {
                 try? await self.synchronizeEndpoints()
-                self.loop.execute { self.scheduleSynchronization() }
+                self.post(.run { self.scheduleSynchronization() })
             }
         }
     }
@@ -332,44 +199,45 @@ final class Engine: @unchecked Sendable {
     func close() {
         guard !isClosed else { return }
         isClosed = true
-        for call in calls {
-            call.abandon()
-            call.end(.failure(EtcdError.closed))
-        }
+        synchronization.take()?.cancel()
+        calls.close()
         watches.close()
         leases.close()
-        waiting = []
-        waitingForConnection = []
-        for link in links.values { link.close() }
+        for stream in streams { stream.close() }
+        for link in balancer.links + retired { link.close() }
+        (balancer.links, retired) = ([], [])
+        states.set(.closed)
     }
 }
 
-extension Engine {
-    /// Makes a call and returns the reply's bytes.
-    func call(
-        _ method: EtcdMethod, _ request: [UInt8], isRepeatable: Bool, timeout: Duration?? = .none
-    ) async throws -> [UInt8] {
-        let limit = timeout ?? configuration.timeout
-        let plan = RetryPlan(
-            isRepeatable: isRepeatable, hasCredentials: configuration.credentials != nil && method != .authenticate)
-        let call = UnaryCall(
-            method, request, plan: plan, deadline: limit.map { .now() + TimeAmount($0) } ?? .distantFuture, engine: self
-        )
-        return try await observation.observing(method) {
-            try await withTaskCancellationHandler {
-                try await withUnsafeThrowingContinuation { post(.start(call, $0)) }
-            } onCancel: {
-                post(.cancel(call))
-            }
+/// Where a call is under way.
+struct Way {
+    let link: Link
+    let connection: any CallConnection
+    /// The generation of the token that it carries.
+    let token: Int
+
+    /// Whether what can move had better go elsewhere.
+    var isForsaken: Bool { (connection as? Connection)?.isForsaken ?? false }
+
+    /// Tells the link what a failure says of its member.
+    func note(_ error: EtcdMessages.EtcdError, _ ending: RemoteCall.Ending) {
+        let isOfMember = error.is(.noLeader) || error.is(.notSupportedForLearner) || error.is(.stopped)
+        if isOfMember || (ending == .http && error.code == .unavailable) {
+            link.doubt(on: connection, error)
+        } else if ending == .status {
+            link.served(on: connection)
         }
     }
+}
 
-    /// Replaces the endpoints by those that the members of the cluster name.
-    func synchronizeEndpoints() async throws {
-        let reply = try await call(.memberList, [], isRepeatable: true)
-        let members = try MemberList(decoding: reply).members
-        let endpoints = members.filter { !$0.isLearner }.flatMap(\.clientURLs).compactMap { try? Endpoint($0) }
-        guard !endpoints.isEmpty else { return }
-        post(.run { self.use(endpoints) })
-    }
+/// The field by which a call asks a member without a leader to refuse it.
+let leaderRequirement = [("hasleader", "true")]
+
+extension EtcdMessages.EtcdError {
+    /// Whether it has the text of `known`. Codes differ between etcd's versions, and its proxy loses them.
+    func `is`(_ known: Self) -> Bool { message == known.message }
+
+    /// The error with the code that belongs to its text, if a proxy has lost that.
+    var withKnownCode: Self { code == .unknown ? Self.all.first(where: `is`) ?? self : self }
 }

@@ -2,170 +2,271 @@ internal import EtcdMessages
 internal import EtcdRPCClient
 internal import Logging
 internal import NIOCore
-internal import NIOPosix
-internal import NIOTLS
 
-#if canImport(Glibc)
-    internal import Glibc
-#elseif canImport(Musl)
-    internal import Musl
-#else
-    internal import Darwin
-#endif
+/// The way to one endpoint: its connection, which is made anew whenever it is lost, and what the member behind it is good for.
+final class Link {
+    /// How much a link is worth, from the best to the worst.
+    enum Standing: Comparable {
+        case good
+        /// A call takes long, and a probe is under way.
+        case slow
+        /// The member answers, and does not serve: it has no leader or is a learner, or a proxy answers in its place.
+        case doubted
+        /// The first probe of a connection is under way.
+        case untried
+        /// The member has not answered a probe. Another connection is being made beside this one.
+        case silent
+    }
 
-/// The way to one endpoint, which is made anew whenever it is lost. Belongs to the engine's event loop.
-final class Link: @unchecked Sendable {
+    /// A member that is gone for long is asked again this often. gRPC's two minutes would outlast every lease.
+    private static let longestPause = TimeAmount.seconds(5)
+    /// How long a member nearby may take to answer: far more than it needs, and far less than a lease lasts.
+    static let leastPatience = TimeAmount.milliseconds(500)
+    /// More than any network takes.
+    private static let mostPatience = TimeAmount.seconds(8)
+    /// How long a doubted member is left alone before the first probe.
+    private static let doubtPause = TimeAmount.milliseconds(250)
 
     let endpoint: Endpoint
-    private let configuration: Configuration
-    private let loop: any EventLoop
-    private unowned let engine: Engine
-    private var pause = ReconnectionPause()
-    private var timer: Scheduled<Void>?
-    private var channel: (any Channel)?
-    private var isClosed = false
     private(set) var connection: (any CallConnection)?
-    /// Why the last attempt failed.
+    private(set) var standing = Standing.untried
+    /// Whether it is new, and worth a moment's wait before a doubted member gets a call.
+    private(set) var isPromising = true
+    /// What was last wrong with it.
     private(set) var failure: EtcdMessages.EtcdError?
+    /// After how long a missing answer means something.
+    private(set) var patience = leastPatience
+
+    private let engine: Engine
+    private var keepalive: Connection.Keepalive
+    /// All connections that are open: the present one, and those that finish their calls.
+    private var open: [Connection] = []
+    private var dial: Dial?
+    private var redial: ScheduledWork?
+    private var backoff = Backoff(longest: longestPause)
+    private var probe: Probe?
+    /// The end of the patience with a probe, or the time of the next one.
+    private var probeTimer: ScheduledWork?
+    private var probeBackoff = Backoff(longest: longestPause)
+    private var lastProbe = NIODeadline.distantPast
+    /// Whether the present connection has answered a call.
+    private var hasServed = false
+    private var isRetired = false
+
+    private var surroundings: any Surroundings { engine.surroundings }
 
     init(_ endpoint: Endpoint, engine: Engine) {
         self.endpoint = endpoint
         self.engine = engine
-        configuration = engine.configuration
-        loop = engine.loop
+        let settings = engine.configuration
+        keepalive = Connection.Keepalive(
+            interval: TimeAmount(settings.keepaliveInterval), timeout: TimeAmount(settings.keepaliveTimeout),
+            isForIdle: settings.keepsIdleConnectionsAlive)
     }
 
-    func connect() {
-        timer = nil
-        guard !isClosed else { return }
-        if case .process(let member) = endpoint.address {
+    /// Whether calls can go this way, if there is no better one.
+    var isUsable: Bool { standing <= .doubted && connection?.isUsable == true }
+    /// Whether nothing is left of a link that is retired.
+    var isGone: Bool { isRetired && open.isEmpty }
+
+    // MARK: Connections
+
+    func begin() {
+        _ = surroundings.schedule(in: Self.leastPatience * 2) { [weak self] in
+            guard let self, isPromising else { return }
+            isPromising = false
+            engine.linksChanged()
+        }
+        connect()
+    }
+
+    private func connect() {
+        redial.take()?.cancel()
+        guard !isRetired, dial == nil else { return }
+        if case .process(let member) = endpoint.address, let loop = engine.configuration.eventLoop {
             return member.connect(on: loop) { [weak self] in
-                self?.connected($0)
+                self?.adopt($0)
             } lost: { [weak self] in
-                self?.ended(EtcdMessages.EtcdError(.unavailable, "the member has stopped"))
+                self?.connection = nil
+                self?.failed(EtcdMessages.EtcdError(.unavailable, "the member has stopped"))
             }
         }
-        let isSecure = endpoint.isSecure ?? (configuration.tls != nil)
-        let session = ClientSession(
-            scheme: isSecure ? "https" : "http", authority: endpoint.authority, userAgent: "swift-etcd-client")
-        let keepalive = RPCConnection.Keepalive(
-            interval: TimeAmount(configuration.keepaliveInterval), timeout: TimeAmount(configuration.keepaliveTimeout),
-            isForIdle: configuration.keepsIdleConnectionsAlive)
-        let connection = RPCConnection(session: session, keepalive: keepalive) { [weak self] in self?.ended($0) }
-        let tls = configuration.tls ?? TLS()
-        let endpoint = endpoint
-        let host = endpoint.host
-        let bootstrap = ClientBootstrap(group: loop)
-            .connectTimeout(TimeAmount(configuration.connectTimeout))
-            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    let pipeline = channel.pipeline.syncOperations
-                    if isSecure { try pipeline.addHandler(try tls.handler(host: host)) }
-                    try pipeline.addHandler(
-                        Greeter(waitsForTLS: isSecure) { [weak self] in self?.connected(connection) })
-                    try pipeline.addHandler(connection)
-                }
-            }
-        let opening: EventLoopFuture<any Channel> =
-            switch endpoint.address {
-            case .host(let host, let port): bootstrap.connect(host: host, port: port)
-            case .socket(let path): bootstrap.connect(unixDomainSocketPath: path)
-            case .process: loop.makeFailedFuture(ChannelError.operationUnsupported)
-            }
-        opening.whenComplete { [weak self] result in
+        dial = Dial(endpoint, engine.configuration, keepalive, surroundings) { [self] result in
+            dial = nil
             switch result {
-            case .success(let channel):
-                if let self, !isClosed { self.channel = channel } else { channel.close(promise: nil) }
-            // A connection that began tells its end itself.
-            case .failure(let error): self?.ended(EtcdMessages.EtcdError(.unavailable, Self.reason(error)))
+            case .success(let new):
+                new.tell = heard
+                open.append(new)
+                // A member far away takes long for everything.
+                patience = min(max(patience, (surroundings.now - new.began) * 2), Self.mostPatience)
+                adopt(new)
+            case .failure(let error): failed(error)
             }
         }
     }
 
-    private static func reason(_ error: any Error) -> String {
-        if let error = error as? IOError { return String(cString: strerror(error.errnoCode)) }
-        guard let failure = error as? NIOConnectionError else { return "\(error)" }
-        let errors = failure.connectionErrors.map { reason($0.error) }
-        let lookups = [failure.dnsAError, failure.dnsAAAAError].compactMap { $0.map { "\($0)" } }
-        return (errors.isEmpty ? lookups : errors).first ?? "no address for \(failure.host)"
+    /// Ends the pause before the next attempt, since no other link is left.
+    func hurry() { if redial != nil { connect() } }
+
+    private func adopt(_ new: any CallConnection) {
+        guard !isRetired else { return }
+        let old = connection as? Connection
+        connection = new
+        hasServed = false
+        endProbe()
+        new.setMetadata(engine.login.metadata)
+        engine.configuration.logger.debug("connected", metadata: ["endpoint": "\(endpoint)"])
+        // Where there is a choice, no write is the first to find out that a proxy has no member behind it.
+        let isTrusted = standing == .good || (engine.endpointCount == 1 && old == nil) || !(new is Connection)
+        if isTrusted { rate(.good) } else { standing = .untried }
+        old?.drain()
+        if !isTrusted { sendProbe() }
     }
 
-    private func connected(_ connection: any CallConnection) {
-        guard !isClosed else { return }
-        self.connection = connection
-        failure = nil
-        pause.succeeded()
-        engine.connected(self)
-    }
-
-    private func ended(_ error: EtcdMessages.EtcdError) {
-        // After its end, the engine may be gone.
-        guard timer == nil, !isClosed else { return }
-        channel = nil
-        if connection != nil { engine.lost(self) }
-        connection = nil
-        failure = error
-        let delay = pause.next(jitter: .random(in: 0.8...1.2))
-        timer = loop.scheduleTask(in: .milliseconds(delay)) { [weak self] in self?.connect() }
-        configuration.logger.debug(
+    private func failed(_ error: EtcdMessages.EtcdError) {
+        guard !isRetired else { return }
+        engine.configuration.logger.debug(
             "no connection", metadata: ["endpoint": "\(endpoint)", "reason": "\(error.message)"])
+        connectLater()
+        rate(connection == nil ? .untried : standing, error)
     }
 
-    /// Makes no other connection, and ends the present one when its calls have had their time.
+    private func connectLater() {
+        guard redial == nil, dial == nil else { return }
+        redial = surroundings.schedule(in: backoff.next(surroundings), connect)
+    }
+
+    private func heard(_ sender: Connection, _ event: Connection.Event) {
+        switch event {
+        case .ready: break
+        case .quiet: if let connection { isSlow(on: connection) }
+        case .heard: if standing == .silent, sender === connection { rate(.slow) }
+        case .draining:
+            guard sender === connection else { return }
+            let hasWorked = letGo(sender)
+            if hasWorked { connect() } else { connectLater() }
+            // A GOAWAY says nothing against the member.
+            rate(hasWorked && standing == .good ? .good : .untried, failure)
+        case .ended(let error):
+            open.removeAll { $0 === sender }
+            guard sender === connection else { return }
+            _ = letGo(sender)
+            failed(error)
+        }
+    }
+
+    /// The present connection takes no more calls. Returns whether it has worked.
+    private func letGo(_ old: Connection) -> Bool {
+        connection = nil
+        endProbe()
+        if old.hasPingedTooOften {
+            keepalive.interval = keepalive.interval * 2
+            engine.configuration.logger.warning(
+                "the server refuses so many keepalive pings; their interval is doubled",
+                metadata: ["endpoint": "\(endpoint)"])
+        }
+        let hasWorked = hasServed || (standing <= .slow && surroundings.now - old.began >= Backoff.lasting)
+        if hasWorked { backoff.reset() }
+        return hasWorked
+    }
+
+    // MARK: The member's standing
+
+    private func rate(_ new: Standing, _ reason: EtcdMessages.EtcdError? = nil) {
+        standing = new
+        failure = reason
+        isPromising = false
+        if let present = connection as? Connection {
+            present.isForsaken = false
+            if new > .slow { for one in open { one.isForsaken = true } }
+            // The connection that was to replace it is not needed.
+            if new != .silent {
+                dial.take()?.cancel()
+                redial.take()?.cancel()
+            }
+        }
+        engine.linksChanged()
+    }
+
+    /// A call has been answered on `sender`.
+    func served(on sender: any CallConnection) { if sender === connection { hasServed = true } }
+
+    /// A call on `sender` has waited for longer than it should.
+    func isSlow(on sender: any CallConnection) {
+        guard sender === connection, sender is Connection, standing == .good, surroundings.now - lastProbe >= patience
+        else { return }
+        standing = .slow
+        sendProbe()
+    }
+
+    /// A call on `sender` was refused for a reason that the next one would meet, too.
+    func doubt(on sender: any CallConnection, _ reason: EtcdMessages.EtcdError) {
+        guard sender === connection, standing == .good, engine.endpointCount > 1 else { return }
+        probed(reason)
+    }
+
+    private func sendProbe() {
+        guard let connection = connection as? Connection, connection.isUsable else { return }
+        endProbe()
+        let asked = surroundings.now
+        lastProbe = asked
+        let probe = Probe(over: connection) { [self] objection in
+            patience = min(max(Self.leastPatience, (surroundings.now - asked) * 4), Self.mostPatience)
+            probed(objection)
+        }
+        self.probe = probe
+        awaitProbe(on: connection, patience)
+        probe.send()
+    }
+
+    /// A member that sends other things meanwhile is only busy. A probe that is lost behind a proxy is followed by another.
+    private func awaitProbe(on connection: Connection, _ time: TimeAmount) {
+        let heard = connection.lastHeard
+        probeTimer = surroundings.schedule(in: time) { [self] in
+            patience = min(patience * 2, Self.mostPatience)
+            if connection.lastHeard > heard, standing == .slow { return sendProbe() }
+            awaitProbe(on: connection, patience)
+            guard standing != .silent else { return }
+            connectLater()
+            rate(.silent, EtcdMessages.EtcdError(.unavailable, "it does not answer"))
+        }
+    }
+
+    private func probed(_ objection: EtcdMessages.EtcdError?) {
+        endProbe()
+        // A member without a leader is still the best of one.
+        guard let objection, engine.endpointCount > 1 else {
+            probeBackoff.reset()
+            return rate(.good)
+        }
+        probeTimer = surroundings.schedule(in: Self.doubtPause + probeBackoff.next(surroundings), sendProbe)
+        rate(.doubted, objection)
+    }
+
+    private func endProbe() {
+        probe.take()?.cancel()
+        probeTimer.take()?.cancel()
+    }
+
+    // MARK: The end
+
+    /// Makes no other connection, and ends those that it has after their last calls.
     func retire() {
-        let patience = configuration.timeout ?? configuration.connectTimeout
-        if connection != nil { engine.lost(self) }
-        let channel = channel
-        loop.scheduleTask(in: TimeAmount(patience)) { channel?.close(promise: nil) }
-        self.channel = nil
-        close()
+        isRetired = true
+        isPromising = false
+        connection = nil
+        endProbe()
+        dial.take()?.cancel()
+        redial.take()?.cancel()
+        for one in open {
+            one.isForsaken = true
+            one.drain()
+        }
     }
 
-    /// Ends the connection and makes no other.
+    /// Ends all connections and makes no other.
     func close() {
-        isClosed = true
-        timer?.cancel()
-        channel?.close(promise: nil)
-    }
-}
-
-/// How long to wait before the next attempt to connect.
-struct ReconnectionPause {
-    /// A restarted member is back in a fraction of a second.
-    static let firstMilliseconds = 50.0
-    /// One that is gone for long is asked again this often.
-    static let longestMilliseconds = 5_000.0
-
-    private var milliseconds = Self.firstMilliseconds
-
-    mutating func succeeded() { milliseconds = Self.firstMilliseconds }
-
-    mutating func next(jitter: Double) -> Int64 {
-        defer { milliseconds = min(milliseconds * 1.6, Self.longestMilliseconds) }
-        return Int64(milliseconds * jitter)
-    }
-}
-
-/// Says when a connection is ready: as soon as it is there, or after the handshake.
-private final class Greeter: ChannelInboundHandler, RemovableChannelHandler {
-    typealias InboundIn = ByteBuffer
-
-    private let waitsForTLS: Bool
-    private let ready: () -> Void
-
-    init(waitsForTLS: Bool, ready: @escaping () -> Void) {
-        self.waitsForTLS = waitsForTLS
-        self.ready = ready
-    }
-
-    func channelActive(context: ChannelHandlerContext) {
-        context.fireChannelActive()
-        if !waitsForTLS { ready() }
-    }
-
-    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        if waitsForTLS, case .handshakeCompleted? = event as? TLSUserEvent { ready() }
-        context.fireUserInboundEventTriggered(event)
+        retire()
+        for one in open { one.close(.canceled) }
     }
 }

@@ -1,4 +1,5 @@
 package import EtcdMessages
+internal import NIOCore
 
 /// Uses a ``ForwardedExchange``, on the client's event loop.
 package protocol ForwardedExchangeUser: AnyObject {
@@ -17,6 +18,8 @@ package final class ForwardedExchange: LastingStreamUser {
     private let method: EtcdMethod
     private let forwarder: Forwarder
     private unowned let user: any ForwardedExchangeUser
+    /// How many requests on the stream have no reply. Each gets one.
+    private var unanswered = 0
     private lazy var stream = LastingStream(method, fields: fields, engine: forwarder.engine, user: self)
 
     /// Exchanges messages for `user` on streams whose heads have `fields`.
@@ -32,18 +35,30 @@ package final class ForwardedExchange: LastingStreamUser {
     /// Opens the stream if it is needed and not there.
     package func open() { stream.open() }
     /// Writes `message`, if there is a stream. ``flush()`` sends it.
-    package func send(_ message: [UInt8]) { stream.send(message) }
+    package func send(_ message: [UInt8]) {
+        unanswered += 1
+        stream.send(message)
+    }
+
     package func flush() { stream.flush() }
 
     /// Ends the stream and opens no other.
-    package func close() {
-        stream.end(reopening: false)
-        stream.close()
-    }
+    package func close() { stream.close() }
 
     var needsStream: Bool { user.needsStream }
-    func opened() { user.opened() }
-    func received(_ message: [UInt8]) { user.received(message) }
+    var patience: TimeAmount? { unanswered > 0 ? Link.leastPatience * 2 : nil }
+
+    func opened() {
+        unanswered = 0
+        user.opened()
+    }
+
+    func received(_ message: [UInt8]) {
+        unanswered -= 1
+        user.received(message)
+        if unanswered > 0 { stream.flush() }
+    }
+
     func lost() {}
     func failed(_ error: EtcdMessages.EtcdError) { user.failed(EtcdError(error)) }
     func refused(_ error: any Error) {}

@@ -1,5 +1,5 @@
 package import EtcdMessages
-package import EtcdRPCClient
+internal import NIOCore
 
 /// Gets what a ``ForwardedReplies`` brings, on the client's event loop.
 package protocol ForwardedRepliesReceiver: AnyObject {
@@ -9,61 +9,30 @@ package protocol ForwardedRepliesReceiver: AnyObject {
 }
 
 /// A call of another program that is answered by a stream.
-package final class ForwardedReplies: CallObserver {
-    private let engine: Engine
-    private weak var receiver: (any ForwardedRepliesReceiver)?
-    private var attempt: (call: RemoteCall, connection: any CallConnection)?
-    private var isOver = false
+package final class ForwardedReplies {
+    private let call: Call
 
     /// Makes the call. Its head has `fields` besides the connection's.
     package init(
         _ method: EtcdMethod, _ request: [UInt8], fields: [(String, String)], over forwarder: Forwarder,
         to receiver: any ForwardedRepliesReceiver
     ) {
-        engine = forwarder.engine
-        self.receiver = receiver
-        open(method, request, fields)
-    }
-
-    private func open(_ method: EtcdMethod, _ request: [UInt8], _ fields: [(String, String)]) {
-        guard !isOver else { return }
-        guard let connection = engine.nextConnection() else {
-            return engine.whenConnected { [weak self] _ in self?.open(method, request, fields) }
+        call = forwarder.prepare(method, request, fields: fields, isRepeatable: false, deadline: nil)
+        call.streaming = { [weak receiver] in receiver?.received(reply: $0) }
+        call.start { [weak receiver] result in
+            switch result {
+            case .success: receiver?.finished(nil)
+            // A cancellation is the receiver's own doing.
+            case .failure(let error): if let error = error as? EtcdError { receiver?.finished(error) }
+            }
         }
-        let call = RemoteCall(observer: self)
-        attempt = (call, connection)
-        connection.open(call, path: method.path, extra: fields)
-        connection.send(request, on: call, isLast: true)
-        connection.flush()
+        forwarder.flush()
     }
 
     /// Lets the member wait before it sends more.
-    package func pause() { if let attempt { attempt.connection.pause(attempt.call) } }
-
+    package func pause() { call.pause() }
     /// Lets the member go on.
-    package func resume() {
-        guard let attempt else { return }
-        attempt.connection.resume(attempt.call)
-        attempt.connection.flush()
-    }
-
+    package func resume() { call.resume() }
     /// Whoever asked has given up.
-    package func cancel() {
-        isOver = true
-        guard let attempt else { return }
-        self.attempt = nil
-        attempt.connection.cancel(attempt.call)
-        attempt.connection.flush()
-    }
-
-    package func received(_ message: [UInt8]) { receiver?.received(reply: message) }
-
-    package func finished(_ outcome: CallOutcome) {
-        attempt = nil
-        isOver = true
-        switch outcome {
-        case .succeeded: receiver?.finished(nil)
-        case .failed(let error), .unprocessed(let error): receiver?.finished(EtcdError(error))
-        }
-    }
+    package func cancel() { call.cancel() }
 }

@@ -1,5 +1,6 @@
 package import EtcdMessages
 package import NIOCore
+internal import NIOPosix
 
 /// Passes the calls of other programs on to the cluster, as they are: etcd's proxy is built on it. Belongs to the client's event loop.
 package final class Forwarder: @unchecked Sendable {
@@ -15,14 +16,15 @@ package final class Forwarder: @unchecked Sendable {
     /// Forwards over the connections of `etcd`, which must have no user: every caller brings a token of its own.
     package init(_ etcd: Etcd) {
         owner = etcd.owner
-        engine.loop.scheduleRepeatedTask(initialDelay: Self.checkInterval, delay: Self.checkInterval) {
+        eventLoop = owner.engine.configuration.eventLoop ?? MultiThreadedEventLoopGroup.singleton.next()
+        eventLoop.scheduleRepeatedTask(initialDelay: Self.checkInterval, delay: Self.checkInterval) {
             [weak owner] task in
             guard let owner else { return task.cancel() }
-            owner.engine.refuseWaiting(since: .now() - Self.patience)
+            owner.engine.calls.expireWaiting(since: .now() - Self.patience)
         }
     }
 
-    package var eventLoop: any EventLoop { engine.loop }
+    package let eventLoop: any EventLoop
 
     /// How many members calls go to in turn.
     package var endpointCount: Int { engine.endpointCount }
@@ -39,17 +41,24 @@ package final class Forwarder: @unchecked Sendable {
         _ method: EtcdMethod, _ request: [UInt8], fields: [(String, String)], isRepeatable: Bool,
         deadline: NIODeadline? = nil, _ completion: @escaping (Result<[UInt8], any Error>) -> Void
     ) -> ForwardedCall {
-        let plan = RetryPlan(isRepeatable: isRepeatable, hasCredentials: false, attempts: Self.attempts)
-        let call = UnaryCall(
-            method, request, fields: fields, plan: plan, deadline: deadline ?? .distantFuture, engine: engine)
+        let call = prepare(method, request, fields: fields, isRepeatable: isRepeatable, deadline: deadline)
         call.start(completion)
         return ForwardedCall(call: call)
+    }
+
+    func prepare(
+        _ method: EtcdMethod, _ request: [UInt8], fields: [(String, String)], isRepeatable: Bool, deadline: NIODeadline?
+    ) -> Call {
+        let plan = RetryPlan(
+            isRepeatable: isRepeatable, canRenewToken: false,
+            requiresLeader: fields.contains { $0 == leaderRequirement[0] }, attempts: Self.attempts)
+        return Call(method, request, fields: fields, plan: plan, deadline: deadline ?? .distantFuture, engine: engine)
     }
 }
 
 /// A call that is under way.
 package struct ForwardedCall {
-    let call: UnaryCall
+    let call: Call
 
     /// Whoever asked has given up.
     package func cancel() { call.cancel() }

@@ -1,27 +1,39 @@
+internal import EtcdMessages
 internal import Logging
 internal import NIOCore
 
-/// Carries out what ``LeaseSession`` decides: all leases of a client are renewed on one stream. Belongs to the engine's event
-/// loop.
-final class LeaseHub: LastingStreamUser, @unchecked Sendable {
+/// Carries out what ``LeaseSession`` decides: all leases of a client are renewed on one stream. Belongs to the engine's owner.
+final class LeaseHub: LastingStreamUser {
+    /// How long a lease of unknown length is believed in before its first renewal, as in etcd's client.
+    private static let firstRenewalSeconds = 5
+    /// Timers are set no further ahead, however long a lease is.
+    private static let longestSleep = 3_600.0
+
     private unowned let engine: Engine
     private lazy var stream = LastingStream(.leaseKeepAlive, engine: engine, user: self)
     private var session = LeaseSession()
     private var feeds: [LeaseID: [Feed<Int>]] = [:]
-    private var timer: Scheduled<Void>?
+    private var timer: (time: Double, work: ScheduledWork)?
     private var isClosed = false
 
     init(engine: Engine) {
         self.engine = engine
     }
 
-    private var now: Double { Double(NIODeadline.now().uptimeNanoseconds) / 1e9 }
+    private var now: Double { Self.seconds(engine.surroundings.now) }
+
+    private static func seconds(_ time: NIODeadline) -> Double { Double(time.uptimeNanoseconds) / 1e9 }
 
     /// Renews `lease` until all its feeds are removed. They get the seconds after each renewal.
-    func add(_ lease: LeaseID, seconds: Int?, to feed: Feed<Int>) {
+    /// - Parameters:
+    ///   - seconds: how long it lasts, if that is known.
+    ///   - start: from when, if not from now.
+    func add(_ lease: LeaseID, seconds: Int?, from start: NIODeadline? = nil, to feed: Feed<Int>) {
         guard !isClosed else { return feed.finish(.failure(EtcdError.closed)) }
         feeds[lease, default: []].append(feed)
-        perform(session.add(lease, seconds: seconds, now: now))
+        let now = now
+        let end = (start.map(Self.seconds) ?? now) + Double(seconds ?? Self.firstRenewalSeconds)
+        perform(session.add(lease, end: end, now: now))
         stream.open()
     }
 
@@ -32,14 +44,22 @@ final class LeaseHub: LastingStreamUser, @unchecked Sendable {
         guard feeds[lease]?.isEmpty == true else { return }
         feeds[lease] = nil
         session.remove(lease)
-        if session.isEmpty { stream.end(reopening: false) }
+        perform([])
+    }
+
+    /// The client has revoked `lease`, so that nobody has to wait for the next renewal to learn of it.
+    func revoked(_ lease: LeaseID) {
+        session.remove(lease)
+        perform([.ended(lease)])
     }
 
     func close() {
         isClosed = true
-        timer?.cancel()
+        timer.take()?.work.cancel()
         stream.close()
-        for feed in feeds.values.joined() { feed.finish(.failure(EtcdError.closed)) }
+        for (_, all) in feeds.sorted(by: { $0.key.rawValue < $1.key.rawValue }) {
+            for feed in all { feed.finish(.failure(EtcdError.closed)) }
+        }
         feeds = [:]
     }
 
@@ -55,34 +75,41 @@ final class LeaseHub: LastingStreamUser, @unchecked Sendable {
                 }
             }
         }
+        if session.isEmpty { stream.drop() }
         stream.flush()
         scheduleTick()
     }
 
     private func scheduleTick() {
-        timer?.cancel()
-        timer = nil
-        guard !isClosed, let next = session.nextTick, next < .infinity else { return }
-        let delay = max(next - now, 0)
-        timer = engine.loop.scheduleTask(in: .milliseconds(Int64(delay * 1000) + 1)) { [weak self] in
-            guard let self else { return }
+        guard !isClosed, let next = session.nextTick, next < timer?.time ?? .infinity else { return }
+        timer?.work.cancel()
+        let delay = min(max(next - now, 0), Self.longestSleep)
+        let work = engine.after(.microseconds(Int64(delay * 1e6) + 1)) { [self] in
+            timer = nil
             perform(session.tick(now))
         }
+        timer = (next, work)
     }
 
     // MARK: The stream
 
     var needsStream: Bool { !session.isEmpty }
+    var patience: TimeAmount? { session.patience.map { .microseconds(Int64($0 * 1e6)) } }
     func opened() { perform(session.opened(now)) }
     func lost() { session.lost() }
-    // A lease lasts for its time, whatever the servers say until then.
-    func refused(_ error: any Error) {}
+    func failed(_ error: EtcdMessages.EtcdError) { if error.is(.permissionDenied) { session.refused() } }
+
+    /// A lease lasts for its time, whatever the servers say until then.
+    func refused(_ error: any Error) {
+        engine.configuration.logger.warning("leases cannot be renewed", metadata: ["reason": "\(error)"])
+    }
 
     func received(_ message: [UInt8]) {
         do {
             perform(try session.received(message, now: now))
         } catch {
-            engine.configuration.logger.warning("a renewal's answer makes no sense", metadata: ["reason": "\(error)"])
+            refused(error)
+            stream.replace()
         }
     }
 }

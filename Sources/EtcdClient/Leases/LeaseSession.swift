@@ -1,8 +1,9 @@
-internal import EtcdMessages
 internal import EtcdWireFormat
 
 /// Which leases a client keeps alive, and when each must be renewed. Times are in seconds since any moment. Says what to do and
 /// does nothing itself.
+///
+/// A lease is counted from when its renewal was sent, so that the client never believes in one that the cluster has ended.
 struct LeaseSession {
     /// What is to be done.
     enum Action: Equatable {
@@ -14,36 +15,44 @@ struct LeaseSession {
         case ended(LeaseID)
     }
 
-    /// How long an unanswered renewal waits before it is sent again, in seconds.
-    static let patience = 1.0
+    /// Times are rounded down to this, so that many leases are looked at together.
+    static let step = 0.0625
+    /// How long a member may take for a renewal before the next one is asked, unless leases are short.
+    private static let longestPatience = 1.0
 
     private struct Entry {
-        /// What the lease was granted, or last renewed to, in seconds.
-        var seconds: Double
         /// When it ends unless it is renewed.
         var end: Double
         /// When it is to be renewed next.
         var renewal: Double
-        /// When the first renewal was sent that has no answer yet: a lease lasts from then on at least.
-        var asked: Double?
+        /// Whether a member has ended the stream at its renewal. It then goes last, so that it cannot starve the others.
+        var isRefused = false
     }
 
     private var entries: [LeaseID: Entry] = [:]
+    /// The renewals on the stream that have no answer, one of each lease at most: when, and as the how-manieth, they were sent.
+    private var asked: [LeaseID: (time: Double, order: Int)] = [:]
+    private var sent = 0
+    /// The first lease that the last stream left unanswered.
+    private var stuck: LeaseID?
+    private var shortest = Double.infinity
     private var isOpen = false
+    /// No tick is due before this.
+    private(set) var nextTick: Double?
 
     /// Whether there is any lease to renew.
     var isEmpty: Bool { entries.isEmpty }
-    /// When ``tick(_:)`` is due next.
-    var nextTick: Double? {
-        entries.values.lazy.map { min($0.end, isOpen ? $0.renewal : $0.end) }.min()
-    }
+    /// How long the member may be silent, if a renewal is under way. It leaves time for two other members.
+    var patience: Double? { asked.isEmpty ? nil : min(Self.longestPatience, shortest / 6) }
 
-    /// Renews `lease` from now on, which lasts `seconds` if that is known.
-    mutating func add(_ lease: LeaseID, seconds: Int?, now: Double) -> [Action] {
+    /// Renews `lease` from now on. It counts as lost at `end` unless a member has renewed it by then.
+    mutating func add(_ lease: LeaseID, end: Double, now: Double) -> [Action] {
         guard entries[lease] == nil else { return [] }
-        let time = seconds.map(Double.init)
-        entries[lease] = Entry(seconds: time ?? .infinity, end: now + (time ?? .infinity), renewal: now, asked: nil)
-        return tick(now)
+        if entries.isEmpty { shortest = .infinity }
+        shortest = min(shortest, max(end - now, 1))
+        entries[lease] = Entry(end: Self.rounded(end), renewal: now)
+        plan(Self.rounded(end))
+        return isOpen && asked[lease] == nil ? [ask(lease, now)] : []
     }
 
     /// Renews `lease` no more.
@@ -52,56 +61,64 @@ struct LeaseSession {
     /// A new stream is there.
     mutating func opened(_ now: Double) -> [Action] {
         isOpen = true
-        // What the last stream did not answer is asked again.
-        for lease in entries.keys where entries[lease]?.asked != nil { entries[lease]?.renewal = now }
         return tick(now)
     }
 
     /// The stream is gone.
-    mutating func lost() { isOpen = false }
+    mutating func lost() {
+        isOpen = false
+        stuck = asked.min { $0.value.order < $1.value.order }?.key
+        asked = [:]
+    }
+
+    /// The last stream was ended by a refusal. Members renew in order, so it was meant for the first lease without an answer.
+    mutating func refused() { if let stuck { entries[stuck]?.isRefused = true } }
 
     /// Time has passed.
     mutating func tick(_ now: Double) -> [Action] {
-        var actions: [Action] = []
-        for (lease, entry) in entries.sorted(by: { $0.value.renewal < $1.value.renewal }) {
-            if entry.end <= now {
-                entries[lease] = nil
-                actions.append(.ended(lease))
-            } else if isOpen, entry.renewal <= now {
-                entries[lease]?.asked = entry.asked ?? now
-                entries[lease]?.renewal = now + Self.patience
-                var request = WireWriter()
-                request.int64(1, lease.rawValue)
-                actions.append(.send(request.bytes))
-            }
+        nextTick = nil
+        var due: [(lease: LeaseID, entry: Entry)] = []
+        for (lease, entry) in entries {
+            let canAsk = isOpen && asked[lease] == nil
+            if entry.end <= now || (canAsk && entry.renewal <= now) { due.append((lease, entry)) }
+            if entry.end > now { plan(canAsk && entry.renewal > now ? min(entry.renewal, entry.end) : entry.end) }
         }
-        return actions
+        due.sort {
+            ($0.entry.isRefused ? 1 : 0, $0.entry.end, $0.lease.rawValue)
+                < ($1.entry.isRefused ? 1 : 0, $1.entry.end, $1.lease.rawValue)
+        }
+        return due.map { $0.entry.end <= now ? end($0.lease) : ask($0.lease, now) }
+    }
+
+    private static func rounded(_ time: Double) -> Double { (time / step).rounded(.down) * step }
+
+    private mutating func plan(_ time: Double) { nextTick = min(nextTick ?? time, time) }
+
+    private mutating func end(_ lease: LeaseID) -> Action {
+        entries[lease] = nil
+        return .ended(lease)
+    }
+
+    private mutating func ask(_ lease: LeaseID, _ now: Double) -> Action {
+        sent += 1
+        asked[lease] = (now, sent)
+        var request = WireWriter()
+        request.int64(1, lease.rawValue)
+        return .send(request.bytes)
     }
 
     /// The server sent `message`.
     mutating func received(_ message: [UInt8], now: Double) throws -> [Action] {
-        var number: Int64 = 0
-        var seconds: Int64 = 0
-        try message.withUnsafeBytes { bytes in
-            var reader = WireReader(bytes)
-            while let tag = try reader.next() {
-                switch tag.field {
-                case 2: number = try reader.int64(tag)
-                case 3: seconds = try reader.int64(tag)
-                default: try reader.skip(tag)
-                }
-            }
-        }
-        let lease = LeaseID(rawValue: number)
-        guard let entry = entries[lease] else { return [] }
-        guard seconds > 0 else {
-            entries[lease] = nil
-            return [.ended(lease)]
-        }
-        let asked = entry.asked ?? now
-        let time = Double(seconds)
+        let renewed = try message.read(Lease.init(decoding:))
+        let (lease, seconds) = (renewed.id, Int(renewed.duration.components.seconds))
+        guard let time = asked.removeValue(forKey: lease)?.time, entries[lease] != nil else { return [] }
+        guard seconds > 0 else { return [end(lease)] }
+        let life = Double(seconds)
+        shortest = min(shortest, life)
         // A third of the time leaves two more attempts.
-        entries[lease] = Entry(seconds: time, end: asked + time, renewal: max(now, asked + time / 3), asked: nil)
-        return [.renewed(lease, seconds: Int(seconds))]
+        let entry = Entry(end: Self.rounded(time + life), renewal: Self.rounded(max(now + Self.step, time + life / 3)))
+        entries[lease] = entry
+        plan(min(entry.renewal, entry.end))
+        return [.renewed(lease, seconds: seconds)]
     }
 }

@@ -32,6 +32,10 @@ public struct EtcdError: Error, Hashable, Sendable, CustomStringConvertible {
     public var code: Code
     /// What went wrong, in etcd's words.
     public var message: String
+    /// Whether the request may have been carried out, or may still be. If not, it is safe to make it again.
+    ///
+    /// It takes no part in comparisons of errors.
+    public internal(set) var mayHaveHappened = false
 
     /// An error with `code` and `message`.
     public init(_ code: Code, _ message: String) {
@@ -44,6 +48,13 @@ public struct EtcdError: Error, Hashable, Sendable, CustomStringConvertible {
     }
 
     public var description: String { message }
+
+    public static func == (one: Self, other: Self) -> Bool { one.code == other.code && one.message == other.message }
+
+    public func hash(into hasher: inout Hasher) {
+        hasher.combine(code)
+        hasher.combine(message)
+    }
 
     /// Whether two errors have the same text. The codes of a few differ between etcd's versions.
     public static func ~= (pattern: EtcdError, error: any Error) -> Bool {
@@ -90,15 +101,15 @@ extension EtcdError {
     public static let roleNotFound = EtcdError(EtcdMessages.EtcdError.roleNotFound)
     /// No member has this number.
     public static let memberNotFound = EtcdError(EtcdMessages.EtcdError.memberNotFound)
-    /// The answer did not come within the client's time-out. A write may still be carried out.
+    /// The answer did not come within the client's timeout. A write may still be carried out.
     public static let deadlineExceeded = EtcdError(.deadlineExceeded, "context deadline exceeded")
 
-    /// No member has seen the request, for this reason.
+    /// No member could be had for the request, for this reason.
     static func unreached(_ reason: String) -> EtcdError { EtcdError(.unavailable, "\(unreachedText) (\(reason))") }
 
     private static let unreachedText = "no endpoint took the request in time"
 
-    /// Why no member has seen the request; nil if one may have.
+    /// Why no member could be had for the request, if that is what the error says.
     package var reasonOfSilence: String? {
         guard code == .unavailable, message.hasPrefix(Self.unreachedText) else { return nil }
         return String(message.dropFirst(Self.unreachedText.count + 2).dropLast())

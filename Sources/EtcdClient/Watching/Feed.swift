@@ -1,13 +1,13 @@
 internal import Synchronization
 
-/// Hands elements from the event loop to one consumer.
+/// Hands elements from the event loop to consumers. Each element goes to one of them.
 final class Feed<Element: Sendable>: Sendable {
     private struct State {
         var elements: [(element: Element, cost: Int)] = []
         /// The first element that has not been taken.
         var first = 0
         var cost = 0
-        var waiter: UnsafeContinuation<Element?, any Error>?
+        var waiters: [UnsafeContinuation<Element?, any Error>] = []
         var end: Result<Void, any Error>?
         /// Called once, when the consumer has taken most of what was kept for it.
         var relief: (@Sendable () -> Void)?
@@ -35,10 +35,7 @@ final class Feed<Element: Sendable>: Sendable {
     func push(_ element: Element, cost: Int = 1, relief: (@Sendable () -> Void)? = nil) -> Bool {
         let (waiter, isOverfull) = state.withLock { state -> (UnsafeContinuation<Element?, any Error>?, Bool) in
             guard state.end == nil else { return (nil, false) }
-            if let waiter = state.waiter {
-                state.waiter = nil
-                return (waiter, false)
-            }
+            if !state.waiters.isEmpty { return (state.waiters.removeFirst(), false) }
             state.elements.append((element, cost))
             state.cost += cost
             guard state.cost >= limit, let relief else { return (nil, false) }
@@ -51,13 +48,14 @@ final class Feed<Element: Sendable>: Sendable {
 
     /// Ends the feed after what it holds.
     func finish(_ result: Result<Void, any Error> = .success(())) {
-        let waiter = state.withLock { state -> UnsafeContinuation<Element?, any Error>? in
-            guard state.end == nil else { return nil }
+        let waiters = state.withLock { state -> [UnsafeContinuation<Element?, any Error>] in
+            guard state.end == nil else { return [] }
             state.end = result
-            defer { state.waiter = nil }
-            return state.waiter
+            state.relief = nil
+            defer { state.waiters = [] }
+            return state.waiters
         }
-        waiter?.resume(with: result.map { nil })
+        for waiter in waiters { waiter.resume(with: result.map { nil }) }
     }
 
     /// The next element, or nil at the end.
@@ -78,7 +76,7 @@ final class Feed<Element: Sendable>: Sendable {
     ) -> (Result<Element?, any Error>?, (@Sendable () -> Void)?) {
         guard state.first < state.elements.count else {
             if let end = state.end { return (end.map { nil }, nil) }
-            state.waiter = waiter
+            state.waiters.append(waiter)
             return (nil, nil)
         }
         let (element, cost) = state.elements[state.first]

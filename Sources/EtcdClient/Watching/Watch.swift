@@ -1,8 +1,8 @@
 extension Etcd {
     /// The changes of some keys, as they happen: ``Etcd/watch(_:from:previous:leavingOut:)-(Etcd.KeyRange,_,_,_)`` begins it.
     ///
-    /// The watch outlives lost connections and members: it goes on with the next event, and none comes twice. It ends when the
-    /// value and all its iterators are gone, or the task that waits for an event is cancelled.
+    /// The watch outlives lost connections and members: it goes on with the next event, and none comes twice. It throws
+    /// when a member refuses to go on with it, for want of a permission, say. It ends when the value and all its iterators are gone, or the task that waits for an event is cancelled.
     public struct Watch: AsyncSequence, Sendable {
         public typealias Element = WatchEvent
 
@@ -86,11 +86,9 @@ final class WatchSubscription: Sendable {
         let engine = owner.engine
         let feed = Feed<WatchBatch>(limit: engine.configuration.watchBufferBytes)
         let id = await withUnsafeContinuation { continuation in
-            engine.post(.run { continuation.resume(returning: engine.watches.add(subject, to: feed)) })
+            engine.post(.run { continuation.resume(returning: engine.watches.add(subject, to: feed, within: limit)) })
         }
         let subscription = WatchSubscription(owner: owner, feed: feed, id: id)
-        let deadline = limit.map { engine.loop.scheduleTask(in: .init($0)) { engine.watches.giveUp(id) } }
-        defer { deadline?.cancel() }
         return (subscription, try await feed.next()?.revision ?? 0)
     }
 }

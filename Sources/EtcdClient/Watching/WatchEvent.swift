@@ -82,6 +82,8 @@ extension Etcd {
     public struct WatchCompactedError: Error, Hashable, Sendable, CustomStringConvertible {
         /// The oldest revision that can still be watched from.
         public var revision: Int
+        /// Whether the cluster was restored from a backup, to before what the watch has seen. What it has seen may be undone.
+        public internal(set) var wasRestored = false
         /// Who said so.
         public internal(set) var header = ResponseHeader()
 
@@ -95,7 +97,9 @@ extension Etcd {
         public func hash(into hasher: inout Hasher) { hasher.combine(revision) }
 
         public var description: String {
-            "the events to come next were compacted: read the keys again, then watch from that revision on (the oldest one "
+            if wasRestored { return "the cluster was restored: read the keys again, then watch from that revision on" }
+            return
+                "the events to come next were compacted: read the keys again, then watch from that revision on (the oldest one "
                 + "is \(revision))"
         }
     }

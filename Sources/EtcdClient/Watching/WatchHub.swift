@@ -1,5 +1,7 @@
 internal import EtcdMessages
+internal import EtcdWireFormat
 internal import Logging
+internal import NIOCore
 
 /// Gets what a watch brings.
 protocol WatchReceiver: AnyObject {
@@ -11,13 +13,23 @@ protocol WatchReceiver: AnyObject {
 
 extension Feed: WatchReceiver where Element == WatchBatch {}
 
-/// Carries out what ``WatchSession`` decides: all watches of a client share one stream. Belongs to the engine's event loop.
+/// Carries out what ``WatchSession`` decides: all watches of a client share one stream. Belongs to the engine's owner.
 final class WatchHub: LastingStreamUser {
+    /// A member creates a watch from what it has in memory, or after an election.
+    private static let creationPatience = TimeAmount.seconds(2)
+    /// How long the question after the cluster's revision may take before the watches move.
+    private static let verificationPatience = Duration.seconds(5)
+
     private unowned let engine: Engine
     private let fields: [(String, String)]?
     private lazy var stream = LastingStream(.watch, fields: fields, engine: engine, user: self)
-    private var session = WatchSession()
+    private var session: WatchSession
     private var feeds: [Int: any WatchReceiver] = [:]
+    /// The timeouts of the watches that no member has accepted yet.
+    private var deadlines: [Int: ScheduledWork] = [:]
+    /// The question whether the cluster was restored, while it is under way.
+    private var verification: Call?
+    private var lastFailure: EtcdMessages.EtcdError?
     private var nextID = 0
     private var isClosed = false
     /// Gets the revision that all watches have reached, instead of each of them.
@@ -29,10 +41,12 @@ final class WatchHub: LastingStreamUser {
     init(fields: [(String, String)]? = nil, engine: Engine) {
         self.fields = fields
         self.engine = engine
+        session = WatchSession(canRenewToken: engine.configuration.canRenewToken)
     }
 
-    /// Adds a watch. The first batch in `feed` says from which revision on it sees everything.
-    func add(_ subject: WatchSession.Subject, to feed: any WatchReceiver) -> Int {
+    /// Adds a watch, which a member has to accept within `limit`. The first batch in `feed` says from which revision on it sees
+    /// everything.
+    func add(_ subject: WatchSession.Subject, to feed: any WatchReceiver, within limit: Duration? = nil) -> Int {
         let id = nextID
         nextID += 1
         guard !isClosed else {
@@ -40,60 +54,60 @@ final class WatchHub: LastingStreamUser {
             return id
         }
         feeds[id] = feed
+        if let limit {
+            deadlines[id] = engine.after(TimeAmount(limit)) { [self] in
+                let reason = engine.obstacles ?? lastFailure?.message ?? "no endpoint answered"
+                remove(id, .failure(EtcdError.unreached(reason)))
+            }
+        }
         perform(session.add(id, subject))
         stream.open()
         return id
     }
 
-    func remove(_ id: Int) {
-        feeds[id]?.finish(.success(()))
-        feeds[id] = nil
+    func remove(_ id: Int, _ result: Result<Void, any Error> = .success(())) {
+        end(id, result)
         perform(session.remove(id))
-        // Without a watch, the stream would only keep the member busy.
-        if session.isEmpty { stream.end(reopening: false) }
     }
 
-    /// Ends the watch `id` if no member has accepted it yet.
-    func giveUp(_ id: Int) {
-        perform(session.refuseNew(EtcdError(.unavailable, "no endpoint accepted the watch in time"), only: id))
+    private func end(_ id: Int, _ result: Result<Void, any Error>) {
+        deadlines.removeValue(forKey: id)?.cancel()
+        feeds.removeValue(forKey: id)?.finish(result)
     }
 
     /// Asks the server how far all watches are.
-    func requestProgress() { perform([.send(WatchSession.progressRequest)]) }
+    func requestProgress() { perform(session.requestProgress()) }
 
     func close() {
         isClosed = true
-        stream.end(reopening: false)
         stream.close()
-        let feeds = feeds.values
-        self.feeds = [:]
-        for feed in feeds { feed.finish(.failure(EtcdError.closed)) }
+        for id in feeds.keys.sorted() { end(id, .failure(EtcdError.closed)) }
     }
 
     private func perform(_ actions: [WatchSession.Action]) {
+        // Requests first: receivers may call back, and the session's next requests must follow these.
+        for case .send(let request) in actions { stream.send(request) }
         for action in actions {
             switch action {
-            case .send(let request): stream.send(request)
+            case .send: break
             case .created(let id, let revision):
+                deadlines.removeValue(forKey: id)?.cancel()
+                lastFailure = nil
                 _ = feeds[id]?.push(WatchBatch(events: [], revision: revision), cost: 1, relief: nil)
             case .deliver(let id, let batch, let cost): deliver(batch, to: id, cost: cost)
             case .reached(let header, let ids):
                 if let progressed {
                     progressed(header)
                 } else {
-                    for id in ids { deliver(WatchBatch(of: header), to: id, cost: 0) }
+                    for id in ids { deliver(WatchBatch(of: header), to: id, cost: WatchSession.progressCost) }
                 }
-            case .end(let id, let error):
-                feeds[id]?.finish(.failure(error))
-                feeds[id] = nil
-            case .reopen(let isRenewingToken):
-                if isRenewingToken {
-                    engine.renewToken()
-                    streamFailed?(EtcdError(EtcdMessages.EtcdError.invalidAuthToken))
-                }
-                stream.end(reopening: true)
+            case .end(let id, let error): end(id, .failure(error))
+            case .reopen(let isRenewingToken): stream.replace(renewingToken: isRenewingToken)
+            case .verify(let key): verify(key)
             }
         }
+        // Without a watch, the stream would only keep the member busy.
+        if session.isEmpty { stream.drop() }
         stream.flush()
     }
 
@@ -110,20 +124,52 @@ final class WatchHub: LastingStreamUser {
         stream.open()
     }
 
+    /// Asks the quorum for its revision, by a key that the user may read.
+    private func verify(_ key: Bytes) {
+        guard verification == nil else { return }
+        var read = RangeRequest(key: key.array, rangeEnd: [])
+        read.countOnly = true
+        var request = WireWriter()
+        read.encode(into: &request)
+        let call = Call(
+            .range, request.bytes, fields: fields ?? [],
+            plan: RetryPlan(isRepeatable: true, canRenewToken: engine.configuration.canRenewToken),
+            deadline: engine.deadline(Self.verificationPatience), engine: engine)
+        verification = call
+        call.start { [self] result in
+            guard verification.take() != nil else { return }
+            let listing = try? result.get().read { bytes throws(WireError) in
+                try Listing(decoding: bytes, in: Namespace())
+            }
+            guard let listing else { return stream.replace() }
+            perform(session.verified(listing.header))
+        }
+        engine.flush()
+    }
+
     // MARK: The stream
 
     var needsStream: Bool { session.needsStream }
+    var patience: TimeAmount? { session.awaitsAnswer ? Self.creationPatience : nil }
     func opened() { perform(session.opened()) }
-    func lost() { session.lost() }
-    func failed(_ error: EtcdMessages.EtcdError) { streamFailed?(EtcdError(error)) }
-    func refused(_ error: any Error) { perform(session.refuseNew(error)) }
+    func refused(_ error: any Error) { perform(session.refuse(error)) }
+
+    func lost() {
+        verification.take()?.cancel()
+        session.lost()
+    }
+
+    func failed(_ error: EtcdMessages.EtcdError) {
+        lastFailure = error
+        streamFailed?(EtcdError(error))
+    }
 
     func received(_ message: [UInt8]) {
         do {
             perform(try session.received(message))
         } catch {
-            engine.configuration.logger.warning("a watch's answer makes no sense", metadata: ["reason": "\(error)"])
-            stream.end(reopening: true)
+            perform(session.refuse(EtcdError(.internal, "a watch's response makes no sense: \(error)")))
+            stream.replace()
         }
     }
 }

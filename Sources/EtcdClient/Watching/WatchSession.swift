@@ -1,11 +1,12 @@
 internal import EtcdMessages
 internal import EtcdWireFormat
+internal import NIOCore
 
 /// Which watches a client has, and where each of them goes on when the stream that they share was lost. Says what to do and
 /// does nothing itself.
 ///
-/// A watch is created with a number of the client's choice: the position of its request on the stream, which is also the
-/// number that servers choose which ignore the client's. So creations need not wait for each other.
+/// etcd's proxy numbers watches by itself and answers in any order, so only one creation may be under way. A server that has shown
+/// that it keeps the client's numbers gets many at once.
 struct WatchSession {
     /// What a watch is about.
     struct Subject: Sendable {
@@ -32,197 +33,306 @@ struct WatchSession {
         case end(Int, any Error)
         /// Open another stream; the token may have to be renewed first.
         case reopen(renewingToken: Bool)
+        /// The member is behind what a watch has seen. Read this key linearizably, and tell ``verified(_:)``.
+        case verify(key: Bytes)
     }
 
     private struct Entry {
         var subject: Subject
         /// The next revision that the watch has not seen; 0 until it is known.
         var next: Int64
-        /// Its number on the stream.
-        var number: Int64?
+        /// The newest revision that it knows to exist, now and when the stream began, and the cluster that said so.
+        var seen: Int64 = 0
+        var seenBefore: Int64 = 0
+        var cluster: UInt64 = 0
+        var place = Place.absent
         /// Whether the consumer has as much as it can keep.
         var isParked = false
         /// Whether the watch has been created once.
         var isKnown = false
+        /// Whether the token is newer than the last refusal for want of a permission.
+        var hasNewToken = false
         /// Events of a revision whose last ones are still to come.
         var pieces: [WatchEvent] = []
         var piecesCost = 0
+
+        mutating func reach(_ revision: Int64) {
+            next = max(next, min(revision, .max - 1) + 1)
+            seen = max(seen, revision)
+        }
+
+        mutating func leaveStream() { (place, pieces, piecesCost) = (.absent, [], 0) }
     }
 
+    /// Where a watch is on the stream.
+    private enum Place: Equatable {
+        case absent
+        case queued
+        /// Under the number of the client's choice.
+        case asked(Int64)
+        /// Under the server's.
+        case created(Int64)
+    }
+
+    /// What is known of the present stream.
+    private struct Stream {
+        var queue = CircularBuffer<Int>()
+        var asked: [Int64: Int] = [:]
+        var created: [Int64: Int] = [:]
+        /// A server that numbers by itself begins with 0, and so stays below these.
+        var nextNumber: Int64 = 100
+        var keepsNumbers = false
+        var isVerified = false
+    }
+
+    /// How many creations may be under way: enough to fill a fast link.
+    private static let creationsAtOnce = 256
+    /// The memory of a batch without events.
+    static let progressCost = 64
+
+    private let canRenewToken: Bool
     private var entries: [Int: Entry] = [:]
-    /// The watches by their numbers on the stream.
-    private var numbers: [Int?] = []
-    private var isOpen = false
+    private var parkedCount = 0
+    private var stream: Stream?
+    /// Whether creations go one by one until the queue is empty, so that a refusal without a number finds its watch.
+    private var isCareful = false
+    /// Whether the stream ends because the session has asked for another.
+    private var isReopening = false
+    /// How many tokens have been refused since one was taken.
+    private var refusedTokens = 0
+    private var progress = (isWanted: false, isAsked: false)
+
+    init(canRenewToken: Bool) { self.canRenewToken = canRenewToken }
 
     /// Whether there is any watch that needs a stream.
-    var needsStream: Bool { entries.values.contains { !$0.isParked } }
+    var needsStream: Bool { entries.count > parkedCount }
     /// Whether there is any watch.
     var isEmpty: Bool { entries.isEmpty }
+    /// Whether a creation is under way.
+    var awaitsAnswer: Bool { stream?.asked.isEmpty == false }
 
     // MARK: The client's side
 
     /// Adds the watch `id`.
     mutating func add(_ id: Int, _ subject: Subject) -> [Action] {
         entries[id] = Entry(subject: subject, next: subject.start)
-        return isOpen ? create(id) : []
+        enqueue(id)
+        return requests()
     }
 
     /// Ends the watch `id`.
     mutating func remove(_ id: Int) -> [Action] {
         guard let entry = entries.removeValue(forKey: id) else { return [] }
+        if entry.isParked { parkedCount -= 1 }
         return cancel(entry)
     }
 
     /// The consumer of `id` cannot keep more: the watch rests.
     mutating func park(_ id: Int) -> [Action] {
-        guard var entry = entries[id], !entry.isParked else { return [] }
-        let actions = cancel(entry)
-        entry.isParked = true
-        entry.number = nil
-        entry.pieces = []
-        entries[id] = entry
-        return actions
+        guard let entry = entries[id], !entry.isParked else { return [] }
+        entries[id]?.isParked = true
+        entries[id]?.leaveStream()
+        parkedCount += 1
+        return cancel(entry)
     }
 
     /// The consumer of `id` has room again: the watch goes on where it was.
     mutating func unpark(_ id: Int) -> [Action] {
         guard entries[id]?.isParked == true else { return [] }
         entries[id]?.isParked = false
-        return isOpen ? create(id) : []
+        parkedCount -= 1
+        enqueue(id)
+        return requests()
     }
 
-    /// Ends the watches that no server has accepted yet, or `id` if it is one of them.
-    mutating func refuseNew(_ error: any Error, only id: Int? = nil) -> [Action] {
-        let new = entries.filter { !$0.value.isKnown && (id == nil || $0.key == id) }
-        return new.keys.sorted().flatMap { remove($0) + [.end($0, error)] }
+    /// Ends all watches that need a stream, since none can be had.
+    mutating func refuse(_ error: any Error) -> [Action] { end(error) { !$0.isParked } }
+
+    /// Asks how far all watches are, as soon as they are all there, and again on the next stream if this one does not say.
+    mutating func requestProgress() -> [Action] {
+        progress = (true, false)
+        return requests()
     }
 
-    /// The request by which the server says how far all watches are.
-    static let progressRequest: [UInt8] = {
-        var writer = WireWriter()
-        writer.alwaysBytes(3, [])
-        return writer.bytes
-    }()
-
-    private mutating func create(_ id: Int) -> [Action] {
-        guard var entry = entries[id] else { return [] }
-        let number = Int64(numbers.count)
-        numbers.append(id)
-        entry.number = number
-        entries[id] = entry
-        let subject = entry.subject
-        var request = WireWriter()
-        request.bytes(1, subject.keys.start.array)
-        request.bytes(2, subject.keys.end.array)
-        request.int64(3, entry.next)
-        // So that a watch that sees nothing for long does not go back to a revision that is compacted by then.
-        request.bool(4, true)
-        if subject.leavesOutPuts { request.alwaysVarint(5, 0) }
-        if subject.leavesOutDeletions { request.alwaysVarint(5, 1) }
-        request.bool(6, subject.wantsPrevious)
-        request.int64(7, number)
-        request.bool(8, true)
-        var message = WireWriter()
-        message.alwaysBytes(1, request.bytes)
-        return [.send(message.bytes)]
+    private mutating func end(_ error: any Error, where isMeant: (Entry) -> Bool) -> [Action] {
+        entries.filter { isMeant($0.value) }.keys.sorted().flatMap { remove($0) + [.end($0, error)] }
     }
 
+    private mutating func enqueue(_ id: Int) {
+        guard stream != nil else { return }
+        entries[id]?.place = .queued
+        stream?.queue.append(id)
+    }
+
+    /// The requests whose turn has come.
+    private mutating func requests() -> [Action] {
+        guard var open = stream.take() else { return [] }
+        defer { stream = open }
+        var actions: [Action] = []
+        let limit = open.keepsNumbers && !isCareful ? Self.creationsAtOnce : 1
+        while open.asked.count < limit, let id = open.queue.popFirst() {
+            guard let entry = entries[id], entry.place == .queued else { continue }
+            entries[id]?.place = .asked(open.nextNumber)
+            open.asked[open.nextNumber] = id
+            actions.append(.send(WatchRequest.creation(entry.subject, from: entry.next, number: open.nextNumber)))
+            open.nextNumber += 1
+        }
+        guard open.asked.isEmpty else { return actions }
+        isCareful = false
+        if progress.isWanted, !progress.isAsked {
+            progress.isAsked = true
+            actions.append(.send(WatchRequest.progress))
+        }
+        return actions
+    }
+
+    /// A watch whose creation is under way is cancelled when its number is known.
     private mutating func cancel(_ entry: Entry) -> [Action] {
-        guard isOpen, let number = entry.number else { return [] }
-        numbers[Int(number)] = nil
-        var request = WireWriter()
-        request.int64(1, number)
-        var message = WireWriter()
-        message.alwaysBytes(2, request.bytes)
-        return [.send(message.bytes)]
+        guard case .created(let number) = entry.place else { return [] }
+        stream?.created[number] = nil
+        return [.send(WatchRequest.cancellation(number))]
     }
 
     // MARK: The stream
 
     /// A new stream is there: all watches are created on it.
     mutating func opened() -> [Action] {
-        isOpen = true
-        numbers = []
-        return entries.filter { !$0.value.isParked }.keys.sorted().flatMap { create($0) }
+        stream = Stream()
+        for (id, entry) in entries.sorted(by: { $0.key < $1.key }) {
+            entries[id]?.seenBefore = entry.seen
+            if !entry.isParked { enqueue(id) }
+        }
+        return requests()
     }
 
     /// The stream is gone.
     mutating func lost() {
-        isOpen = false
-        numbers = []
-        for id in entries.keys {
-            entries[id]?.number = nil
-            entries[id]?.pieces = []
-            entries[id]?.piecesCost = 0
+        stream = nil
+        progress.isAsked = false
+        for place in entries.values.indices {
+            entries.values[place].leaveStream()
+            // The token may expire before there is another stream.
+            if !isReopening { entries.values[place].hasNewToken = false }
         }
+        isReopening = false
+    }
+
+    private mutating func reopen(renewingToken: Bool) -> [Action] {
+        isReopening = true
+        return [.reopen(renewingToken: renewingToken)]
     }
 
     /// The server sent `message`.
     mutating func received(_ message: [UInt8]) throws -> [Action] {
-        var response = Response()
-        // The events are decoded last, when it is known whose they are.
-        var events: [Range<Int>] = []
-        return try message.withUnsafeBytes { bytes in
-            var reader = WireReader(bytes)
-            while let tag = try reader.next() {
-                switch tag.field {
-                case 1: response.header = try ResponseHeader(decoding: try reader.bytes(tag))
-                case 2: response.number = try reader.int64(tag)
-                case 3: response.isCreated = try reader.bool(tag)
-                case 4: response.isCanceled = try reader.bool(tag)
-                case 5: response.compactRevision = try reader.int64(tag)
-                case 6: response.reason = String(decoding: try reader.bytes(tag), as: UTF8.self)
-                case 7: response.isFragment = try reader.bool(tag)
-                case 11:
-                    let event = try reader.bytes(tag)
-                    events.append(reader.offset - event.count..<reader.offset)
-                default: try reader.skip(tag)
-                }
-            }
-            return try received(response, events, in: bytes)
+        try message.withUnsafeBytes { bytes in
+            let response = try WatchResponse(decoding: bytes)
+            if let id = stream?.created[response.number] { return try received(response, for: id, in: bytes) }
+            if response.isCreated || response.isCanceled { return answered(response) }
+            guard response.number < 0 else { return [] }
+            progress = (false, false)
+            // Older members may say so too early, so no watch goes on from there.
+            return [.reached(response.header, stream?.created.values.sorted() ?? [])]
         }
     }
 
-    private struct Response {
-        var header = ResponseHeader()
-        var revision: Int64 { Int64(header.revision) }
-        var number: Int64 = 0
-        var isCreated = false
-        var isCanceled = false
-        var compactRevision: Int64 = 0
-        var reason = ""
-        var isFragment = false
+    // MARK: Creations
+
+    /// Takes what may be the answer to a creation.
+    private mutating func answered(_ response: WatchResponse) -> [Action] {
+        var number = response.number
+        if stream?.asked[number] == nil {
+            let isUnnumbered = number < 0 || (response.isCreated && stream?.keepsNumbers == false)
+            guard isUnnumbered, let oldest = stream?.asked.keys.min() else { return [] }
+            number = oldest
+        }
+        guard let id = stream?.asked[number] else { return [] }
+        let isWanted = entries[id]?.place == .asked(number)
+        if response.isCanceled {
+            if let actions = retry(response, id) { return actions }
+            // A token is refused for all alike. For other refusals it has to be sure whose they are.
+            if number != response.number, stream?.asked.count != 1, response.knownReason?.isAboutToken != true {
+                isCareful = true
+                return reopen(renewingToken: false)
+            }
+            stream?.asked[number] = nil
+            return (isWanted ? remove(id) + [.end(id, response.failure)] : []) + requests()
+        }
+        stream?.asked[number] = nil
+        stream?.keepsNumbers = number == response.number
+        refusedTokens = 0
+        return (isWanted ? created(id, response) : [.send(WatchRequest.cancellation(response.number))]) + requests()
     }
+
+    private mutating func created(_ id: Int, _ response: WatchResponse) -> [Action] {
+        guard var entry = entries[id] else { return [] }
+        let isNew = !entry.isKnown
+        let cluster = response.header.clusterID
+        let isOtherCluster = entry.cluster != 0 && cluster != 0 && cluster != entry.cluster
+        let isBehind = response.revision < entry.seenBefore
+        stream?.created[response.number] = id
+        entry.place = .created(response.number)
+        entry.isKnown = true
+        entry.hasNewToken = false
+        if cluster != 0 { entry.cluster = cluster }
+        // etcd's proxy does not say where a watch begins that shares another's events.
+        if entry.next == 0, response.revision > 0 { entry.reach(response.revision) }
+        entry.seen = max(entry.seen, min(response.revision, entry.next - 1))
+        entries[id] = entry
+        if isNew { return [.created(id, revision: Int(max(entry.next - 1, 0)))] }
+        if isOtherCluster { return remove(id) + [.end(id, Self.restored(response.header))] }
+        return isBehind && stream?.isVerified == false ? [.verify(key: entry.subject.keys.start)] : []
+    }
+
+    /// The quorum is as far as `header` says, which was asked after the stream began. A watch that was further has seen a history
+    /// that is no more.
+    mutating func verified(_ header: ResponseHeader) -> [Action] {
+        stream?.isVerified = true
+        return end(Self.restored(header)) { $0.seenBefore > header.revision }
+    }
+
+    private static func restored(_ header: ResponseHeader) -> WatchCompactedError {
+        var error = WatchCompactedError(revision: max(header.revision, 1))
+        error.header = header
+        error.wasRestored = true
+        return error
+    }
+
+    /// What to do about a refusal that another stream may not meet; nil if it stands.
+    private mutating func retry(_ response: WatchResponse, _ id: Int) -> [Action]? {
+        guard let reason = response.knownReason else { return nil }
+        if reason.code == .unavailable { return reopen(renewingToken: false) }
+        if reason.isAboutToken, canRenewToken || reason.is(.authOldRevision), refusedTokens < RetryPlan.tokens {
+            refusedTokens += 1
+            return reopen(renewingToken: true)
+        }
+        if reason.isAboutToken { refusedTokens = 0 }
+        // This is also what etcd 3.4 says to a token that has expired.
+        guard reason.is(.permissionDenied), canRenewToken, entries[id]?.hasNewToken == false else { return nil }
+        for place in entries.values.indices { entries.values[place].hasNewToken = !entries.values[place].isParked }
+        return reopen(renewingToken: true)
+    }
+
+    // MARK: Watches that are there
 
     private mutating func received(
-        _ response: Response, _ events: [Range<Int>], in bytes: UnsafeRawBufferPointer
+        _ response: WatchResponse, for id: Int, in bytes: UnsafeRawBufferPointer
     ) throws(WireError) -> [Action] {
-        if response.number < 0 {
-            // A refused creation comes without a number. Servers answer in order, so it is the oldest one.
-            guard response.isCanceled else { return progress(response.header) }
-            let oldest = entries.filter { !$0.value.isKnown && $0.value.number != nil }
-                .min { $0.value.number ?? 0 < $1.value.number ?? 0 }
-            return oldest.map { canceled($0.key, response) } ?? []
+        guard var entry = entries[id] else { return [] }
+        if response.isCanceled {
+            if let actions = retry(response, id) { return actions }
+            stream?.created[response.number] = nil
+            entries[id] = nil
+            return [.end(id, response.failure)]
         }
-        guard response.number < numbers.count, let id = numbers[Int(response.number)], var entry = entries[id] else {
-            return []
-        }
-        if response.isCanceled { return canceled(id, response) }
-        if response.isCreated {
-            let isNew = !entry.isKnown
-            entry.isKnown = true
-            if entry.next == 0 { entry.next = response.revision + 1 }
+        guard !response.events.isEmpty else {
+            guard !response.isCreated, entry.pieces.isEmpty else { return [] }
+            entry.reach(response.revision)
             entries[id] = entry
-            return isNew ? [.created(id, revision: Int(entry.next - 1))] : []
-        }
-        guard !events.isEmpty else {
-            entry.next = max(entry.next, response.revision + 1)
-            entries[id] = entry
-            return [.deliver(id, WatchBatch(of: response.header), cost: 0)]
+            return [.deliver(id, WatchBatch(of: response.header), cost: Self.progressCost)]
         }
         var new: [WatchEvent] = []
-        new.reserveCapacity(events.count)
-        for range in events {
+        new.reserveCapacity(response.events.count)
+        for range in response.events {
             let event = try WatchEvent(
                 decoding: UnsafeRawBufferPointer(rebasing: bytes[range]), in: entry.subject.namespace)
             // A server may repeat what the last one had sent.
@@ -233,7 +343,7 @@ struct WatchSession {
 
     /// Hands on all events whose revision is whole.
     private mutating func deliver(
-        _ id: Int, _ entry: Entry, _ new: [WatchEvent], cost: Int, _ response: Response
+        _ id: Int, _ entry: Entry, _ new: [WatchEvent], cost: Int, _ response: WatchResponse
     ) -> [Action] {
         var entry = entry
         var whole = entry.pieces.isEmpty ? new : entry.pieces + new
@@ -250,31 +360,9 @@ struct WatchSession {
             entries[id] = entry
             return []
         }
-        entry.next = Int64(last) + 1
+        entry.reach(Int64(last))
         entries[id] = entry
         let batch = WatchBatch(events: whole, revision: last, header: response.header)
         return [.deliver(id, batch, cost: wholeCost)]
-    }
-
-    /// All watches of the stream are as far as `revision`.
-    private func progress(_ header: ResponseHeader) -> [Action] {
-        // Older members may say so too early, so no watch goes on from there.
-        [.reached(header, numbers.compactMap { $0 })]
-    }
-
-    private mutating func canceled(_ id: Int, _ response: Response) -> [Action] {
-        let known = EtcdMessages.EtcdError.all.filter { response.reason.hasSuffix($0.message) }
-            .max { $0.message.count < $1.message.count }
-        if let known, known.isAboutToken { return [.reopen(renewingToken: true)] }
-        if known?.code == .unavailable { return [.reopen(renewingToken: false)] }
-        if let number = entries[id]?.number { numbers[Int(number)] = nil }
-        entries[id] = nil
-        if response.compactRevision > 0 {
-            var error = WatchCompactedError(revision: Int(response.compactRevision))
-            error.header = response.header
-            return [.end(id, error)]
-        }
-        let reason = response.reason.isEmpty ? "etcdserver: watch canceled" : response.reason
-        return [.end(id, known.map { EtcdError($0) } ?? EtcdError(.cancelled, reason))]
     }
 }

@@ -1,0 +1,198 @@
+internal import EtcdMessages
+internal import EtcdRPCClient
+internal import Logging
+internal import NIOCore
+
+/// A call with one request, over all its attempts. Belongs to the engine's owner, but for the beginning.
+final class Call: CallObserver, @unchecked Sendable {
+    /// Who gets the result.
+    private enum Caller {
+        case task(UnsafeContinuation<[UInt8], any Error>)
+        case function((Result<[UInt8], any Error>) -> Void)
+    }
+
+    /// When it fails. A call that is answered by a stream only has to be sent by then.
+    let deadline: NIODeadline
+    /// Whether it waits until the client is logged in.
+    var needsToken = true
+    /// Gets each reply of a call that is answered by a stream. From the first one on, the call is not made again.
+    var streaming: (([UInt8]) -> Void)?
+    /// The place in the engine's list, while it is there, and the order in which it came.
+    var place: Int?
+    var serial = 0
+    /// Since when it waits for a link or a token, if it does.
+    private(set) var waitingSince: NIODeadline?
+
+    private let path: String
+    /// What its head has besides the connection's fields.
+    private let fields: [(String, String)]
+    private let request: [UInt8]
+    private let engine: Engine
+    private var plan: RetryPlan
+    private var caller: Caller?
+    private var attempt: (remote: RemoteCall, way: Way, began: NIODeadline)?
+    /// Why the last attempt failed.
+    private var failure: EtcdMessages.EtcdError?
+    private var reply: [UInt8]?
+    private var hasStreamed = false
+    private var isPaused = false
+    private var isCancelled = false
+
+    init(
+        _ method: EtcdMethod, _ request: [UInt8], fields: [(String, String)] = [], plan: RetryPlan,
+        deadline: NIODeadline, engine: Engine
+    ) {
+        path = method.path
+        self.fields = fields
+        self.request = request
+        self.plan = plan
+        self.deadline = deadline
+        self.engine = engine
+    }
+
+    /// Begins the call; called once, before or after ``cancel()``.
+    func start(_ continuation: UnsafeContinuation<[UInt8], any Error>) { start(.task(continuation)) }
+
+    /// Begins the call. Its result goes to `completion`.
+    func start(_ completion: @escaping (Result<[UInt8], any Error>) -> Void) { start(.function(completion)) }
+
+    private func start(_ caller: Caller) {
+        self.caller = caller
+        guard !isCancelled else { return end(.failure(CancellationError())) }
+        guard !engine.isClosed else { return end(.failure(EtcdError.closed)) }
+        engine.calls.add(self)
+        send()
+    }
+
+    // MARK: Attempts
+
+    func send(avoiding avoided: Link? = nil) {
+        guard caller != nil, attempt == nil else { return }
+        let now = engine.surroundings.now
+        guard let way = engine.nextWay(needsToken: needsToken, avoiding: avoided) else {
+            waitingSince = waitingSince ?? now
+            return
+        }
+        waitingSince = nil
+        let remote = RemoteCall(observer: self)
+        attempt = (remote, way, now)
+        way.connection.open(remote, path: path, extra: fields)
+        way.connection.send(request, on: remote, isLast: true)
+        if isPaused { way.connection.pause(remote) }
+    }
+
+    func received(_ message: [UInt8]) {
+        guard let streaming else {
+            reply = message
+            return
+        }
+        hasStreamed = true
+        streaming(message)
+    }
+
+    func finished(_ outcome: CallOutcome) {
+        guard let (remote, way, _) = attempt.take() else { return }
+        switch outcome {
+        case .succeeded:
+            way.link.served(on: way.connection)
+            if let reply = streaming == nil ? reply : [] { return end(.success(reply)) }
+            plan.abandoned()
+            return fail(EtcdError(.internal, "the call ended without a reply"))
+        case .failed(let error), .unprocessed(let error):
+            failure = error
+            reply = nil
+            let step = plan.next(after: outcome, remote.ending, endpoints: engine.endpointCount)
+            way.note(error, remote.ending)
+            guard !hasStreamed, case .again(let pause, let isRenewing) = step else { return fail(EtcdError(error)) }
+            engine.configuration.logger.debug(
+                "asking again", metadata: ["method": "\(path)", "reason": "\(error.message)"])
+            if isRenewing { engine.login.expire(way.token) }
+            guard pause == .zero else {
+                engine.after(pause.scaled(by: engine.surroundings.jitter(0.9...1.1))) { self.send(avoiding: way.link) }
+                return
+            }
+            send(avoiding: way.link)
+            engine.flush()
+        }
+    }
+
+    /// Has the member probed if the answer is late.
+    func checkPace(_ now: NIODeadline) {
+        guard let (_, way, began) = attempt, !hasStreamed, now - began >= way.link.patience else { return }
+        way.link.isSlow(on: way.connection)
+    }
+
+    /// Whether it is stuck, and may be made again elsewhere.
+    var shouldMove: Bool { plan.isRepeatable && !hasStreamed && attempt?.way.isForsaken == true }
+
+    func move() {
+        guard shouldMove, let link = attempt?.way.link else { return }
+        abandon()
+        send(avoiding: link)
+    }
+
+    /// Ends the attempt under way, on the server, too.
+    private func abandon() {
+        guard let (remote, way, _) = attempt.take() else { return }
+        plan.abandoned()
+        reply = nil
+        way.connection.cancel(remote)
+        way.connection.flush()
+    }
+
+    // MARK: Streams of replies
+
+    /// Lets the member wait before it sends more.
+    func pause() {
+        isPaused = true
+        if let attempt { attempt.way.connection.pause(attempt.remote) }
+    }
+
+    func resume() {
+        isPaused = false
+        guard let (remote, way, _) = attempt else { return }
+        way.connection.resume(remote)
+        way.connection.flush()
+    }
+
+    // MARK: The end
+
+    /// Whether the deadline counts at the moment.
+    var hasDeadline: Bool { streaming == nil || attempt == nil }
+
+    /// The time is up.
+    func expire() {
+        guard attempt == nil else { return fail(.deadlineExceeded) }
+        fail(.unreached(engine.obstacles ?? failure?.message ?? "no endpoint answered"))
+    }
+
+    /// The caller has given up.
+    func cancel() {
+        isCancelled = true
+        abandon()
+        end(.failure(CancellationError()))
+    }
+
+    func fail(with error: any Error) {
+        if let error = error as? EtcdError { fail(error) } else { end(.failure(error)) }
+    }
+
+    private func fail(_ error: EtcdError) {
+        abandon()
+        var error = error
+        error.mayHaveHappened = plan.mayHaveHappened
+        end(.failure(error))
+    }
+
+    /// Tells the caller the result.
+    private func end(_ result: Result<[UInt8], any Error>) {
+        guard let caller = caller.take() else { return }
+        waitingSince = nil
+        streaming = nil
+        engine.calls.remove(self)
+        switch caller {
+        case .task(let continuation): continuation.resume(with: result)
+        case .function(let completion): completion(result)
+        }
+    }
+}

@@ -1,0 +1,76 @@
+internal import NIOCore
+
+/// The calls of an engine that have no result yet. One timer serves them all, so that a call that is answered in time costs none.
+final class CallList {
+    /// How often calls are looked at while there are any.
+    private static let paceInterval = Link.leastPatience.scaled(by: 0.25)
+    /// Looking at all calls more often than this would cost more than punctual timeouts are worth.
+    private static let precision = TimeAmount.milliseconds(2)
+
+    private unowned let engine: Engine
+    private var calls: [Call] = []
+    private var serial = 0
+    private var nextCheck: (time: NIODeadline, work: ScheduledWork)?
+
+    init(engine: Engine) { self.engine = engine }
+
+    func add(_ call: Call) {
+        call.place = calls.count
+        serial += 1
+        call.serial = serial
+        calls.append(call)
+        if nextCheck.map({ call.deadline < $0.time }) ?? true { scheduleCheck(by: call.deadline) }
+    }
+
+    func remove(_ call: Call) {
+        guard let place = call.place.take() else { return }
+        let last = calls.removeLast()
+        guard last !== call else { return }
+        calls[place] = last
+        last.place = place
+    }
+
+    /// The calls for which `isMeant` holds, the oldest first.
+    private func each(where isMeant: (Call) -> Bool) -> [Call] {
+        calls.filter(isMeant).sorted { $0.serial < $1.serial }
+    }
+
+    /// Sends the calls that wait, and with `canMove` those that are stuck.
+    func goOn(canMove: Bool) {
+        for call in each(where: { $0.waitingSince != nil || (canMove && $0.shouldMove) }) {
+            if call.waitingSince != nil { call.send() } else { call.move() }
+        }
+    }
+
+    private func scheduleCheck(by deadline: NIODeadline) {
+        let now = engine.surroundings.now
+        let time = min(max(deadline, now + Self.precision), now + Self.paceInterval)
+        guard nextCheck.map({ time < $0.time }) ?? true else { return }
+        nextCheck?.work.cancel()
+        nextCheck = (time, engine.after(time - now, check))
+    }
+
+    private func check() {
+        nextCheck = nil
+        let now = engine.surroundings.now
+        for call in each(where: { $0.deadline <= now && $0.hasDeadline }) { call.expire() }
+        for call in calls { call.checkPace(now) }
+        guard !calls.isEmpty else { return }
+        scheduleCheck(by: calls.lazy.filter(\.hasDeadline).map(\.deadline).min() ?? .distantFuture)
+    }
+
+    /// Ends the calls that have waited for a link since `time`.
+    func expireWaiting(since time: NIODeadline) {
+        for call in each(where: { $0.waitingSince.map { $0 <= time } ?? false }) { call.expire() }
+    }
+
+    /// Ends the calls that wait for a token.
+    func refuseWaiting(_ error: any Error) {
+        for call in each(where: { $0.waitingSince != nil && $0.needsToken }) { call.fail(with: error) }
+    }
+
+    func close() {
+        nextCheck.take()?.work.cancel()
+        for call in each(where: { _ in true }) { call.fail(with: EtcdError.closed) }
+    }
+}

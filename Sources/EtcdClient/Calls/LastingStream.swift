@@ -1,0 +1,221 @@
+internal import EtcdMessages
+internal import EtcdRPCClient
+internal import Logging
+internal import NIOCore
+
+/// What uses a ``LastingStream``. Everything is called by the engine's owner.
+protocol LastingStreamUser: AnyObject {
+    /// Whether there is anything to ask for.
+    var needsStream: Bool { get }
+    /// How long the member may be silent, while a request has no answer; otherwise nil.
+    var patience: TimeAmount? { get }
+    /// A new stream is there, on which nothing has been asked yet.
+    func opened()
+    /// The server sent `message`.
+    func received(_ message: [UInt8])
+    /// The stream is gone; another one will come.
+    func lost()
+    /// A member has ended the stream, or the way to it has, for this reason. ``lost()`` comes first.
+    func failed(_ error: EtcdMessages.EtcdError)
+    /// No stream can be had, as `error` says, and asking again will hardly help.
+    func refused(_ error: any Error)
+}
+
+/// A stream of requests and replies that is opened anew, on the next member, whenever it is lost or its member does not answer.
+final class LastingStream: CallObserver {
+    /// The longest pause before the next stream, as in etcd's client: a lease does not wait.
+    private static let longestPause = TimeAmount.milliseconds(500)
+    /// So many streams in a row may fail at once, for a reason that does not speak of an outage, before the user is told.
+    private static let setbacksAllowed = 10
+    /// How much more patience a stream gets at most after those before it have had no answer. The cluster may only be slow.
+    private static let mostLeniency = 16.0
+
+    private let method: EtcdMethod
+    /// What the stream's head has besides the connection's fields.
+    private let fields: [(String, String)]
+    private unowned let engine: Engine
+    private weak var user: (any LastingStreamUser)?
+    private var stream: (call: RemoteCall, way: Way, began: NIODeadline)?
+    /// The link of the last stream.
+    private weak var lastLink: Link?
+    private var backoff = Backoff(longest: longestPause)
+    private var pause: ScheduledWork?
+    /// Whether it waits for a link or a token.
+    private var isWaiting = false
+    private var setbacks = 0
+    /// Since when an answer is awaited and none has come.
+    private var quietSince: NIODeadline?
+    private var watchdog: ScheduledWork?
+    private var leniency = 1.0
+    private var isClosed = false
+
+    /// Without `fields`, the stream asks for a leader if the client's settings do. It lives until ``close()``.
+    init(_ method: EtcdMethod, fields: [(String, String)]? = nil, engine: Engine, user: any LastingStreamUser) {
+        self.method = method
+        self.fields = fields ?? (engine.configuration.requiresLeader ? leaderRequirement : [])
+        self.engine = engine
+        self.user = user
+        isClosed = engine.isClosed
+        if !isClosed { engine.add(self) }
+    }
+
+    /// Opens the stream if it is needed and not there.
+    func open() {
+        guard stream == nil, pause == nil, !isClosed, let user else { return }
+        isWaiting = user.needsStream
+        guard isWaiting, let way = engine.nextWay(avoiding: lastLink) else { return }
+        isWaiting = false
+        let call = RemoteCall(observer: self)
+        stream = (call, way, engine.surroundings.now)
+        lastLink = way.link
+        way.connection.open(call, path: method.path, extra: fields)
+        if stream?.call === call { user.opened() }
+    }
+
+    /// The links have changed. With `canMove`, one of them is good.
+    func goOn(canMove: Bool) {
+        if canMove, stream?.way.isForsaken == true { drop() } else if !isWaiting { return }
+        open()
+    }
+
+    /// Writes `message`, if there is a stream. ``flush()`` sends it.
+    func send(_ message: [UInt8]) {
+        guard let stream else { return }
+        stream.way.connection.send(message, on: stream.call, isLast: false)
+    }
+
+    func flush() {
+        guard let stream else { return }
+        awaitAnswer()
+        stream.way.connection.flush()
+    }
+
+    // MARK: A member that does not answer
+
+    private func awaitAnswer() {
+        guard let stream, let patience = user?.patience else {
+            quietSince = nil
+            return
+        }
+        let now = engine.surroundings.now
+        let since = quietSince ?? now
+        quietSince = since
+        guard watchdog == nil else { return }
+        // What a link has learned of its distance counts for streams, too.
+        let end = since + max(patience, stream.way.link.patience - Link.leastPatience).scaled(by: leniency)
+        watchdog = engine.after(max(end - now, .zero)) { [self] in
+            watchdog = nil
+            guard quietSince == since, user?.patience != nil else { return awaitAnswer() }
+            leniency = min(leniency * 1.5, Self.mostLeniency)
+            stream.way.link.isSlow(on: stream.way.connection)
+            drop()
+            open()
+        }
+    }
+
+    // MARK: Its end
+
+    /// Ends the stream, on the server, too.
+    func drop() {
+        guard let (call, way, _) = forget() else { return }
+        way.connection.cancel(call)
+        way.connection.flush()
+    }
+
+    /// Ends the stream and opens another, perhaps with a new token.
+    func replace(renewingToken: Bool = false) {
+        guard let (_, way, began) = stream else { return }
+        drop()
+        if renewingToken { engine.login.expire(way.token) }
+        reopen(afterOneFrom: began)
+    }
+
+    private func forget() -> (call: RemoteCall, way: Way, began: NIODeadline)? {
+        guard let old = stream.take() else { return nil }
+        watchdog.take()?.cancel()
+        quietSince = nil
+        user?.lost()
+        return old
+    }
+
+    /// After a stream that has lasted, the next member is asked at once.
+    private func reopen(afterOneFrom began: NIODeadline) {
+        guard engine.surroundings.now - began >= Backoff.lasting else { return openLater() }
+        backoff.reset()
+        open()
+        engine.flush()
+    }
+
+    private func openLater() {
+        guard stream == nil, pause == nil, !isClosed else { return }
+        isWaiting = false
+        pause = engine.after(backoff.next(engine.surroundings)) { [self] in
+            pause = nil
+            open()
+        }
+    }
+
+    func received(_ message: [UInt8]) {
+        guard let stream else { return }
+        stream.way.link.served(on: stream.way.connection)
+        quietSince = nil
+        leniency = 1
+        user?.received(message)
+    }
+
+    func finished(_ outcome: CallOutcome) {
+        guard let (call, way, began) = forget() else { return }
+        if engine.surroundings.now - began >= Backoff.lasting { setbacks = 0 }
+        switch outcome {
+        case .succeeded: break
+        case .failed(let failure), .unprocessed(let failure):
+            let error = failure.withKnownCode
+            engine.configuration.logger.debug(
+                "a stream ended", metadata: ["method": "\(method.path)", "reason": "\(error.message)"])
+            way.note(error, call.ending)
+            if error.isAboutToken { engine.login.expire(way.token) }
+            user?.failed(error)
+            judge(error, call.ending)
+        }
+        reopen(afterOneFrom: began)
+    }
+
+    /// Tells the user of a failure that the next stream would meet, too.
+    private func judge(_ error: EtcdMessages.EtcdError, _ ending: RemoteCall.Ending) {
+        let isFinal: Bool
+        if error.is(.notSupportedForLearner) {
+            guard engine.endpointCount == 1 else { return }
+            isFinal = true
+        } else if error.isAboutToken {
+            isFinal = !engine.configuration.canRenewToken && !error.is(.authOldRevision)
+        } else if error.code == .unavailable || ending == .broken {
+            return
+        } else {
+            isFinal = [.unimplemented, .permissionDenied, .unauthenticated, .invalidArgument].contains(error.code)
+        }
+        setback(EtcdError(error), isFinal: isFinal)
+    }
+
+    private func setback(_ error: any Error, isFinal: Bool) {
+        setbacks += 1
+        guard isFinal || setbacks >= Self.setbacksAllowed else { return }
+        setbacks = 0
+        user?.refused(error)
+    }
+
+    /// No token can be had. A source of tokens may fail for a moment, where a member's refusal stands.
+    func loginRefused(_ error: any Error) {
+        guard isWaiting else { return }
+        openLater()
+        setback(error, isFinal: error is EtcdError)
+    }
+
+    /// Ends the stream and opens no other.
+    func close() {
+        guard !isClosed else { return }
+        isClosed = true
+        drop()
+        pause.take()?.cancel()
+        engine.remove(self)
+    }
+}

@@ -1,0 +1,113 @@
+internal import EtcdMessages
+internal import EtcdWireFormat
+internal import NIOCore
+
+/// The token that a client's calls carry, and how the next one is had.
+final class Login: @unchecked Sendable {
+    private enum State: Equatable {
+        case missing
+        case underWay
+        /// Empty where calls need none.
+        case known(String)
+    }
+
+    /// How long one attempt may take, unless calls may take longer. Checking a password takes a tenth of a second.
+    private static let patience = Duration.seconds(5)
+    /// A cluster that is back is asked again this soon.
+    private static let longestPause = TimeAmount.milliseconds(500)
+
+    private unowned let engine: Engine
+    private var state: State
+    private var backoff = Backoff(longest: longestPause)
+    /// Counts the tokens, so that a late refusal of an old one costs no login.
+    private(set) var generation = 0
+    /// Why the last attempt failed, if another one may succeed.
+    private(set) var failure: EtcdError?
+
+    init(engine: Engine) {
+        self.engine = engine
+        let settings = engine.configuration
+        state = settings.token.map { .known($0) } ?? (settings.canRenewToken ? .missing : .known(""))
+    }
+
+    /// What goes with every call. A login carries no token: etcd 3.4 would refuse it for an expired one.
+    var metadata: [(String, String)] {
+        if case .known(let token) = state, !token.isEmpty { [("token", token)] } else { [] }
+    }
+
+    /// Whether calls can begin. If not, it begins to log in.
+    func isDone() -> Bool {
+        if case .known = state { return true }
+        if state == .missing { begin() }
+        return false
+    }
+
+    /// A member has refused the token of `generation`.
+    func expire(_ generation: Int) {
+        guard generation == self.generation, case .known = state, engine.configuration.canRenewToken else { return }
+        state = .missing
+        engine.tokenChanged()
+    }
+
+    private func begin() {
+        state = .underWay
+        let settings = engine.configuration
+        let limit = max(settings.timeout ?? .zero, Self.patience)
+        if let source = settings.tokenSource {
+            engine.spawn { [engine] in
+                let result: Result<String, any Error>
+                do { result = .success(try await engine.within(limit, source)) } catch { result = .failure(error) }
+                engine.post(.run { self.ended(result) })
+            }
+        } else if let credentials = settings.credentials {
+            var request = WireWriter()
+            request.string(1, credentials.user)
+            request.string(2, credentials.password)
+            let plan = RetryPlan(isRepeatable: true, canRenewToken: false)
+            let call = Call(.authenticate, request.bytes, plan: plan, deadline: engine.deadline(limit), engine: engine)
+            call.needsToken = false
+            call.start { [self] result in ended(result.flatMap { reply in Result { try Self.token(in: reply) } }) }
+        }
+    }
+
+    private func ended(_ result: Result<String, any Error>) {
+        failure = nil
+        switch result {
+        case .success(let token): use(token)
+        // The user is only needed once users are turned on.
+        case .failure(EtcdError.authenticationNotEnabled): use("")
+        case .failure(let error as EtcdError) where error.code == .unavailable || error.code == .deadlineExceeded:
+            // Whoever waits has a timeout of their own.
+            failure = error
+            engine.after(backoff.next(engine.surroundings)) { [self] in
+                state = .missing
+                engine.linksChanged()
+            }
+        case .failure(let error):
+            state = .missing
+            engine.loginRefused(error)
+        }
+    }
+
+    private func use(_ token: String) {
+        state = .known(token)
+        generation += 1
+        backoff.reset()
+        engine.tokenChanged()
+        engine.linksChanged()
+    }
+
+    private static func token(in reply: [UInt8]) throws -> String {
+        try reply.read { bytes throws(WireError) in
+            var reader = WireReader(bytes)
+            var token = ""
+            while let tag = try reader.next() {
+                switch tag.field {
+                case 2: token = String(decoding: try reader.bytes(tag), as: UTF8.self)
+                default: try reader.skip(tag)
+                }
+            }
+            return token
+        }
+    }
+}

@@ -1,0 +1,91 @@
+internal import Dispatch
+internal import NIOCore
+internal import NIOPosix
+
+#if canImport(Glibc)
+    internal import Glibc
+#elseif canImport(Musl)
+    internal import Musl
+#else
+    internal import Darwin
+#endif
+
+/// The surroundings of a real client: an event loop of SwiftNIO, the system's resolver and sockets.
+final class Network: Surroundings {
+    private let loop: any EventLoop
+    private let configuration: Configuration
+
+    init(on loop: any EventLoop, _ configuration: Configuration) {
+        self.loop = loop
+        self.configuration = configuration
+    }
+
+    var now: NIODeadline { .now() }
+    var taskExecutor: (any TaskExecutor)? { nil }
+
+    var unixNanoseconds: Int64 {
+        var time = timespec()
+        clock_gettime(CLOCK_REALTIME, &time)
+        return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
+    }
+
+    func jitter(_ range: ClosedRange<Double>) -> Double { .random(in: range) }
+    func execute(_ body: @escaping @Sendable () -> Void) { loop.execute(body) }
+
+    func schedule(at time: NIODeadline, _ body: @escaping () -> Void) -> ScheduledWork {
+        // The loop runs timers that are due together even if the first of them cancels the second.
+        var pending: (() -> Void)? = body
+        let task = loop.assumeIsolated().scheduleTask(deadline: time) { pending.take()?() }
+        return ScheduledWork {
+            pending = nil
+            task.cancel()
+        }
+    }
+
+    func findRoutes(to endpoint: Endpoint, _ found: @escaping (Result<[any Route], EtcdError>) -> Void) {
+        let tls = configuration.isSecure(endpoint) ? configuration.tls ?? TLS() : nil
+        let found = NIOLoopBound(found, eventLoop: loop)
+        let work: @Sendable () -> Void = { [loop] in
+            let result = Result<[SocketRoute], any Error> {
+                let handlers = try tls?.dialling(host: endpoint.host)
+                return try Self.addresses(of: endpoint).map { SocketRoute(address: $0, tls: handlers, loop: loop) }
+            }
+            loop.execute { found.value(result.map { $0 }.mapError { EtcdError(.unavailable, SocketWire.reason($0)) }) }
+        }
+        // Names and the files of TLS may block their thread.
+        let isName = endpoint.host.map { (try? SocketAddress(ipAddress: $0, port: 0)) == nil } ?? false
+        if isName || tls != nil { DispatchQueue.global().async(execute: work) } else { work() }
+    }
+
+    private static func addresses(of endpoint: Endpoint) throws -> [SocketAddress] {
+        switch endpoint.address {
+        case .socket(let path): [try SocketAddress(unixDomainSocketPath: path)]
+        case .host(let host, let port):
+            try (try? SocketAddress(ipAddress: host, port: port)).map { [$0] } ?? resolve(host, port)
+        case .process: []
+        }
+    }
+
+    /// The addresses of a name in the system's order, with the two families taking turns (RFC 8305, section 4).
+    private static func resolve(_ host: String, _ port: Int) throws -> [SocketAddress] {
+        var hints = addrinfo()
+        hints.ai_protocol = Int32(IPPROTO_TCP)
+        var list: UnsafeMutablePointer<addrinfo>?
+        let status = getaddrinfo(host, String(port), &hints, &list)
+        guard status == 0, let first = list else {
+            throw EtcdError(.unavailable, "lookup \(host): \(String(cString: gai_strerror(status)))")
+        }
+        defer { freeaddrinfo(first) }
+        let all = sequence(first: first) { $0.pointee.ai_next }.compactMap { entry -> SocketAddress? in
+            guard let raw = UnsafeRawPointer(entry.pointee.ai_addr) else { return nil }
+            return switch entry.pointee.ai_family {
+            case AF_INET: SocketAddress(raw.load(as: sockaddr_in.self), host: host)
+            case AF_INET6: SocketAddress(raw.load(as: sockaddr_in6.self), host: host)
+            default: nil
+            }
+        }
+        let preferred = all.filter { $0.protocol == all.first?.protocol }
+        let others = all.filter { $0.protocol != all.first?.protocol }
+        return all.indices.flatMap { preferred.dropFirst($0).prefix(1) + others.dropFirst($0).prefix(1) }
+    }
+}
