@@ -2,8 +2,10 @@
 
 import PackageDescription
 
-/// Every target of ours is built alike: a warning is an error.
-let strict: [SwiftSetting] = [.treatAllWarnings(as: .error)]
+/// A warning is an error in the checkout that `Scripts/build-environment` names, and nowhere else: a newer compiler's warning must
+/// not stop others' builds, and Swift Build refuses the setting in a dependency, whose warnings it suppresses.
+let strict: [SwiftSetting] =
+    Context.environment["SWIFT_ETCD_STRICT"] == Context.packageDirectory ? [.treatAllWarnings(as: .error)] : []
 
 func library(_ name: String, _ dependencies: [Target.Dependency] = []) -> Target {
     .target(name: name, dependencies: dependencies, swiftSettings: strict)
@@ -171,7 +173,8 @@ let package = Package(
                 .product(name: "NIOSSL", package: "swift-nio-ssl"), .product(name: "NIOTLS", package: "swift-nio"),
                 .product(name: "SwiftASN1", package: "swift-asn1"),
                 .product(name: "X509", package: "swift-certificates"),
-            ] + nio),
+                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
+            ]),
         library("EtcdSockets", nio),
         library(
             "EtcdRPC",
@@ -185,9 +188,9 @@ let package = Package(
         .target(
             name: "EtcdClient",
             dependencies: [
-                "EtcdMessages", "EtcdRPCClient", "EtcdServiceRecords", "EtcdWireFormat", log,
+                "EtcdMessages", "EtcdRPCClient", "EtcdServiceRecords", "EtcdTLS", "EtcdWireFormat", log,
                 .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"), .product(name: "NIOSSL", package: "swift-nio-ssl"),
+                .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "NIOTLS", package: "swift-nio"), .product(name: "Metrics", package: "swift-metrics"),
                 lifecycle,
                 .product(name: "Tracing", package: "swift-distributed-tracing"),
@@ -346,7 +349,8 @@ let package = Package(
         tests(
             "TLSTests",
             [
-                "EtcdRPC", "EtcdTLS", crypto, nioEmbedded, .product(name: "CryptoExtras", package: "swift-crypto"),
+                "EtcdClient", "EtcdRPC", "EtcdTLS", crypto, nioEmbedded,
+                .product(name: "CryptoExtras", package: "swift-crypto"),
                 .product(name: "NIOSSL", package: "swift-nio-ssl"),
                 .product(name: "SwiftASN1", package: "swift-asn1"),
                 .product(name: "X509", package: "swift-certificates"),

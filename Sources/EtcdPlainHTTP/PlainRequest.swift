@@ -32,15 +32,14 @@ package struct PlainRequest: Sendable {
     /// Sends the request on a connection of its own.
     package func send(tls: Etcd.TLS?) async throws -> Reply {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let securing = try await securing(tls)
         let answer = loop.makePromise(of: Reply.self)
-        let isSecure = endpoint.isSecure ?? (tls != nil)
+        // Without a connection, nothing else would complete it.
+        defer { answer.fail(NoAnswer()) }
         let bootstrap = ClientBootstrap(group: loop).connectTimeout(.seconds(5)).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
-                if isSecure {
-                    try pipeline.addHandler(
-                        try (tls ?? Etcd.TLS()).handler(host: endpoint.host, protocols: ["http/1.1"]))
-                }
+                try pipeline.addHandlers(try securing())
                 try pipeline.addHTTPClientHandlers()
                 try pipeline.addHandler(Collector(answer))
             }
@@ -62,7 +61,22 @@ package struct PlainRequest: Sendable {
             channel.write(HTTPClientRequestPart.body(.byteBuffer(ByteBuffer(bytes: body))), promise: nil)
         }
         channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
-        return try await within(timeout) { try await answer.futureResult.get() }
+        return try await within(timeout) {
+            // A future ignores cancellation, and a frozen member would hold the request beyond its timeout.
+            try await withTaskCancellationHandler {
+                try await answer.futureResult.get()
+            } onCancel: {
+                answer.fail(CancellationError())
+            }
+        }
+    }
+
+    /// What makes the handlers for TLS, if the endpoint has it.
+    private func securing(_ tls: Etcd.TLS?) async throws -> @Sendable () throws -> [any ChannelHandler] {
+        guard endpoint.isSecure ?? (tls != nil) else { return { [] } }
+        return try await NIOThreadPool.singleton.runIfActive {
+            try (tls ?? Etcd.TLS()).dialling(host: endpoint.host, protocols: ["http/1.1"])
+        }
     }
 
     /// Puts the parts of the answer together.

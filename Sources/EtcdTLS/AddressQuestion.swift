@@ -1,6 +1,13 @@
-import Glibc
 import NIOCore
 import NIOPosix
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#else
+    import Darwin
+#endif
 
 /// Checks whether a client's certificate is valid for the address that the connection comes from.
 ///
@@ -26,26 +33,16 @@ struct AddressQuestion: Sendable {
         // A Unix domain socket has no address to compare.
         guard let address, let text = address.ipAddress else { return nil }
         // An IPv4 address on a listener for both families is looked up as IPv4.
-        let host = HostAddress(text).map { Self.text($0.bytes) } ?? text
+        let host = HostAddress(text).map { HostAddress.text($0.bytes) } ?? text
         self.host = host
         dnsNames = names.dnsNames
         if !names.addresses.isEmpty {
             if names.isFor(host) { return nil }
-            let valid = names.addresses.map(Self.text).joined(separator: ", ")
+            let valid = names.addresses.map(HostAddress.text).joined(separator: ", ")
             immediate = "x509: certificate is valid for \(valid), not \(host)"
         } else {
             immediate = nil
         }
-    }
-
-    private static func text(_ address: [UInt8]) -> String {
-        var bytes = address
-        var text = [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN))
-        let family = bytes.count == 4 ? AF_INET : AF_INET6
-        guard bytes.count == 4 || bytes.count == 16,
-            inet_ntop(family, &bytes, &text, socklen_t(text.count)) != nil
-        else { return "?" }
-        return String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
     /// Calls `completion`, on any thread, with the reason for a refusal, or nil if there is none.
@@ -74,31 +71,46 @@ struct AddressQuestion: Sendable {
 
     /// The names that an address resolves back to.
     private static func namesOf(_ host: String) -> [String] {
-        guard let address = HostAddress(host) else { return [] }
-        var entry = hostent()
-        var result: UnsafeMutablePointer<hostent>?
-        var code: Int32 = 0
-        var buffer = [CChar](repeating: 0, count: 16 << 10)
-        let family = address.bytes.count == 4 ? AF_INET : AF_INET6
-        let status = address.bytes.withUnsafeBytes { bytes in
-            gethostbyaddr_r(
-                bytes.baseAddress, socklen_t(bytes.count), family, &entry, &buffer, buffer.count, &result, &code)
-        }
-        guard status == 0, let found = result?.pointee else { return [] }
-        return withExtendedLifetime(buffer) {
-            var names = found.h_name.map { [String(cString: $0)] } ?? []
-            var alias = found.h_aliases
-            while let text = alias?.pointee {
-                names.append(String(cString: text))
-                alias = alias?.advanced(by: 1)
+        #if canImport(Darwin)
+            // The system has no call that gives aliases and is safe among threads.
+            guard let address = try? SocketAddress(ipAddress: host, port: 0) else { return [] }
+            var name = [CChar](repeating: 0, count: Int(NI_MAXHOST))
+            let status = address.withSockAddr {
+                getnameinfo($0, socklen_t($1), &name, socklen_t(NI_MAXHOST), nil, 0, NI_NAMEREQD)
             }
-            return names
-        }
+            return status == 0
+                ? [String(decoding: name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)] : []
+        #else
+            guard let address = HostAddress(host) else { return [] }
+            var entry = hostent()
+            var result: UnsafeMutablePointer<hostent>?
+            var code: Int32 = 0
+            var buffer = [CChar](repeating: 0, count: 16 << 10)
+            let family = address.bytes.count == 4 ? AF_INET : AF_INET6
+            let status = address.bytes.withUnsafeBytes { bytes in
+                gethostbyaddr_r(
+                    bytes.baseAddress, socklen_t(bytes.count), family, &entry, &buffer, buffer.count, &result, &code)
+            }
+            guard status == 0, let found = result?.pointee else { return [] }
+            return withExtendedLifetime(buffer) {
+                var names = found.h_name.map { [String(cString: $0)] } ?? []
+                var alias = found.h_aliases
+                while let text = alias?.pointee {
+                    names.append(String(cString: text))
+                    alias = alias?.advanced(by: 1)
+                }
+                return names
+            }
+        #endif
     }
 
     private static func addresses(of name: String) -> [HostAddress] {
         var hints = addrinfo()
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
+        #if canImport(Glibc)
+            hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
+        #else
+            hints.ai_socktype = SOCK_STREAM
+        #endif
         var list: UnsafeMutablePointer<addrinfo>?
         guard getaddrinfo(name, nil, &hints, &list) == 0 else { return [] }
         defer { freeaddrinfo(list) }

@@ -1,7 +1,14 @@
-import Glibc
 import NIOSSL
 import SwiftASN1
 import X509
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#else
+    import Darwin
+#endif
 
 /// The names in a certificate.
 package struct CertificateNames {
@@ -88,6 +95,25 @@ package struct CertificateNames {
         return dnsNames.contains { Self.matches(Self.labels($0), wanted) }
     }
 
+    /// Throws, in Go's words, unless the certificate is valid for `host`.
+    func check(host: String) throws(ChainVerifier.Refusal) {
+        if isFor(host) { return }
+        if dnsNames.isEmpty, addresses.isEmpty, !commonName.isEmpty,
+            Self.matches(Self.labels(commonName), Self.labels(host))
+        {
+            throw .init(x509: "certificate relies on legacy Common Name field, use SANs instead")
+        }
+        let isAddress = HostAddress(host) != nil
+        let valid = isAddress ? addresses.map(HostAddress.text) : dnsNames
+        guard valid.isEmpty else {
+            throw .init(x509: "certificate is valid for \(valid.joined(separator: ", ")), not \(host)")
+        }
+        if isAddress {
+            throw .init(x509: "cannot validate certificate for \(host) because it doesn't contain any IP SANs")
+        }
+        throw .init(x509: "certificate is not valid for any names, but wanted to match \(host)")
+    }
+
     private static func labels(_ name: String) -> [String] {
         var labels = name.lowercased().split(separator: ".", omittingEmptySubsequences: false).map(String.init)
         if labels.last == "" { labels.removeLast() }
@@ -123,5 +149,16 @@ struct HostAddress: Equatable {
         // An IPv4 address in IPv6's form counts as the IPv4 address.
         let mapped: [UInt8] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xFF, 0xFF]
         bytes = all.starts(with: mapped) ? Array(all[12...]) : all
+    }
+
+    /// An address as it is written.
+    static func text(_ address: [UInt8]) -> String {
+        var bytes = address
+        var text = [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN))
+        let family = bytes.count == 4 ? AF_INET : AF_INET6
+        guard bytes.count == 4 || bytes.count == 16,
+            inet_ntop(family, &bytes, &text, socklen_t(text.count)) != nil
+        else { return "?" }
+        return String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 }

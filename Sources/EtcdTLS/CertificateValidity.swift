@@ -1,4 +1,8 @@
-import FoundationEssentials
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
 
 /// The time in which a file of certificates can be used.
 package struct CertificateValidity: Equatable, Sendable {

@@ -1,7 +1,19 @@
-import FoundationEssentials
-import Glibc
 import SwiftASN1
 import X509
+
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#else
+    import Darwin
+#endif
 
 /// A certificate as a link of a chain, read as leniently as Go reads it.
 ///

@@ -1,6 +1,11 @@
-import FoundationEssentials
 import SwiftASN1
 import X509
+
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
 
 /// Decides whether there is a chain from a certificate to a trusted one, by the rules of Go's `crypto/x509`.
 struct ChainVerifier: Sendable {
@@ -24,7 +29,7 @@ struct ChainVerifier: Sendable {
             self.description = description
         }
 
-        fileprivate init(x509 reason: String) {
+        init(x509 reason: String) {
             description = "tls: failed to verify certificate: x509: " + reason
         }
     }
@@ -37,6 +42,11 @@ struct ChainVerifier: Sendable {
     init(roots: [ChainCertificate]?, purpose: Purpose) {
         given = roots.map { Dictionary(grouping: $0, by: \.subject) }
         self.purpose = purpose
+    }
+
+    /// Reads the system's certificates if they are the trusted ones, so that ``verify(_:)`` touches no file.
+    func prepare() {
+        if given == nil { _ = SystemAuthorities.bySubject }
     }
 
     /// Checks `presented`, which begins with the peer's own certificate, and returns that certificate.

@@ -1,7 +1,14 @@
-import Glibc
 import NIOCore
 import NIOPosix
 import NIOSSL
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#else
+    import Darwin
+#endif
 
 /// What went wrong with a connection or a certificate, in few words. The libraries' own texts name their functions and
 /// source files.
@@ -23,7 +30,7 @@ package enum ConnectionFailure {
         ("ALERT_PROTOCOL_VERSION", "remote error: tls: protocol version not supported"),
         ("ALERT_HANDSHAKE_FAILURE", "remote error: tls: handshake failure"),
         ("CERTIFICATE_VERIFY_FAILED", "tls: failed to verify certificate"),
-        ("eofDuringHandshake", "EOF"), ("EOF during handshake", "EOF"),
+        ("eofDuringHandshake", "EOF"), ("EOF during handshake", "EOF"), ("BoringSSLError.syscallError", "EOF"),
     ]
 
     /// The reason of `error`, for a line in the log.

@@ -1,7 +1,13 @@
-import Glibc
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#else
+    import Darwin
+#endif
 
 /// Shows whether a file has changed, without reading it.
-struct FileStamp: Equatable, Sendable {
+struct FileStamp: Hashable, Sendable {
     private var device: UInt64
     private var inode: UInt64
     private var size: Int64
@@ -12,11 +18,14 @@ struct FileStamp: Equatable, Sendable {
     init?(_ path: String) {
         var status = stat()
         guard stat(path, &status) == 0 else { return nil }
-        device = UInt64(status.st_dev)
+        device = UInt64(truncatingIfNeeded: status.st_dev)
         inode = UInt64(status.st_ino)
         size = Int64(status.st_size)
-        modified = Self.nanoseconds(status.st_mtim)
-        changed = Self.nanoseconds(status.st_ctim)
+        #if canImport(Darwin)
+            (modified, changed) = (Self.nanoseconds(status.st_mtimespec), Self.nanoseconds(status.st_ctimespec))
+        #else
+            (modified, changed) = (Self.nanoseconds(status.st_mtim), Self.nanoseconds(status.st_ctim))
+        #endif
     }
 
     /// Whether the file was last changed so long ago that another change would show. File systems count time in ticks of
@@ -38,14 +47,14 @@ struct FileStamp: Equatable, Sendable {
 /// Reads whole files.
 enum SmallFile {
     /// The bytes of the file at `path`, at most ``TLSLimit/fileBytes``.
-    static func read(_ path: String) throws(TLSError) -> [UInt8] {
+    static func bytes(of path: String) throws(TLSError) -> [UInt8] {
         let descriptor = open(path, O_RDONLY | O_CLOEXEC)
         guard descriptor >= 0 else { throw .unreadable(path: path, reason: Self.reason()) }
         defer { close(descriptor) }
         var bytes: [UInt8] = []
         var piece = [UInt8](repeating: 0, count: 64 << 10)
         while true {
-            let count = piece.withUnsafeMutableBytes { Glibc.read(descriptor, $0.baseAddress, $0.count) }
+            let count = piece.withUnsafeMutableBytes { read(descriptor, $0.baseAddress, $0.count) }
             guard count >= 0 else { throw .unreadable(path: path, reason: Self.reason()) }
             if count == 0 { return bytes }
             guard bytes.count + count <= TLSLimit.fileBytes else { throw .tooLarge(path: path) }

@@ -20,9 +20,10 @@ struct Materials: Sendable {
     }
 
     /// Reads the files that `settings` name.
-    init(_ settings: TLSSettings, role: Role) throws(TLSError) {
+    /// - Parameter texts: what stands in for files, by the names that `settings` have for them.
+    init(_ settings: TLSSettings, role: Role, texts: [String: String] = [:]) throws(TLSError) {
         try settings.check()
-        let trusted = settings.trustedCAFile.isEmpty ? nil : try TrustedFile(settings.trustedCAFile)
+        let trusted = settings.trustedCAFile.isEmpty ? nil : try TrustedFile(settings.trustedCAFile, texts: texts)
         let roots = trusted?.certificates
         warnings = trusted?.warnings ?? []
         switch role {
@@ -56,14 +57,19 @@ struct Materials: Sendable {
             var configuration = TLSConfiguration.makeClientConfiguration()
             let files = settings.dialling.isEmpty ? settings.identity : settings.dialling
             if !files.isEmpty {
-                let pair = try LoadedPair(files)
+                let pair = try LoadedPair(files, texts: texts)
                 configuration.certificateChain = pair.chain
                 configuration.privateKey = pair.key
             }
-            verifier = settings.skipsVerification ? nil : ChainVerifier(roots: roots, purpose: .server)
-            configuration.certificateVerification = settings.skipsVerification ? .none : .noHostnameVerification
-            // The verifier has the roots; the library would read the system's for nothing.
-            configuration.trustRoots = .certificates([])
+            if roots == nil, SystemAuthorities.areInKeychain, !settings.skipsVerification {
+                // By default the library has the system check the chain and the name.
+                verifier = nil
+            } else {
+                verifier = settings.skipsVerification ? nil : ChainVerifier(roots: roots, purpose: .server)
+                configuration.certificateVerification = settings.skipsVerification ? .none : .noHostnameVerification
+                // The verifier has the roots; the library would read the system's for nothing.
+                configuration.trustRoots = .certificates([])
+            }
             revocations = nil
             context = try Self.context(configuration, settings, protocols, pair: files)
         }
@@ -116,7 +122,7 @@ struct Materials: Sendable {
 
     private static func revocations(_ path: String) throws(TLSError) -> RevocationList? {
         if path.isEmpty { return nil }
-        let bytes = try SmallFile.read(path)
+        let bytes = try SmallFile.bytes(of: path)
         do throws(RevocationList.Malformed) {
             return try RevocationList(parsing: bytes)
         } catch {
@@ -125,14 +131,19 @@ struct Materials: Sendable {
     }
 }
 
+private func contents(of path: String, _ texts: [String: String]) throws(TLSError) -> [UInt8] {
+    if let text = texts[path] { return Array(text.utf8) }
+    return try SmallFile.bytes(of: path)
+}
+
 /// A file of trusted certificates. Certificates that cannot be used are left out with a warning, because companies'
 /// files hold authorities of all ages.
 struct TrustedFile {
     private(set) var certificates: [ChainCertificate] = []
     private(set) var warnings: [String] = []
 
-    init(_ path: String) throws(TLSError) {
-        let blocks = PEMBlocks(try SmallFile.read(path)).blocks.filter { $0.kind.hasSuffix("CERTIFICATE") }
+    init(_ path: String, texts: [String: String] = [:]) throws(TLSError) {
+        let blocks = PEMBlocks(try contents(of: path, texts)).blocks.filter { $0.kind.hasSuffix("CERTIFICATE") }
         guard !blocks.isEmpty else { throw .noCertificate(path: path) }
         for (index, block) in blocks.enumerated() {
             let place = "certificate \(index + 1) of \(path)"
@@ -156,9 +167,9 @@ private struct LoadedPair {
     let key: NIOSSLPrivateKeySource
     let validity: CertificateValidity?
 
-    init(_ files: TLSSettings.Pair) throws(TLSError) {
-        let certificates = try SmallFile.read(files.certificateFile)
-        let keys = try SmallFile.read(files.keyFile)
+    init(_ files: TLSSettings.Pair, texts: [String: String] = [:]) throws(TLSError) {
+        let certificates = try contents(of: files.certificateFile, texts)
+        let keys = try contents(of: files.keyFile, texts)
         let shown = PEMBlocks(certificates).blocks.filter { $0.kind == "CERTIFICATE" }
         guard !shown.isEmpty else { throw .noCertificate(path: files.certificateFile) }
         validity = CertificateValidity(

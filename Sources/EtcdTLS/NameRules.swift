@@ -1,6 +1,11 @@
-import FoundationEssentials
 import SwiftASN1
 import X509
+
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
 
 /// The names for which an authority may issue certificates: its name constraints (RFC 5280, section 4.2.1.10), as Go
 /// reads them.

@@ -1,8 +1,20 @@
 import Crypto
-import FoundationEssentials
-import Glibc
 import SwiftASN1
 import X509
+
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#else
+    import Darwin
+#endif
 
 /// A certificate that a member makes for itself, for `--auto-tls` and `--peer-auto-tls`. Connections are then
 /// encrypted, but the certificate proves nobody's identity.
@@ -28,9 +40,9 @@ public enum SelfSignedCertificate {
             throw .library("cannot generate a certificate: \(error)")
         }
         try makeDirectories(absolute)
-        try write(certificate, to: pair.certificateFile, mode: 0o644)
+        try save(certificate, to: pair.certificateFile, mode: 0o644)
         made(pair.certificateFile)
-        try write(key, to: pair.keyFile, mode: 0o600)
+        try save(key, to: pair.keyFile, mode: 0o600)
         made(pair.keyFile)
         return pair
     }
@@ -79,13 +91,13 @@ public enum SelfSignedCertificate {
     }
 
     /// Writes the whole file or nothing, because the next start trusts whatever is there.
-    private static func write(_ text: String, to path: String, mode: mode_t) throws(TLSError) {
+    private static func save(_ text: String, to path: String, mode: mode_t) throws(TLSError) {
         let unfinished = path + ".tmp"
         let descriptor = open(unfinished, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode)
         guard descriptor >= 0 else { throw failure(path) }
         defer { close(descriptor) }
         let bytes = Array(text.utf8)
-        guard bytes.withUnsafeBytes({ Glibc.write(descriptor, $0.baseAddress, $0.count) }) == bytes.count,
+        guard bytes.withUnsafeBytes({ write(descriptor, $0.baseAddress, $0.count) }) == bytes.count,
             fsync(descriptor) == 0, rename(unfinished, path) == 0
         else { throw failure(path) }
     }

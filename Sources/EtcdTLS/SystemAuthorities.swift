@@ -1,5 +1,10 @@
 import EtcdFileText
-import FoundationEssentials
+
+#if canImport(FoundationEssentials)
+    import FoundationEssentials
+#else
+    import Foundation
+#endif
 
 /// The certificates that the system trusts, found where Go finds them and by the same environment variables.
 enum SystemAuthorities {
@@ -8,6 +13,13 @@ enum SystemAuthorities {
         "/etc/pki/tls/cacert.pem", "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", "/etc/ssl/cert.pem",
     ]
     private static let folders = ["/etc/ssl/certs", "/etc/pki/tls/certs"]
+
+    /// Whether only the system's own verifier knows them. Go leaves the decision to it there, too.
+    #if canImport(Darwin)
+        static let areInKeychain = true
+    #else
+        static let areInKeychain = false
+    #endif
 
     /// All of them by subject, read when they are first needed.
     static let bySubject = read(ProcessInfo.processInfo.environment)
@@ -18,12 +30,15 @@ enum SystemAuthorities {
             environment["SSL_CERT_DIR"].flatMap { $0.isEmpty ? nil : $0.split(separator: ":").map(String.init) }
             ?? folders
         var found: [ArraySlice<UInt8>: [ChainCertificate]] = [:]
+        // Systems have each certificate in a bundle and in a file with several names. It is parsed once.
+        var seenFiles: Set<FileStamp> = []
+        var seen: Set<[UInt8]> = []
         func add(_ path: String) -> Bool {
-            guard let bytes = try? SmallFile.read(path) else { return false }
+            guard let stamp = FileStamp(path), seenFiles.insert(stamp).inserted,
+                let bytes = try? SmallFile.bytes(of: path)
+            else { return false }
             for block in PEMBlocks(bytes).blocks where block.kind == "CERTIFICATE" {
-                guard let one = try? ChainCertificate(block.bytes), found[one.subject]?.contains(one) != true else {
-                    continue
-                }
+                guard seen.insert(block.bytes).inserted, let one = try? ChainCertificate(block.bytes) else { continue }
                 found[one.subject, default: []].append(one)
             }
             return true

@@ -27,7 +27,7 @@ public final class TLSDialler: Sendable {
         let told = HostAddress(name) == nil && !name.isEmpty ? name : nil
         let gate = DiallerGate(
             promise: channel.eventLoop.makePromise(of: Void.self), timeout: timeout,
-            skipsVerification: settings.skipsVerification)
+            skipsVerification: materials.verifier == nil)
         let handler: NIOSSLClientHandler
         if let verifier = materials.verifier {
             let loop = channel.eventLoop
@@ -40,7 +40,7 @@ public final class TLSDialler: Sendable {
                         var refusal: ChainVerifier.Refusal?
                         do throws(ChainVerifier.Refusal) {
                             let names = CertificateNames(try verifier.verify(presented))
-                            guard names.isFor(name) else { throw DiallerGate.mismatch(names, name) }
+                            try names.check(host: name)
                             try settings.checkAllowed(names)
                         } catch {
                             refusal = error
@@ -138,14 +138,5 @@ private final class DiallerGate: ChannelInboundHandler, RemovableChannelHandler,
         }
         end(nil)
         context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
-    }
-
-    static func mismatch(_ names: CertificateNames, _ host: String) -> ChainVerifier.Refusal {
-        let words = "tls: failed to verify certificate: x509: "
-        if names.dnsNames.isEmpty, names.addresses.isEmpty {
-            return .init(description: words + "certificate is not valid for any names, but wanted to match \(host)")
-        }
-        return .init(
-            description: words + "certificate is valid for \(names.dnsNames.joined(separator: ", ")), not \(host)")
     }
 }

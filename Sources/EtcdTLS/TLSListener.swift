@@ -8,7 +8,7 @@ import Synchronization
 ///
 /// Where to read on: `TLSSettings` names the files, and `MaterialSource` reads them again when they change.
 /// `ListenerGate` takes a connection through its handshake, and `ChainVerifier` checks certificates by Go's rules.
-/// `TLSDialler` is the counterpart for outgoing connections.
+/// `TLSDialler` is the counterpart for a member's outgoing connections, and `ClientTLS` for the client library's.
 public final class TLSListener: Sendable {
     /// The client at the other end of a connection.
     public struct Peer: Sendable {

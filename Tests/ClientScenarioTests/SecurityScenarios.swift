@@ -58,7 +58,7 @@ struct SecurityScenarios {
         let error = await #expect(throws: EtcdError.self) {
             try await etcd.timingOut(after: .milliseconds(500)).get("key")
         }
-        #expect(error?.code == .unavailable && error?.message.contains("CERTIFICATE_VERIFY_FAILED") == true)
+        #expect(error?.code == .unavailable && error?.message.contains("signed by unknown authority") == true)
         try right.write(toFile: path, atomically: true, encoding: .utf8)
         _ = try await etcd.get("key")
         configuration.tls = Etcd.TLS(

@@ -119,7 +119,7 @@ import X509
     @Test func aServerMustBeTheOneThatWasDialled() async throws {
         let elsewhere = try server(hosts: ["elsewhere.example"])
         let refused = try await refusal(by: elsewhere, of: client(nil))
-        #expect(refused.client.contains("certificate is valid for elsewhere.example, not 127.0.0.1"))
+        #expect(refused.client.contains("for 127.0.0.1 because it doesn't contain any IP SANs"))
         var named = try client(nil)
         named.serverName = "elsewhere.example"
         #expect(try await seen(by: elsewhere, of: named) == "-")

@@ -1,9 +1,9 @@
-internal import NIOCore
-package import NIOSSL
+internal import EtcdTLS
+package import NIOCore
 
 extension Etcd {
-    /// Settings for encrypted connections. Files are read again for each new connection, so that renewed certificates need no
-    /// restart.
+    /// Settings for encrypted connections. A new connection reads the files again if they have changed, so that renewed
+    /// certificates need no restart. See <doc:Encryption>.
     public struct TLS: Sendable {
         /// Certificates or a key, in PEM.
         public enum Material: Hashable, Sendable {
@@ -24,6 +24,8 @@ extension Etcd {
         /// Whether the servers' certificates are checked. Without it, anyone on the way can read and change everything.
         public var verifiesServers = true
 
+        private let client = ClientTLS()
+
         /// Settings that trust `trusted`, or what the system trusts.
         public init(trusting trusted: Material? = nil, certificate: Material? = nil, key: Material? = nil) {
             self.trusted = trusted
@@ -31,51 +33,71 @@ extension Etcd {
             self.key = key
         }
 
-        /// What to put before everything else on a connection to `host`.
-        package func handler(host: String?, protocols: [String] = ["h2"]) throws -> NIOSSLClientHandler {
-            var settings = TLSConfiguration.makeClientConfiguration()
-            settings.applicationProtocols = protocols
-            if !verifiesServers { settings.certificateVerification = .none }
-            if let trusted { settings.trustRoots = .certificates(try Self.certificates(trusted)) }
+        /// Prepares an attempt to connect to `host`, which is nil for a Unix domain socket. It may read files, so it is not for an
+        /// event loop.
+        /// - Returns: what makes, on the event loop, the first handlers of each socket's pipeline.
+        package func dialling(
+            host: String?, protocols: [String] = ["h2"]
+        ) throws -> @Sendable () throws -> [any ChannelHandler] {
             guard (certificate == nil) == (key == nil) else {
-                throw ConfigurationError("TLS needs both certificate and key, or neither")
+                throw TLSError.settings("TLS needs both certificate and key, or neither")
             }
-            if let certificate, let key {
-                settings.certificateChain = try Self.certificates(certificate).map { .certificate($0) }
-                settings.privateKey = .privateKey(try Self.privateKey(key))
-            }
-            let name = serverName ?? host
-            // An address is never sent as a name. It is compared with the addresses in the certificate.
-            let isAddress = name.map { (try? SocketAddress(ipAddress: $0, port: 0)) != nil } ?? true
-            return try NIOSSLClientHandler(
-                context: try NIOSSLContext(configuration: settings), serverHostname: isAddress ? nil : name)
-        }
-
-        private static func certificates(_ material: Material) throws -> [NIOSSLCertificate] {
-            let found =
+            var texts: [String: String] = [:]
+            func path(_ material: Material?, _ name: String) throws -> String {
                 switch material {
-                case .file(let path): try NIOSSLCertificate.fromPEMFile(path)
-                case .pem(let text): try NIOSSLCertificate.fromPEMBytes(Array(text.utf8))
+                case nil: return ""
+                // To the settings an empty path is no file, and the system's CAs would be trusted.
+                case .file(""): throw TLSError.settings("the path of \(name) is empty")
+                case .file(let path) where Material.isText(path):
+                    throw TLSError.settings("the path of \(name) is text in PEM; give it as .pem")
+                case .file(let path): return path
+                case .pem(let text):
+                    texts[name] = text
+                    return name
                 }
-            guard !found.isEmpty else { throw ConfigurationError("\(material.name) has no certificate in PEM") }
-            return found
+            }
+            var settings = TLSSettings(
+                identity: .init(
+                    certificateFile: try path(certificate, "the given certificate"),
+                    keyFile: try path(key, "the given key")))
+            settings.trustedCAFile = try path(trusted, "the given CA")
+            settings.skipsVerification = !verifiesServers
+            let name = serverName.flatMap { $0.isEmpty ? nil : $0 } ?? host ?? "localhost"
+            return try client.dialling(name, settings: settings, texts: texts, protocols: protocols)
         }
 
-        private static func privateKey(_ material: Material) throws -> NIOSSLPrivateKey {
-            switch material {
-            case .file(let path): try NIOSSLPrivateKey(file: path, format: .pem)
-            case .pem(let text): try NIOSSLPrivateKey(bytes: Array(text.utf8), format: .pem)
-            }
-        }
+        /// What `error` says, as one line in Go's words; nil if it is not an error of TLS.
+        package static func reason(_ error: any Error) -> String? { ClientTLS.Failure(error)?.description }
     }
 }
 
-extension TLS.Material {
-    /// What errors call it.
-    fileprivate var name: String {
+extension Etcd.TLS: CustomReflectable {
+    /// The settings, without what was read from them.
+    public var customMirror: Swift.Mirror {
+        Swift.Mirror(
+            self,
+            children: [
+                "trusted": trusted as Any, "certificate": certificate as Any, "key": key as Any,
+                "serverName": serverName as Any, "verifiesServers": verifiesServers,
+            ], displayStyle: .struct)
+    }
+}
+
+extension Etcd.TLS.Material: CustomStringConvertible, CustomDebugStringConvertible, CustomReflectable {
+    /// The path of a file. Text is never shown, because a key may be in any of it.
+    public var description: String {
         switch self {
-        case .file(let path): path
-        case .pem: "the given text"
+        case .file(let path): Self.isText(path) ? "file(<redacted>)" : "file(\(path.debugDescription))"
+        case .pem: "pem(<redacted>)"
         }
     }
+
+    /// The same as ``description``.
+    public var debugDescription: String { description }
+
+    /// A mirror without children.
+    public var customMirror: Swift.Mirror { Swift.Mirror(self, children: [:]) }
+
+    /// Whether a file's contents were given in place of its path.
+    fileprivate static func isText(_ path: String) -> Bool { path.contains("-----BEGIN") }
 }
