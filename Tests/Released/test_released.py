@@ -25,6 +25,18 @@ def test_packages_that_depend_on_this_one_build_and_run():
     assert said.returncode == 0, said.stdout[-10000:]
 
 
+@pytest.mark.parametrize("is_ours", [True, False])
+def test_warnings_are_errors_in_our_builds_alone(is_ours, tmp_path):
+    """A dependent's copy is in another folder. With the setting, Swift Build would refuse it."""
+    shutil.copy(settings.REPOSITORY / "Package.swift", tmp_path)
+    command = '. Scripts/build-environment && swift package --package-path "$0" --scratch-path "$1" dump-package'
+    said = subprocess.run(
+        ["bash", "-c", command, settings.REPOSITORY if is_ours else tmp_path, tmp_path / "scratch"], cwd=settings.REPOSITORY,
+        stdout=subprocess.PIPE, check=True).stdout
+    in_swift = [target for target in json.loads(said)["targets"] if not target["name"].startswith("CEtcd")]
+    assert {"treatAllWarnings" in json.dumps(target["settings"]) for target in in_swift} == {is_ours}
+
+
 def expectation(name: str) -> dict:
     return json.loads((DATA / f"{name}.json").read_text())
 
