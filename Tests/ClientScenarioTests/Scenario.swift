@@ -9,16 +9,17 @@ enum Scenario {
 
     static func variable(_ name: String) -> String? { ProcessInfo.processInfo.environment[name] }
 
-    /// How long members are going to be killed, if they are.
-    static let troubleSeconds = variable("ETCD_TROUBLE_SECONDS").flatMap(Int.init)
-
-    /// The settings for the cluster: `ETCD_CA`, `ETCD_CERT` and `ETCD_KEY` are the files of one with TLS.
+    /// The settings for the cluster: `ETCD_CA`, `ETCD_CERT` and `ETCD_KEY` are the files of one with TLS, `ETCD_USER` and
+    /// `ETCD_PASSWORD` are for one with users.
     static func configuration() throws -> Etcd.Configuration {
         var configuration = Etcd.Configuration(endpoints: try Etcd.Endpoint.list(try #require(endpoints)))
         if let authority = variable("ETCD_CA") {
             configuration.tls = Etcd.TLS(
                 trusting: .file(authority), certificate: variable("ETCD_CERT").map { .file($0) },
                 key: variable("ETCD_KEY").map { .file($0) })
+        }
+        if let user = variable("ETCD_USER") {
+            configuration.credentials = Etcd.Credentials(user: user, password: try #require(variable("ETCD_PASSWORD")))
         }
         return configuration
     }
