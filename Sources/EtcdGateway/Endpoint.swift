@@ -35,6 +35,12 @@ struct GatewayAddress: Equatable, Sendable {
         return name.contains(":") ? "[\(name)]:\(number)" : "\(name):\(number)"
     }
 
+    /// The port, if the address stands for all that the machine has.
+    var portIfEverywhere: Int? {
+        let text = text
+        return ["0.0.0.0:", "[::]:"].first { text.hasPrefix($0) }.flatMap { Int(text.dropFirst($0.count)) }
+    }
+
     private static func text(_ characters: [CChar]) -> String {
         String(decoding: characters.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }

@@ -111,15 +111,26 @@ public enum GatewayCommand {
     }
 
     private static func listen(_ address: GatewayAddress, _ text: String) throws(GatewayFailure) -> Int32 {
-        let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
-        let descriptor = socket(address.family, kind, 0)
-        var on: Int32 = 1
-        setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &on, socklen_t(MemoryLayout<Int32>.size))
-        guard descriptor >= 0, address.call({ bind(descriptor, $0, $1) }) == 0, Glibc.listen(descriptor, backlog) == 0
-        else {
-            throw GatewayFailure("listen tcp \(text): bind: \(String(cString: strerror(errno)).lowercased())")
+        func failure(_ code: Int32) -> GatewayFailure {
+            GatewayFailure("listen tcp \(text): bind: \(String(cString: strerror(code)).lowercased())")
+        }
+        var shared: Int32?
+        if let port = address.portIfEverywhere {
+            do { shared = try BothFamilies.bind(port: port) } catch { throw failure(error.errnoCode) }
+        }
+        guard let descriptor = shared ?? bound(to: address), Glibc.listen(descriptor, backlog) == 0 else {
+            throw failure(errno)
         }
         return descriptor
+    }
+
+    private static func bound(to address: GatewayAddress) -> Int32? {
+        let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
+        let descriptor = socket(address.family, kind, 0)
+        guard descriptor >= 0 else { return nil }
+        var on: Int32 = 1
+        setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &on, socklen_t(MemoryLayout<Int32>.size))
+        return address.call { bind(descriptor, $0, $1) } == 0 ? descriptor : nil
     }
 
     /// Carries connections, on a thread for each processor, for ever.
