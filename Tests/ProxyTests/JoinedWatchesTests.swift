@@ -56,6 +56,15 @@ import Testing
         #expect(newer.end == nil && newer.revisions == [8, 9])
     }
 
+    @Test func aStoreThatWentBackEndsItsWatches() throws {
+        let cluster = Cluster()
+        for _ in 0..<9 { cluster.write() }
+        let client = cluster.client(from: 8)
+        cluster.deliverAll()
+        cluster.joined.ended(try #require(cluster.watches.keys.first), Etcd.WatchCompactedError(revision: 3))
+        #expect(client.end != nil && cluster.joined.sourceCount == 0)
+    }
+
     /// Whatever happens in whatever order, each client gets each event from its first revision on once, and in order.
     @Test(arguments: 0..<200) func nobodyMissesOrRepeatsAnEvent(seed: UInt64) {
         var random = SeededRandom(seed: seed)

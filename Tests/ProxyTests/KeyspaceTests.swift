@@ -14,7 +14,7 @@ import Testing
 
     @Test(arguments: [
         (("a", ""), ("app/a", "")), (("a", "c"), ("app/a", "app/c")), (("a", "\0"), ("app/a", "app0")),
-        (("", ""), ("", "")),
+        (("", ""), ("", "")), (("", "z"), ("", "")), (("", "\0"), ("", "")),
     ]) func rangesStayBelowThePrefix(client: (String, String), cluster: (String, String)) {
         let keys = WatchedKeys(key: Array(client.0.utf8), rangeEnd: Array(client.1.utf8))
         #expect(Self.keyspace.full(keys) == WatchedKeys(key: Array(cluster.0.utf8), rangeEnd: Array(cluster.1.utf8)))

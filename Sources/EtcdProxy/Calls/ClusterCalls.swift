@@ -21,24 +21,27 @@ final class ClusterCalls: @unchecked Sendable {
                 if isHidden { call.respond(registration.members()) } else { calls.pass(.memberList, call, message) }
             },
             EtcdMethod.moveLeader.path: .unary { [self] call, message in
-                askLeader(.moveLeader, call, message, triesLeft: calls.forwarder.endpointCount)
+                askLeader(.moveLeader, call, message, triesLeft: calls.upstream.endpointCount)
             },
         ]
     }
 
     /// Asks one member after the other until it is the leader.
     private func askLeader(_ method: EtcdMethod, _ call: UnaryCall, _ message: [UInt8], triesLeft: Int) {
-        let forwarder = calls.forwarder
-        let fields = Caller(call.metadata).fields
-        forwarder.call(method, message, fields: fields, isRepeatable: false, deadline: call.deadline) { [self] result in
+        let upstream = calls.upstream
+        let asked = upstream.call(
+            method, message, as: Caller(call.metadata), for: upstream.shares[call.peer], isRepeatable: false,
+            deadline: call.deadline
+        ) { [self] result in
             switch result {
             case .success(let reply): call.respond(reply)
             case .failure(let error as EtcdClient.EtcdError)
             where error.message == EtcdMessages.EtcdError.notLeader.message && triesLeft > 0:
                 askLeader(method, call, message, triesLeft: triesLeft - 1)
-                forwarder.flush()
+                upstream.flush()
             case .failure(let error): call.fail(Status(error))
             }
         }
+        call.onCancel { _ in asked.cancel() }
     }
 }

@@ -14,6 +14,14 @@ extension Status {
         }
     }
 
+    static let tooManyRequests = Status(.resourceExhausted, EtcdMessages.EtcdError.tooManyRequests.message)
+    static let permissionDenied = Status(.permissionDenied, EtcdMessages.EtcdError.permissionDenied.message)
+
+    /// Whether a member has refused for want of a good token or of a permission.
+    var refusesAccess: Bool {
+        message == Self.permissionDenied.message || EtcdMessages.EtcdError(.unknown, message).isAboutToken
+    }
+
     /// As the reason of a watch's end is written.
     var reason: String { "rpc error: code = \(code.name) desc = \(message)" }
 }

@@ -3,13 +3,15 @@ import EtcdMessages
 import EtcdRPC
 import EtcdWireFormat
 
-/// `etcdserverpb.KV`, and what of `etcdserverpb.Lease` speaks of keys.
+/// `etcdserverpb.KV`, and the other calls that speak of keys or decide who may read them.
 final class KeyValueCalls: @unchecked Sendable {
     private let calls: PassedCalls
     private let keyspace: Keyspace?
     private let reads: CachedReads
     /// Nil if nothing is possessed.
-    private let leased: LeasedKeys?
+    private var leased: LeasedKeys?
+    /// Whether users were on when a member was last asked.
+    private var needsLogin = false
     /// What serializable reads must not be behind; nil if that is not asked for.
     private var floor: Int?
 
@@ -20,8 +22,19 @@ final class KeyValueCalls: @unchecked Sendable {
         self.calls = calls
         self.leased = leased
         self.keyspace = keyspace
-        reads = CachedReads(calls.forwarder, metrics)
+        reads = CachedReads(calls.upstream, metrics)
         floor = isOrdered ? 0 : nil
+        // No watch tells that users were turned on.
+        calls.upstream.monitor.isNeeded = { [reads] in leased != nil || reads.cache.isFollowing }
+        calls.upstream.monitor.answered = { [weak self] in self?.note(needsLogin: $0) }
+    }
+
+    /// What was read without a token is shown to nobody once users are on.
+    private func note(needsLogin: Bool) {
+        self.needsLogin = needsLogin
+        guard needsLogin else { return }
+        reads.clear()
+        leased = leased?.withoutPossessions()
     }
 
     var methods: [String: Method] {
@@ -35,6 +48,12 @@ final class KeyValueCalls: @unchecked Sendable {
                 pass(.leaseTimeToLive, call, message, .timeToLive)
             },
             EtcdMethod.rangeStream.path: .stream { [self] call in stream(call) },
+            EtcdMethod.authEnable.path: .unary { [self] call, message in
+                calls.ask(.authEnable, call, Caller(call.metadata), message) { [self] reply in
+                    note(needsLogin: true)
+                    call.respond(reply)
+                }
+            },
         ]
     }
 
@@ -42,7 +61,7 @@ final class KeyValueCalls: @unchecked Sendable {
 
     private func range(_ call: UnaryCall, _ message: [UInt8]) {
         let caller = Caller(call.metadata)
-        let isCached = caller.token == nil && floor == nil
+        let isCached = caller.token == nil && floor == nil && message.count <= AnswerCache.Limit.request
         if isCached, let reply = reads.answer(to: message) { return call.respond(reply) }
         answering(call) {
             let request = try message.withUnsafeBytes { bytes throws(WireError) in try RangeRequest(decoding: bytes) }
@@ -57,7 +76,7 @@ final class KeyValueCalls: @unchecked Sendable {
             }
             let keys = WatchedKeys(key: request.key, rangeEnd: request.rangeEnd)
             if isCached { reads.noteMiss() }
-            ask(call, caller, asked, triesLeft: 2 * calls.forwarder.endpointCount) { [self] reply in
+            ask(call, caller, asked, triesLeft: 2 * calls.upstream.endpointCount) { [self] reply in
                 let revision = try Etcd.ResponseHeader(ofReply: reply).revision
                 let answer = try stripped(reply, .range)
                 let isNew =
@@ -85,7 +104,7 @@ final class KeyValueCalls: @unchecked Sendable {
                     "etcdclient: no cluster members have a revision higher than the previously received revision")
             }
             ask(call, caller, message, triesLeft: triesLeft - 1, check)
-            calls.forwarder.flush()
+            calls.upstream.flush()
         }
     }
 
@@ -142,12 +161,25 @@ final class KeyValueCalls: @unchecked Sendable {
     ) {
         let caller = Caller(call.metadata)
         let operation = keyspace?.full(operation) ?? operation
-        if let leased, caller.token == nil, !keys.isEmpty, keys.allSatisfy({ !$0.key.isEmpty }) {
-            return leased.write(call, operation, keys) { [self] reply, revision in
-                note(keys, at: revision)
-                return try stripped(reply, shape)
-            }
+        // While users are off, a token means nothing, and must not get a write past those who possess its keys.
+        guard let leased, caller.token == nil || !needsLogin, !keys.isEmpty, keys.allSatisfy({ !$0.key.isEmpty }) else {
+            return send(method, call, caller, operation, keys, shape)
         }
+        leased.write(call, operation, keys) { [self] reply, revision in
+            note(keys, at: revision)
+            return try stripped(reply, shape)
+        } failed: { [self] status in
+            guard caller.token != nil, status.refusesAccess, !call.isCancelled else { return call.fail(status) }
+            // Users are on after all, and nothing was written.
+            send(method, call, caller, operation, keys, shape)
+            calls.upstream.flush()
+        }
+    }
+
+    private func send(
+        _ method: EtcdMethod, _ call: UnaryCall, _ caller: Caller, _ operation: RequestOp, _ keys: [WatchedKeys],
+        _ shape: Keyspace.Shape
+    ) {
         let message = Self.encoded { writer in
             switch operation {
             case .none: break

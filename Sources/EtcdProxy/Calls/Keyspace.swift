@@ -18,13 +18,15 @@ struct Keyspace {
     /// The cluster's key for a client's. An empty one stays empty, so that the member refuses it.
     func full(_ key: [UInt8]) -> [UInt8] { key.isEmpty ? [] : prefix + key }
 
-    private func fullEnd(_ rangeEnd: [UInt8]) -> [UInt8] {
+    private func fullEnd(_ rangeEnd: [UInt8], from key: [UInt8]) -> [UInt8] {
+        // A range from the empty key would begin before the prefix.
+        guard !key.isEmpty, !rangeEnd.isEmpty else { return [] }
         // All keys from one on are all that have the prefix.
-        rangeEnd.isEmpty ? [] : rangeEnd == [0] ? end : prefix + rangeEnd
+        return rangeEnd == [0] ? end : prefix + rangeEnd
     }
 
     func full(_ keys: WatchedKeys) -> WatchedKeys {
-        WatchedKeys(key: full(keys.key), rangeEnd: fullEnd(keys.rangeEnd))
+        WatchedKeys(key: full(keys.key), rangeEnd: fullEnd(keys.rangeEnd, from: keys.key))
     }
 
     // MARK: Requests
@@ -32,7 +34,7 @@ struct Keyspace {
     func full(_ request: RangeRequest) -> RangeRequest {
         var request = request
         request.key = full(request.key)
-        request.rangeEnd = fullEnd(request.rangeEnd)
+        request.rangeEnd = fullEnd(request.rangeEnd, from: request.key)
         return request
     }
 
@@ -45,7 +47,7 @@ struct Keyspace {
     func full(_ request: DeleteRangeRequest) -> DeleteRangeRequest {
         var request = request
         request.key = full(request.key)
-        request.rangeEnd = fullEnd(request.rangeEnd)
+        request.rangeEnd = fullEnd(request.rangeEnd, from: request.key)
         return request
     }
 
@@ -53,7 +55,7 @@ struct Keyspace {
         var request = request
         for index in request.compare.indices {
             request.compare[index].key = full(request.compare[index].key)
-            request.compare[index].rangeEnd = fullEnd(request.compare[index].rangeEnd)
+            request.compare[index].rangeEnd = fullEnd(request.compare[index].rangeEnd, from: request.compare[index].key)
         }
         request.success = request.success.map(full)
         request.failure = request.failure.map(full)
@@ -96,7 +98,7 @@ struct Keyspace {
         static let rangePiece = Shape.message([1: range])
     }
 
-    /// The reply with all its keys as the client knows them.
+    /// The reply with all its keys as the client knows them, and without those outside the namespace.
     func stripped(_ message: [UInt8], _ shape: Shape) throws -> [UInt8] {
         var writer = WireWriter(capacity: message.count)
         try message.withUnsafeBytes { try strip($0, shape, into: &writer) }
@@ -118,6 +120,8 @@ struct Keyspace {
             let value = try reader.bytes(tag)
             start = reader.offset
             if case .key = shape {
+                // A lease may have keys anywhere.
+                guard value.starts(with: prefix) else { continue }
                 writer.alwaysBytes(tag.field, UnsafeRawBufferPointer(rebasing: value.dropFirst(prefix.count)))
             } else {
                 var inner = WireWriter(capacity: value.count)

@@ -18,11 +18,11 @@ final class PassedCalls: @unchecked Sendable {
         .userList, .roleGet, .roleList,
     ]
 
-    let forwarder: Forwarder
+    let upstream: Upstream
     private let limits: Limits
 
-    init(_ forwarder: Forwarder, _ limits: Limits) {
-        self.forwarder = forwarder
+    init(_ upstream: Upstream, _ limits: Limits) {
+        self.upstream = upstream
         self.limits = limits
     }
 
@@ -49,9 +49,9 @@ final class PassedCalls: @unchecked Sendable {
         _ answer: @escaping ([UInt8]) throws -> Void
     ) {
         if let refusal = refusal(ofSending: message) { return call.fail(refusal) }
-        let forwarded = forwarder.call(
-            method, message, fields: caller.fields, isRepeatable: Self.repeatable.contains(method),
-            deadline: call.deadline
+        let forwarded = upstream.call(
+            method, message, as: caller, for: upstream.shares[call.peer],
+            isRepeatable: Self.repeatable.contains(method), deadline: call.deadline
         ) { [limits] result in
             do {
                 let reply = try result.get()
@@ -77,12 +77,16 @@ final class PassedCalls: @unchecked Sendable {
 
 /// A call that is answered by a stream.
 final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
+    /// As how many of a client's streams it counts: for a slow reader, it keeps some megabytes.
+    private static let cost = 8
+
     private let method: EtcdMethod
     private let call: StreamCall
     private let calls: PassedCalls
     private let ask: ([UInt8]) throws -> [UInt8]
     private let answer: ([UInt8]) throws -> [UInt8]
     private var replies: ForwardedReplies?
+    private var release: (() -> Void)?
     private var isOver = false
 
     /// Hands a call on. `ask` changes the request, `answer` each reply.
@@ -102,8 +106,10 @@ final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
         do {
             let request = try ask(message)
             if let refusal = calls.refusal(ofSending: request) { throw refusal }
+            let place = try calls.upstream.place(for: calls.upstream.shares[call.peer], cost: Self.cost)
+            release = place.release
             replies = ForwardedReplies(
-                method, request, fields: Caller(call.metadata).fields, over: calls.forwarder, to: self)
+                method, request, fields: Caller(call.metadata).fields, over: place.forwarder, to: self)
         } catch {
             finish(Status(error))
         }
@@ -123,15 +129,18 @@ final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
     func halfClosed() {}
     func writable() { replies?.resume() }
 
-    func cancelled(_ reason: CancelReason) {
-        isOver = true
-        replies?.cancel()
-    }
+    func cancelled(_ reason: CancelReason) { end() }
 
     private func finish(_ status: Status) {
         guard !isOver else { return }
+        end()
+        call.finish(status)
+    }
+
+    private func end() {
         isOver = true
         replies?.cancel()
-        call.finish(status)
+        release?()
+        release = nil
     }
 }

@@ -13,7 +13,9 @@ final class AnswerCache {
         static let bytes = 64 << 20
         /// The largest answer that is kept.
         static let answer = 4 << 20
-        /// How long an answer is given, in milliseconds. It bounds what no watch tells, such as that users are needed from now on.
+        /// The largest request whose answer is kept. Its keys are kept, too, and go on the stream that follows those of all clients.
+        static let request = 4 << 10
+        /// How long an answer is given, in milliseconds. It bounds how old one gets while no member can be reached.
         static let age: Int64 = 60_000
     }
 
@@ -79,6 +81,8 @@ final class AnswerCache {
         _ bytes: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64, now: Int64
     ) -> Verdict {
         note(revision: revision)
+        // No member would watch these.
+        guard !keys.isEmpty else { return .good }
         guard let known = followed[keys] else {
             if readOnce.remove(keys) == nil {
                 if readOnce.count >= Limit.answers { readOnce = [] }

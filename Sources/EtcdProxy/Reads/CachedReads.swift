@@ -6,23 +6,38 @@ import NIOCore
 final class CachedReads {
     let cache = AnswerCache()
     private let metrics: ProxyMetrics
-    private lazy var watches = ForwardedWatches(
-        fields: [], over: forwarder, progressed: { _ in },
-        failed: { [cache] error in if error.refusesCaller { cache.clear() } })
-    private let forwarder: Forwarder
+    private let upstream: Upstream
+    private var watches: ForwardedWatches?
     private var followers: [WatchedKeys: Follower] = [:]
 
-    init(_ forwarder: Forwarder, _ metrics: ProxyMetrics) {
-        self.forwarder = forwarder
+    init(_ upstream: Upstream, _ metrics: ProxyMetrics) {
+        self.upstream = upstream
         self.metrics = metrics
         cache.follow = { [unowned self] keys in
+            guard let watches = openedWatches() else { return cache.isLost(keys) }
             let follower = Follower(keys, self)
             followers[keys] = follower
             follower.id = watches.add(key: keys.key, rangeEnd: keys.rangeEnd, from: 0, previous: false, to: follower)
         }
         cache.unfollow = { [unowned self] keys in
-            if let id = followers.removeValue(forKey: keys)?.id { watches.remove(id) }
+            if let id = followers.removeValue(forKey: keys)?.id { watches?.remove(id) }
         }
+    }
+
+    /// The stream that follows keys. It keeps its place for as long as the proxy runs.
+    private func openedWatches() -> ForwardedWatches? {
+        if watches == nil, let place = try? upstream.place(for: nil) {
+            watches = ForwardedWatches(
+                fields: [], over: place.forwarder, progressed: { _ in },
+                failed: { [weak self] error in if error.refusesCaller { self?.clear() } })
+        }
+        return watches
+    }
+
+    /// Forgets everything.
+    func clear() {
+        cache.clear()
+        metrics.cachedAnswers.set(cache.count)
     }
 
     private var now: Int64 { Int64(NIODeadline.now().uptimeNanoseconds / 1_000_000) }

@@ -6,12 +6,19 @@ import EtcdWireFormat
 /// Linearizable reads of single keys from memory: the proxy possesses what it has read, and every write through such a proxy asks
 /// for it back first. Only for clients without a token, since a proxy has no user to possess keys as.
 final class LeasedKeys: Sendable {
+    private let etcd: Etcd
+    private let prefix: String
     private let cache: Etcd.LeasingCache
 
     /// Notes below `prefix` who possesses what.
     init(_ etcd: Etcd, prefix: String) {
+        self.etcd = etcd
+        self.prefix = prefix
         cache = etcd.leasingCache(prefix)
     }
+
+    /// One to take the place of this, which has nothing in memory.
+    func withoutPossessions() -> LeasedKeys { LeasedKeys(etcd, prefix: prefix) }
 
     /// Answers `call`, if the request is for one key as it is now.
     func answer(_ call: UnaryCall, _ request: RangeRequest) -> Bool {
@@ -30,26 +37,33 @@ final class LeasedKeys: Sendable {
             return (writer.bytes, header)
         } finish: { reply, _ in
             reply
+        } failed: {
+            call.fail($0)
         }
         return true
     }
 
-    /// Writes, and answers `call` with what `finish` makes of the reply and its revision, on the call's event loop.
+    /// Writes, and answers `call` with what `finish` makes of the reply and its revision, or calls `failed`. Both run on the call's
+    /// event loop.
     func write(
         _ call: UnaryCall, _ operation: RequestOp, _ keys: [WatchedKeys],
-        finish: @escaping @Sendable (_ reply: [UInt8], _ revision: Int) throws -> [UInt8]
+        finish: @escaping @Sendable (_ reply: [UInt8], _ revision: Int) throws -> [UInt8],
+        failed: @escaping @Sendable (Status) -> Void
     ) {
         run(call) { [cache] in
             let ranges = keys.map { Etcd.KeyRange(key: $0.key, rangeEnd: $0.rangeEnd) }
             return try await cache.perform(operation, writing: ranges)
         } finish: {
             try finish($0, $1)
+        } failed: {
+            failed($0)
         }
     }
 
     private func run(
         _ call: UnaryCall, _ body: @escaping @Sendable () async throws -> ([UInt8], Etcd.ResponseHeader),
-        finish: @escaping @Sendable ([UInt8], Int) throws -> [UInt8]
+        finish: @escaping @Sendable ([UInt8], Int) throws -> [UInt8],
+        failed: @escaping @Sendable (Status) -> Void
     ) {
         let task = Task {
             do {
@@ -62,7 +76,8 @@ final class LeasedKeys: Sendable {
                     }
                 }
             } catch {
-                call.fail(Status(error))
+                let status = Status(error)
+                call.eventLoop.execute { failed(status) }
             }
         }
         call.onCancel { _ in task.cancel() }

@@ -3,9 +3,10 @@ import EtcdMessages
 import EtcdRPC
 import EtcdWireFormat
 
-/// The renewals of all clients that are the same to a member, on one stream.
+/// The renewals of all clients without a token, or those of one client with a token, on one stream.
 final class RenewalLane: ForwardedExchangeUser {
     private let emptied: () -> Void
+    private let upstream: Upstream
     private let forwarder: Forwarder
     private let caller: Caller
     private lazy var stream = ForwardedExchange(.leaseKeepAlive, fields: caller.fields, over: forwarder, for: self)
@@ -14,8 +15,9 @@ final class RenewalLane: ForwardedExchangeUser {
     /// How many members in a row have said that they have no leader.
     private var leaderless = 0
 
-    init(_ caller: Caller, _ forwarder: Forwarder, emptied: @escaping () -> Void) {
+    init(_ caller: Caller, _ upstream: Upstream, _ forwarder: Forwarder, emptied: @escaping () -> Void) {
         self.caller = caller
+        self.upstream = upstream
         self.forwarder = forwarder
         self.emptied = emptied
     }
@@ -25,6 +27,7 @@ final class RenewalLane: ForwardedExchangeUser {
     func close(_ client: RenewalStream) {
         clients[ObjectIdentifier(client)] = nil
         guard clients.isEmpty else { return }
+        renewals = JoinedRenewals()
         stream.close()
         emptied()
     }
@@ -76,10 +79,10 @@ final class RenewalLane: ForwardedExchangeUser {
         if error.message == EtcdMessages.EtcdError.noLeader.message {
             leaderless += 1
             // Another member may still have one.
-            guard leaderless >= forwarder.endpointCount else { return }
+            guard leaderless >= upstream.endpointCount else { return }
             leaderless = 0
         } else if error.code == .unavailable {
-            return
+            return upstream.monitor.suspect()
         }
         renewals = JoinedRenewals()
         for client in clients.values { client.finish(Status(error)) }
@@ -88,20 +91,27 @@ final class RenewalLane: ForwardedExchangeUser {
 
 /// One stream of renewals of a client.
 final class RenewalStream: StreamHandler {
-    /// How many renewals of one client may wait before no more are read.
+    /// How many renewals of one client may wait. Beyond that, each of its streams is read one renewal at a time, so that those of
+    /// others are never far back in the line.
     private static let waitingLimit = 1_000
 
     private let call: StreamCall
     private let lane: RenewalLane
+    private let share: ClientShare
     private var waiting = 0
     private var isHalfClosed = false
     private var isOver = false
 
-    init(_ call: StreamCall, _ lane: RenewalLane) {
+    init(_ call: StreamCall, _ lane: RenewalLane, _ share: ClientShare) {
         self.call = call
         self.lane = lane
+        self.share = share
         lane.open(self)
     }
+
+    deinit { share.renewals -= waiting }
+
+    private var mayRead: Bool { call.isWritable && (waiting == 0 || share.renewals < Self.waitingLimit) }
 
     func received(_ message: [UInt8]) {
         guard !isOver else { return }
@@ -117,15 +127,17 @@ final class RenewalStream: StreamHandler {
             return finish(Status(.internal, "grpc: failed to unmarshal the received message"))
         }
         waiting += 1
-        if waiting >= Self.waitingLimit || !call.isWritable { call.pauseReading() }
+        share.renewals += 1
+        if !mayRead { call.pauseReading() }
         lane.renew(lease, for: self)
     }
 
     func answer(_ message: [UInt8]) {
-        guard !isOver else { return }
         waiting -= 1
+        share.renewals -= 1
+        guard !isOver else { return }
         call.send(message)
-        if waiting == Self.waitingLimit - 1, call.isWritable { call.resumeReading() }
+        if mayRead { call.resumeReading() }
         if isHalfClosed, waiting == 0 { finish(.ok) }
     }
 
@@ -134,7 +146,7 @@ final class RenewalStream: StreamHandler {
         if waiting == 0 { finish(.ok) }
     }
 
-    func writable() { if waiting < Self.waitingLimit { call.resumeReading() } }
+    func writable() { if mayRead { call.resumeReading() } }
 
     func cancelled(_ reason: CancelReason) { end() }
 

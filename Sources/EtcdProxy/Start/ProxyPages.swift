@@ -9,17 +9,21 @@ import NIOCore
 
 /// What the proxy serves besides gRPC: the API in JSON, health and metrics, its own and a member's.
 final class ProxyPages: @unchecked Sendable {
-    /// How long a healthy cluster may take to answer.
-    private static let patience = TimeAmount.seconds(3)
-
     private let settings: ProxySettings
-    private let forwarder: Forwarder
+    private let upstream: Upstream
     private let metrics: ProxyMetrics
     private let gateway: JSONGateway
+    // However many clients ask for a page, the members get one question at a time.
+    private lazy var health = SharedQuestion<String?> { [unowned self] in askHealth($0) }
+    private lazy var watchHealth = SharedQuestion<String?> { [upstream] in
+        WatchCheck($0).begin(over: upstream.forwarder, within: ClusterMonitor.patience)
+    }
+    private lazy var memberMetrics = SharedQuestion<HTTPResponse> { [unowned self] in askMember("/metrics", $0) }
+    private lazy var memberVersion = SharedQuestion<HTTPResponse> { [unowned self] in askMember("/version", $0) }
 
-    init(_ settings: ProxySettings, _ forwarder: Forwarder, _ metrics: ProxyMetrics) {
+    init(_ settings: ProxySettings, _ upstream: Upstream, _ metrics: ProxyMetrics) {
         self.settings = settings
-        self.forwarder = forwarder
+        self.upstream = upstream
         self.metrics = metrics
         // In JSON, bytes take a third more, and there is some text around them.
         gateway = JSONGateway(limit: 2 * settings.limits.sent)
@@ -38,7 +42,8 @@ final class ProxyPages: @unchecked Sendable {
 
     private func answer(_ call: HTTPCall) {
         switch call.request.path {
-        case "/metrics", "/version": askMember(call)
+        case "/metrics": memberMetrics.ask { call.respond($0) }
+        case "/version": memberVersion.ask { call.respond($0) }
         case "/proxy/metrics":
             let response = HTTPResponse(
                 status: 200, headers: [("Content-Type", Registry.contentType)],
@@ -47,7 +52,8 @@ final class ProxyPages: @unchecked Sendable {
         case "/health": checkHealth(call) { [self] in report(call, $0) }
         case "/proxy/health":
             checkHealth(call) { [self] reason in
-                if reason == nil { checkWatch(call) } else { report(call, reason) }
+                guard reason == nil else { return report(call, reason) }
+                watchHealth.ask { [self] in report(call, $0) }
             }
         case let path where settings.servesProfiles && path.hasPrefix("/debug/pprof"):
             call.respond(HTTPResponse(status: 501, text: "There are no Go profiles of this program; use perf.\n"))
@@ -59,19 +65,17 @@ final class ProxyPages: @unchecked Sendable {
     }
 
     /// Answers with the page of one of the members.
-    private func askMember(_ call: HTTPCall) {
-        let path = call.request.path
+    private func askMember(_ path: String, _ answer: @escaping (HTTPResponse) -> Void) {
         let client = settings.client
-        Task {
+        upstream.eventLoop.makeFutureWithTask { () -> HTTPResponse in
             for endpoint in client.endpoints.shuffled() {
                 guard let reply = try? await PlainRequest(endpoint: endpoint, path: path).send(tls: client.tls)
                 else { continue }
                 let type = reply.headers.first(name: "content-type") ?? "text/plain"
-                return call.respond(
-                    HTTPResponse(status: reply.status, headers: [("Content-Type", type)], body: reply.body))
+                return HTTPResponse(status: reply.status, headers: [("Content-Type", type)], body: reply.body)
             }
-            call.respond(HTTPResponse(status: 500, text: "Internal server error\n"))
-        }
+            return HTTPResponse(status: 500, text: "Internal server error\n")
+        }.assumeIsolated().whenSuccess(answer)
     }
 
     // MARK: Health
@@ -87,30 +91,22 @@ final class ProxyPages: @unchecked Sendable {
             return call.respond(
                 HTTPResponse(status: 405, headers: [("Allow", "GET")], body: Array("Method Not Allowed\n".utf8)))
         }
-        // The key `a`, which need not exist.
-        forwarder.call(
-            .range, [0x0a, 1, UInt8(ascii: "a")], fields: [], isRepeatable: true, deadline: .now() + Self.patience
-        ) { result in
-            switch result {
-            case .success: answer(nil)
+        health.ask(answer)
+    }
+
+    private func askHealth(_ answer: @escaping (String?) -> Void) {
+        upstream.forwarder.call(
+            .range, ClusterMonitor.read, fields: [], isRepeatable: true, deadline: .now() + ClusterMonitor.patience
+        ) { [upstream] result in
             // Whoever may not read it has been heard.
-            case .failure(let error as EtcdClient.EtcdError)
-            where [.permissionDenied, .userEmpty].contains(where: { (known: EtcdMessages.EtcdError) in
-                known.message == error.message
-            }):
-                answer(nil)
-            case .failure(let error): answer("GET ERROR:\(error)")
-            }
+            guard case .failure(let error) = result, !Status(error).refusesAccess else { return answer(nil) }
+            upstream.monitor.suspect()
+            answer("GET ERROR:\(error)")
         }
-        forwarder.flush()
+        upstream.forwarder.flush()
     }
 
     /// Whether the cluster accepts a watch.
-    private func checkWatch(_ call: HTTPCall) {
-        let check = WatchCheck { [self] reason in report(call, reason) }
-        check.begin(over: forwarder, within: Self.patience)
-    }
-
     private final class WatchCheck: ForwardedWatchReceiver {
         private var answer: ((String?) -> Void)?
         private var watches: ForwardedWatches?
@@ -119,7 +115,9 @@ final class ProxyPages: @unchecked Sendable {
         init(_ answer: @escaping (String?) -> Void) { self.answer = answer }
 
         func begin(over forwarder: Forwarder, within limit: TimeAmount) {
-            let watches = ForwardedWatches(fields: [], over: forwarder, progressed: { _ in }, failed: { _ in })
+            let watches = ForwardedWatches(
+                fields: [], over: forwarder, progressed: { _ in },
+                failed: { [weak self] in if $0.refusesCaller { self?.end(nil) } })
             self.watches = watches
             eventLoop = forwarder.eventLoop
             _ = watches.add(key: [UInt8(ascii: "a")], rangeEnd: [], from: 0, previous: false, to: self)

@@ -1,5 +1,4 @@
 import EtcdClient
-import EtcdCoordination
 import EtcdMessages
 import EtcdMetrics
 import EtcdRPC
@@ -15,6 +14,7 @@ final class ProxyServer: Sendable {
     private let server: Server
     private let settings: ProxySettings
     private let logger: Logger
+    private let upstream: Upstream
     private let pages: ProxyPages
     private let registration: Registration
 
@@ -24,25 +24,23 @@ final class ProxyServer: Sendable {
         client.eventLoop = group.next()
         // What a call waits for is up to whoever makes it.
         client.timeout = nil
-        let etcd = try Etcd(client)
-        let forwarder = Forwarder(etcd)
+        let upstream = try Upstream(client, logger)
+        self.upstream = upstream
         let metrics = ProxyMetrics(Registry())
         self.settings = settings
         self.logger = logger
-        pages = ProxyPages(settings, forwarder, metrics)
-        registration = Registration(settings, etcd, logger)
-        let calls = PassedCalls(forwarder, settings.limits)
+        pages = ProxyPages(settings, upstream, metrics)
+        registration = Registration(settings, upstream.etcd, logger)
+        let calls = PassedCalls(upstream, settings.limits)
         let keyspace = Keyspace(settings.namespace)
         let leased =
             settings.leasingPrefix.isEmpty
-            ? nil : LeasedKeys(etcd.namespace(settings.namespace), prefix: settings.leasingPrefix)
-        let coordination = WaitingCalls()
-        let lanes = Lanes(forwarder, keyspace, metrics)
-        let tables = [
+            ? nil : LeasedKeys(upstream.leasing.namespace(settings.namespace), prefix: settings.leasingPrefix)
+        let lanes = Lanes(upstream, keyspace, metrics)
+        let tables: [[String: Method]] = [
+            keyspace.map { NamespaceCalls(calls, $0).methods } ?? [:],
             KeyValueCalls(calls, keyspace, leased, metrics, isOrdered: settings.isOrdered).methods,
-            // They call the methods here, so that locks and elections are below the namespace, too.
-            LockService(waiting: coordination).methods,
-            ElectionService(waiting: coordination).methods,
+            upstream.shares.coordinationMethods,
             ClusterCalls(calls, registration, isHidden: !settings.advertised.isEmpty).methods,
             lanes.methods,
             HealthService().methods,
@@ -54,19 +52,23 @@ final class ProxyServer: Sendable {
         // What a client leaves unread is bounded by those who send.
         configuration.pendingLimit = .max
         if let streams = settings.maximumStreams { configuration.maximumConcurrentStreams = streams }
-        configuration.keepaliveInterval = TimeAmount(settings.keepalive.interval)
-        configuration.keepaliveTimeout = TimeAmount(settings.keepalive.timeout)
-        configuration.minimumPingInterval = TimeAmount(settings.keepalive.minimum)
+        configuration.keepaliveInterval = TimeAmount(clamping: settings.keepalive.interval)
+        configuration.keepaliveTimeout = TimeAmount(clamping: settings.keepalive.timeout)
+        configuration.minimumPingInterval = TimeAmount(clamping: settings.keepalive.minimum)
         server = Server(
             group: group, configuration: configuration,
             methods: tables.reduce(into: [:]) { all, table in all.merge(table) { first, _ in first } },
-            observer: Self.observer(settings, metrics, logger), readBatchEnded: { _ in forwarder.flush() },
+            observer: Self.observer(settings, upstream.shares, metrics, logger),
+            readBatchEnded: { _ in upstream.flush() },
             http: pages.handlers)
     }
 
-    private static func observer(_ settings: ProxySettings, _ metrics: ProxyMetrics, _ logger: Logger) -> ServerObserver
-    {
+    private static func observer(
+        _ settings: ProxySettings, _ shares: ClientShares, _ metrics: ProxyMetrics, _ logger: Logger
+    ) -> ServerObserver {
         var observer = ServerObserver()
+        observer.connectionOpened = { shares.connected($0) }
+        observer.connectionClosed = { shares.disconnected($0) }
         observer.connectionRejected = { peer, reason in
             logger.warning("rejected connection", metadata: ["remote-addr": .string(peer), "error": .string(reason)])
         }
@@ -83,7 +85,7 @@ final class ProxyServer: Sendable {
         }
         let address = "\(settings.listen.host):\(settings.listen.port)"
         do {
-            try await server.bind(host: settings.listen.host, port: settings.listen.port, tls: tls)
+            try await bind(host: settings.listen.host, port: settings.listen.port, tls: tls)
         } catch let error as IOError {
             let reason = String(cString: strerror(error.errnoCode)).lowercased()
             throw ProxyFailure("listen tcp \(address): bind: \(reason)")
@@ -93,63 +95,28 @@ final class ProxyServer: Sendable {
             if monitoring.isSecure, tls == nil {
                 throw ProxyFailure("cannot serve metrics with TLS: there is no certificate for clients")
             }
-            try await server.bind(
+            try await bind(
                 host: monitoring.host, port: monitoring.port, tls: monitoring.isSecure ? tls : nil,
                 for: Server.Endpoint(servesGRPC: false, http: pages.monitoring))
             logger.info("gRPC proxy server metrics URL serving")
         }
+        upstream.start()
         registration.start()
         logger.info("started gRPC proxy", metadata: ["address": .string(address)])
+    }
+
+    /// As in Go, all addresses of one family mean those of both, if the machine has both.
+    private func bind(host: String, port: Int, tls: TLSListener?, for endpoint: Server.Endpoint? = nil) async throws {
+        let isEverywhere = host == "0.0.0.0" || host == "::"
+        if isEverywhere, let descriptor = try BothFamilies.bind(port: port) {
+            try await server.accept(from: descriptor, tls: tls, for: endpoint)
+        } else {
+            try await server.bind(host: isEverywhere ? "0.0.0.0" : host, port: port, tls: tls, for: endpoint)
+        }
     }
 }
 
 extension ProxyServer {
     /// Lets time pass while the proxy serves.
     func rest() async throws { try await Task.sleep(for: .seconds(3_600)) }
-}
-
-/// The streams of clients, each with those that are the same to a member.
-private final class Lanes: @unchecked Sendable {
-    private let forwarder: Forwarder
-    private let keyspace: Keyspace?
-    private let metrics: ProxyMetrics
-    private var watches: [Caller: WatchLane] = [:]
-    private var renewals: [Caller: RenewalLane] = [:]
-
-    init(_ forwarder: Forwarder, _ keyspace: Keyspace?, _ metrics: ProxyMetrics) {
-        self.forwarder = forwarder
-        self.keyspace = keyspace
-        self.metrics = metrics
-    }
-
-    var methods: [String: Method] {
-        [
-            EtcdMethod.watch.path: .stream { [self] call in WatchStream(call, watchLane(Caller(call.metadata))) },
-            EtcdMethod.leaseKeepAlive.path: .stream { [self] call in
-                RenewalStream(call, renewalLane(Caller(call.metadata)))
-            },
-        ]
-    }
-
-    private func watchLane(_ caller: Caller) -> WatchLane {
-        if let lane = watches[caller] { return lane }
-        let lane = WatchLane(caller, forwarder, keyspace, metrics) { [unowned self] in watches[caller] = nil }
-        watches[caller] = lane
-        return lane
-    }
-
-    private func renewalLane(_ caller: Caller) -> RenewalLane {
-        if let lane = renewals[caller] { return lane }
-        let lane = RenewalLane(caller, forwarder) { [unowned self] in renewals[caller] = nil }
-        renewals[caller] = lane
-        return lane
-    }
-}
-
-extension TimeAmount {
-    fileprivate init(_ duration: Duration) {
-        let (seconds, attoseconds) = duration.components
-        // Longer than any connection lasts.
-        self = .nanoseconds(min(seconds, 1 << 32) * 1_000_000_000 + attoseconds / 1_000_000_000)
-    }
 }

@@ -7,6 +7,10 @@ struct WatchedKeys: Hashable {
 
     /// The first key there can be.
     static let least = WatchedKeys(key: [0], rangeEnd: [])
+
+    /// Whether the range ends before it begins.
+    var isEmpty: Bool { !rangeEnd.isEmpty && rangeEnd != [0] && !key.lexicographicallyPrecedes(rangeEnd) }
+    var byteCount: Int { key.count + rangeEnd.count }
 }
 
 /// A watch of a client of the proxy.
@@ -226,8 +230,10 @@ final class JoinedWatches {
         forget(source)
         for watch in source.watches.reversed() {
             leave(watch, source)
-            // It may only be others that needed what is compacted.
-            if let compaction = reason as? Etcd.WatchCompactedError, watch.next >= compaction.revision {
+            // It may only be others that needed what is compacted. If the source did not either, the store is another one.
+            if let compaction = reason as? Etcd.WatchCompactedError, source.next < compaction.revision,
+                watch.next >= compaction.revision
+            {
                 add(watch)
             } else {
                 watch.client.end(watch, reason)

@@ -1,7 +1,6 @@
 import EtcdClient
 import EtcdMessages
 import EtcdRPC
-import EtcdWireFormat
 import NIOCore
 
 /// The watches of all clients that are the same to a member, on one stream.
@@ -10,15 +9,19 @@ final class WatchLane {
     private static let progressInterval = TimeAmount.milliseconds(100)
     /// How often they are asked before the client is left to ask again.
     private static let progressQuestions = 20
+    /// How long the last watch of the cluster outlives its clients. The stream is reset with it, and a member closes a connection
+    /// on which that happens too often.
+    private static let lingering = TimeAmount.seconds(1)
 
     let caller: Caller
     /// Called when the last client has gone. The lane cannot be used again.
     private let emptied: () -> Void
+    private let upstream: Upstream
     private let forwarder: Forwarder
     private let keyspace: Keyspace?
     private let metrics: ProxyMetrics
     private let joined = JoinedWatches()
-    private lazy var upstream = ForwardedWatches(
+    private lazy var watches = ForwardedWatches(
         fields: caller.fields, over: forwarder, progressed: { [weak self] in self?.progressed($0) },
         failed: { [weak self] in self?.failed($0) })
     /// The watches of the cluster by their numbers in ``joined``.
@@ -32,53 +35,69 @@ final class WatchLane {
     private var sharedWatches = 0
     /// How many members in a row have said that they have no leader.
     private var leaderless = 0
-    /// The newest revision, by linearizable and by serializable reads.
-    private lazy var now = (
-        RevisionQuestion(forwarder, caller, isExact: true), RevisionQuestion(forwarder, caller, isExact: false)
-    )
+    private let revisions: RevisionQuestions
+    /// The watch of the cluster that only keeps the stream open.
+    private var lingerer: (id: Int, end: Scheduled<Void>)?
 
     init(
-        _ caller: Caller, _ forwarder: Forwarder, _ keyspace: Keyspace?, _ metrics: ProxyMetrics,
+        _ caller: Caller, _ upstream: Upstream, _ forwarder: Forwarder, _ keyspace: Keyspace?, _ metrics: ProxyMetrics,
         emptied: @escaping () -> Void
     ) {
         self.caller = caller
         self.emptied = emptied
         self.keyspace = keyspace
+        self.upstream = upstream
+        revisions = RevisionQuestions(upstream, caller)
         self.forwarder = forwarder
         self.metrics = metrics
         joined.open = { [unowned self] number, keys, start in
             let source = Source(number, self)
             let keys = keyspace?.full(keys) ?? keys
-            source.id = upstream.add(
+            source.id = watches.add(
                 key: keys.key, rangeEnd: keys.rangeEnd, from: start, previous: true, without: keyspace?.prefix ?? [],
                 to: source)
             sources[number] = source
+            endLingerer()
         }
         joined.close = { [unowned self] number in
-            if let id = sources.removeValue(forKey: number)?.id { upstream.remove(id) }
+            guard let id = sources.removeValue(forKey: number)?.id else { return }
+            guard sources.isEmpty else { return watches.remove(id) }
+            let end: Scheduled<Void> = forwarder.eventLoop.assumeIsolated().scheduleTask(in: Self.lingering) {
+                [weak self] in self?.endLingerer()
+            }
+            lingerer = (id, end)
         }
+    }
+
+    private func endLingerer() {
+        guard let (id, end) = lingerer else { return }
+        lingerer = nil
+        end.cancel()
+        watches.remove(id)
     }
 
     var isEmpty: Bool { streams.isEmpty }
 
     func open(_ stream: WatchStream) { streams[ObjectIdentifier(stream)] = stream }
 
-    func close(_ stream: WatchStream, _ watches: some Sequence<ClientWatch>) {
+    func close(_ stream: WatchStream, _ own: some Sequence<ClientWatch>) {
         streams[ObjectIdentifier(stream)] = nil
         asksProgress[ObjectIdentifier(stream)] = nil
-        for watch in watches { joined.remove(watch) }
+        for watch in own { joined.remove(watch) }
         count()
         guard isEmpty else { return }
-        upstream.close()
+        endLingerer()
+        watches.close()
         emptied()
     }
 
     /// Asks where a watch begins that wants what happens from now on, or, with `isPast`, whether it may be had at all.
     func askRevision(
-        for keys: WatchedKeys, isPast: Bool, _ answer: @escaping (Result<Etcd.ResponseHeader, any Error>) -> Void
-    ) {
+        for keys: WatchedKeys, isPast: Bool, _ share: ClientShare,
+        _ answer: @escaping (RevisionQuestions.Answer) -> Void
+    ) -> RevisionQuestions.Question {
         let before = joined.present(of: keys) ?? 0
-        (isPast ? now.1 : now.0).ask(about: keyspace?.full(keys) ?? keys) { [joined] result in
+        return revisions.ask(about: keyspace?.full(keys) ?? keys, isExact: !isPast, for: share) { [joined] result in
             guard !isPast, case .success(var header) = result else { return answer(result) }
             // Events that came while the member was asked need not be read again for this client. A revision below those that came
             // before means another store.
@@ -118,11 +137,7 @@ final class WatchLane {
     // MARK: Progress
 
     func requestProgress(_ stream: WatchStream) {
-        guard joined.sourceCount > 0 else {
-            return now.1.ask(about: .least) { [weak stream] result in
-                if case .success(let header) = result { _ = stream?.reportProgress(AnswerHeader(header)) }
-            }
-        }
+        guard joined.sourceCount > 0 else { return stream.reportRevision() }
         let isFirst = asksProgress.isEmpty
         asksProgress[ObjectIdentifier(stream)] = Self.progressQuestions
         if isFirst { askProgress() }
@@ -131,7 +146,7 @@ final class WatchLane {
     private func askProgress() {
         asksProgress = asksProgress.compactMapValues { $0 > 0 ? $0 - 1 : nil }
         guard !asksProgress.isEmpty else { return }
-        upstream.requestProgress()
+        watches.requestProgress()
         forwarder.eventLoop.assumeIsolated().scheduleTask(in: Self.progressInterval) { [weak self] in
             self?.askProgress()
         }
@@ -153,11 +168,15 @@ final class WatchLane {
     }
 
     private func failed(_ error: EtcdClient.EtcdError) {
-        if error.refusesCaller { return end(Status(error)) }
+        if error.refusesCaller {
+            for stream in streams.values { stream.startOver(Status(error)) }
+            return
+        }
+        if error.code == .unavailable { upstream.monitor.suspect() }
         guard error.message == EtcdMessages.EtcdError.noLeader.message else { return }
         leaderless += 1
         // Another member may still have one.
-        if leaderless >= forwarder.endpointCount {
+        if leaderless >= upstream.endpointCount {
             leaderless = 0
             end(Status(error))
         }
@@ -181,59 +200,7 @@ final class WatchLane {
         func ended(_ error: any Error) {
             lane.sources[number] = nil
             lane.joined.ended(number, error)
+            lane.count()
         }
-    }
-}
-
-/// Asks for the newest revision. Whoever asks while a question is under way shares the next one.
-private final class RevisionQuestion {
-    typealias Answer = (Result<Etcd.ResponseHeader, any Error>) -> Void
-
-    private let forwarder: Forwarder
-    private let caller: Caller
-    /// Whether the quorum is asked, so that nothing is missing that was written before.
-    private let isExact: Bool
-    private var waiting: [Answer] = []
-    private var isAsking = false
-
-    init(_ forwarder: Forwarder, _ caller: Caller, isExact: Bool) {
-        self.forwarder = forwarder
-        self.caller = caller
-        self.isExact = isExact
-    }
-
-    func ask(about keys: WatchedKeys, _ answer: @escaping Answer) {
-        // A user may read some keys and not others, so the question is about these.
-        if caller.token != nil { return ask(keys, isExact: isExact, answer) }
-        waiting.append(answer)
-        if !isAsking { askForAll() }
-    }
-
-    private func askForAll() {
-        isAsking = true
-        let answers = waiting
-        waiting = []
-        ask(.least, isExact: isExact) { [self] result in
-            isAsking = false
-            for answer in answers { answer(result) }
-            if !waiting.isEmpty { askForAll() }
-        }
-    }
-
-    /// A member checks whether the caller may read the keys, and does not read them, since no version is negative.
-    private func ask(_ keys: WatchedKeys, isExact: Bool, _ answer: @escaping Answer) {
-        var read = RangeRequest(key: keys.key, rangeEnd: keys.rangeEnd)
-        read.serializable = !isExact
-        let never = Compare(key: keys.key, target: .version, result: .equal, operand: .version(-1))
-        var writer = WireWriter()
-        TxnRequest(compare: [never], success: [.range(read)]).encode(into: &writer)
-        forwarder.call(.txn, writer.bytes, fields: caller.fields, isRepeatable: true) { [self] result in
-            // Without a quorum nothing new happens, so that what one member knows will do.
-            if isExact, case .failure(let error as EtcdClient.EtcdError) = result, error.code == .unavailable {
-                return ask(keys, isExact: false, answer)
-            }
-            answer(result.flatMap { reply in Result { try Etcd.ResponseHeader(ofReply: reply) } })
-        }
-        forwarder.flush()
     }
 }

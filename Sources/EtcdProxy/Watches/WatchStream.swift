@@ -15,17 +15,27 @@ final class WatchStream: StreamHandler, WatchClient {
     private static let smallBytes = 1_024
     /// How many requests may wait for the cluster before no more are read.
     private static let waitingLimit = 1_000
+    /// The most bytes in the keys of a watch. A member ends the stream that all clients share at a request that is too large for
+    /// it, which may be one of 512 KiB.
+    private static let keyLimit = 64 << 10
+    /// What a watch takes besides its keys, roughly.
+    private static let watchOverhead = 512
 
     /// A request that was taken. They are answered in order, since clients may tell creations apart by nothing else.
     private final class Step {
         var act: (() -> Void)?
+        /// What it waits for.
+        var question: RevisionQuestions.Question?
     }
 
     private let call: StreamCall
     private let lane: WatchLane
     private var watches: [Int64: ClientWatch] = [:]
-    /// Numbers that creations under way will have.
-    private var reserved: Set<Int64> = []
+    private let share: ClientShare
+    /// How much of the client's share its watches take, those that wait to be created included.
+    private var heldBytes = 0
+    /// What a request for progress waits for while there is no watch.
+    private var progress: Step?
     private var nextID: Int64 = 0
     private var steps: [Step] = []
     private var header = AnswerHeader(Etcd.ResponseHeader())
@@ -34,9 +44,10 @@ final class WatchStream: StreamHandler, WatchClient {
     private var packed = WireWriter()
     private var packedCount = 0
 
-    init(_ call: StreamCall, _ lane: WatchLane) {
+    init(_ call: StreamCall, _ lane: WatchLane, _ share: ClientShare) {
         self.call = call
         self.lane = lane
+        self.share = share
         lane.open(self)
     }
 
@@ -53,7 +64,7 @@ final class WatchStream: StreamHandler, WatchClient {
         case .progressRequest: take { [unowned self] in lane.requestProgress(self) }
         case nil: break
         }
-        if steps.count >= Self.waitingLimit { call.pauseReading() }
+        if !isOver, steps.count >= Self.waitingLimit || !call.isWritable { call.pauseReading() }
     }
 
     private func take(_ act: @escaping () -> Void) {
@@ -76,43 +87,64 @@ final class WatchStream: StreamHandler, WatchClient {
     private func create(_ request: Etcdserverpb_WatchCreateRequest) {
         let keys = WatchedKeys(
             key: request.key.isEmpty ? [0] : [UInt8](request.key), rangeEnd: [UInt8](request.rangeEnd))
-        let fault = fault(in: request, keys)
-        let id = fault != nil ? ResponseHead.noWatcher : request.watchID != 0 ? request.watchID : freeID()
-        reserved.insert(id)
+        guard keys.byteCount <= Self.keyLimit else {
+            let status = Status(.invalidArgument, EtcdMessages.EtcdError.requestTooLarge.message)
+            return take { [unowned self] in refuse(status.reason) }
+        }
+        guard hold(keys) else { return take { [unowned self] in refuse(Status.tooManyRequests.reason) } }
         let step = Step()
         steps.append(step)
-        lane.askRevision(for: keys, isPast: request.startRevision > 0) { [weak self] result in
+        step.question = lane.askRevision(for: keys, isPast: request.startRevision > 0, share) {
+            [weak self, weak step] result in
             guard let self, !isOver else { return }
-            step.act = { [unowned self] in
-                reserved.remove(id)
-                switch result {
-                case .success(let header):
-                    self.header = AnswerHeader(header)
-                    if let fault { refuse(fault) } else { begin(request, id, keys, header) }
-                case .failure(let error):
-                    let status = Status(error)
-                    // The client will try again, perhaps elsewhere.
-                    if status.code == .unavailable { finish(status) } else { refuse(status.reason) }
-                }
-            }
+            step?.act = { [unowned self] in answer(request, keys, result) }
             goOn()
         }
+    }
+
+    /// Answers a creation when all requests before it are answered, since they decide which numbers are free.
+    private func answer(
+        _ request: Etcdserverpb_WatchCreateRequest, _ keys: WatchedKeys, _ result: RevisionQuestions.Answer
+    ) {
+        switch result {
+        case .success(let now):
+            header = AnswerHeader(now)
+            guard let fault = fault(in: request, keys) else {
+                return begin(request, request.watchID != 0 ? request.watchID : freeID(), keys, now)
+            }
+            giveBack(keys)
+            refuse(fault)
+        case .failure(let error):
+            giveBack(keys)
+            let status = Status(error)
+            // The client will try again, perhaps elsewhere.
+            if status.code == .unavailable { finish(status) } else { refuse(status.reason) }
+        }
+    }
+
+    private func hold(_ keys: WatchedKeys) -> Bool {
+        guard share.watchBytes.take(keys.byteCount + Self.watchOverhead) else { return false }
+        heldBytes += keys.byteCount + Self.watchOverhead
+        return true
+    }
+
+    private func giveBack(_ keys: WatchedKeys) {
+        share.watchBytes.giveBack(keys.byteCount + Self.watchOverhead)
+        heldBytes -= keys.byteCount + Self.watchOverhead
     }
 
     /// Why no member would take the request.
     private func fault(in request: Etcdserverpb_WatchCreateRequest, _ keys: WatchedKeys) -> String? {
         guard request.startRevision >= 0 else { return EtcdMessages.EtcdError.compacted.message }
-        guard keys.rangeEnd.isEmpty || keys.rangeEnd == [0] || keys.key.lexicographicallyPrecedes(keys.rangeEnd) else {
-            return "mvcc: watcher range is empty"
-        }
-        if request.watchID != 0, watches[request.watchID] != nil || reserved.contains(request.watchID) {
+        guard !keys.isEmpty else { return "mvcc: watcher range is empty" }
+        if request.watchID != 0, watches[request.watchID] != nil {
             return "mvcc: duplicate watch ID provided on the WatchStream"
         }
         return nil
     }
 
     private func freeID() -> Int64 {
-        while watches[nextID] != nil || reserved.contains(nextID) { nextID += 1 }
+        while watches[nextID] != nil { nextID += 1 }
         defer { nextID += 1 }
         return nextID
     }
@@ -145,6 +177,7 @@ final class WatchStream: StreamHandler, WatchClient {
 
     private func cancel(_ id: Int64) {
         guard let watch = watches.removeValue(forKey: id) else { return }
+        giveBack(watch.keys)
         lane.remove(watch)
         var head = ResponseHead(watchID: id)
         head.canceled = true
@@ -191,6 +224,19 @@ final class WatchStream: StreamHandler, WatchClient {
         call.send(header.response(to: watch.id))
     }
 
+    /// Answers a request for progress while the cluster has no watch to ask about.
+    func reportRevision() {
+        guard progress == nil else { return }
+        let step = Step()
+        progress = step
+        step.question = lane.askRevision(for: .least, isPast: true, share) { [weak self] result in
+            self?.progress = nil
+            // A watch that was created meanwhile may not have come that far.
+            guard let self, watches.isEmpty, case .success(let header) = result else { return }
+            _ = reportProgress(AnswerHeader(header))
+        }
+    }
+
     /// All watches have seen everything up to the header's revision. Returns whether the client could be told so.
     func reportProgress(_ header: AnswerHeader) -> Bool {
         guard !isOver else { return true }
@@ -202,7 +248,10 @@ final class WatchStream: StreamHandler, WatchClient {
     }
 
     func end(_ watch: ClientWatch, _ reason: any Error) {
+        // The watch stays among the others until then, so that no progress is reported for it.
+        if Status(reason).refusesAccess { return startOver(Status(reason)) }
         guard !isOver, watches.removeValue(forKey: watch.id) != nil else { return }
+        giveBack(watch.keys)
         var head = ResponseHead(watchID: watch.id)
         head.canceled = true
         if let compaction = reason as? Etcd.WatchCompactedError {
@@ -217,6 +266,15 @@ final class WatchStream: StreamHandler, WatchClient {
     }
 
     // MARK: The stream
+
+    /// Ends the stream so that the client opens another, because a member no longer lets it have a watch.
+    ///
+    /// etcd's Go client drops the reason of a cancellation, and gives up all watches at a code other than `unavailable`. At that one
+    /// it logs in again and creates them anew: those that are still refused then end with the reason.
+    func startOver(_ refusal: Status) {
+        // Not while the lane is going through its watches.
+        call.eventLoop.assumeIsolated().execute { self.finish(Status(.unavailable, refusal.message)) }
+    }
 
     /// A client that sends no more requests still wants its events.
     func halfClosed() {}
@@ -239,6 +297,10 @@ final class WatchStream: StreamHandler, WatchClient {
         isOver = true
         lane.close(self, watches.values)
         watches = [:]
+        share.watchBytes.giveBack(heldBytes)
+        heldBytes = 0
+        for step in steps { step.question?.cancel() }
+        progress?.question?.cancel()
         steps = []
     }
 }

@@ -1,0 +1,62 @@
+import EtcdMessages
+import EtcdRPC
+
+/// Finds for each stream of a client the stream to a member that carries it.
+final class Lanes: @unchecked Sendable {
+    private let upstream: Upstream
+    private let keyspace: Keyspace?
+    private let metrics: ProxyMetrics
+    private var watches: [Caller: WatchLane] = [:]
+    private var renewals: [Caller: RenewalLane] = [:]
+
+    init(_ upstream: Upstream, _ keyspace: Keyspace?, _ metrics: ProxyMetrics) {
+        self.upstream = upstream
+        self.keyspace = keyspace
+        self.metrics = metrics
+    }
+
+    var methods: [String: Method] {
+        [
+            EtcdMethod.watch.path: .stream { [self] call in
+                open(call) { caller, share in WatchStream(call, try watchLane(caller, share), share) }
+            },
+            EtcdMethod.leaseKeepAlive.path: .stream { [self] call in
+                open(call) { caller, share in RenewalStream(call, try renewalLane(caller, share), share) }
+            },
+        ]
+    }
+
+    private func open(
+        _ call: StreamCall, _ handler: (Caller, ClientShare) throws -> any StreamHandler
+    ) -> any StreamHandler {
+        do {
+            return try handler(Caller(call.metadata), upstream.shares[call.peer])
+        } catch {
+            return RefusedStream(call, Status(error))
+        }
+    }
+
+    private func watchLane(_ caller: Caller, _ share: ClientShare) throws -> WatchLane {
+        if let lane = watches[caller] { return lane }
+        let (forwarder, release) = try upstream.place(for: caller.token == nil ? nil : share)
+        let lane = WatchLane(caller, upstream, forwarder, keyspace, metrics) { [unowned self] in
+            watches[caller] = nil
+            release()
+        }
+        watches[caller] = lane
+        return lane
+    }
+
+    private func renewalLane(_ caller: Caller, _ share: ClientShare) throws -> RenewalLane {
+        if let lane = renewals[caller] { return lane }
+        // A member refuses a user one lease by ending the whole stream, without saying which.
+        let isShared = caller.token == nil
+        let (forwarder, release) = try upstream.place(for: isShared ? nil : share)
+        let lane = RenewalLane(caller, upstream, forwarder) { [unowned self] in
+            renewals[caller] = nil
+            release()
+        }
+        if isShared { renewals[caller] = lane }
+        return lane
+    }
+}

@@ -1,0 +1,75 @@
+import EtcdClient
+import EtcdMessages
+import EtcdRPC
+import Logging
+import NIOCore
+
+/// Finds out whether any member answers, and whether it needs a login. Asks once a second, while there is a reason.
+///
+/// A client's failed call is only a reason to ask: its deadline may have been too short for any member.
+final class ClusterMonitor {
+    /// How long a healthy cluster may take to answer.
+    static let patience = TimeAmount.seconds(3)
+    /// A read of the key `a`, which need not exist.
+    static let read: [UInt8] = [0x0a, 1, UInt8(ascii: "a")]
+    /// The same as a serializable one, which needs no quorum.
+    private static let localRead = read + [0x38, 1]
+
+    var endpoints: [Etcd.Endpoint]
+    /// Whether anything depends on the cluster needing no login.
+    var isNeeded: () -> Bool = { false }
+    /// Gets whether a member has refused a read without a token.
+    var answered: (_ needsLogin: Bool) -> Void = { _ in }
+
+    private let forwarder: Forwarder
+    private let logger: Logger
+    private var isSilent = false
+    private var isSuspected = false
+    private var isAsking = false
+    private var hasAskedLately = false
+
+    init(_ forwarder: Forwarder, _ endpoints: [Etcd.Endpoint], _ logger: Logger) {
+        self.forwarder = forwarder
+        self.endpoints = endpoints
+        self.logger = logger
+    }
+
+    /// Something has failed as it would if no member answered.
+    func suspect() {
+        isSuspected = true
+        if !hasAskedLately { ask() }
+    }
+
+    /// A second has passed.
+    func tick() {
+        hasAskedLately = false
+        if isSuspected || isSilent || isNeeded() { ask() }
+    }
+
+    private func ask() {
+        guard !isAsking else { return }
+        (isAsking, hasAskedLately, isSuspected) = (true, true, false)
+        forwarder.call(.range, Self.localRead, fields: [], isRepeatable: true, deadline: .now() + Self.patience) {
+            [self] result in
+            isAsking = false
+            guard case .failure(let error) = result else { return heard(needsLogin: false) }
+            let status = Status(error)
+            if status.refusesAccess { heard(needsLogin: true) } else { missed(status) }
+        }
+        forwarder.flush()
+    }
+
+    private var names: Logger.MetadataValue { .array(endpoints.map { "\($0)" }) }
+
+    private func heard(needsLogin: Bool) {
+        if isSilent { logger.info("a member answers again", metadata: ["endpoints": names]) }
+        isSilent = false
+        answered(needsLogin)
+    }
+
+    private func missed(_ status: Status) {
+        guard !isSilent else { return }
+        isSilent = true
+        logger.warning("no member answers", metadata: ["endpoints": names, "error": .string(status.message)])
+    }
+}

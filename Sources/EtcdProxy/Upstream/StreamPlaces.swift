@@ -1,0 +1,61 @@
+/// Which of several connections to a member carries a new stream. Decides only.
+///
+/// A server lets a connection have only so many streams, and closes one on which too many are reset. Either would hit all clients
+/// on it, so a connection that is near a limit gets no more streams, and another one is used.
+struct StreamPlaces {
+    enum Limit {
+        /// The streams on one connection: below the 100 that RFC 9113 asks of servers and haproxy allows. nginx allows 128.
+        static let streams = 96
+        /// The resets in a second after which a connection gets no new streams: half of what our members tolerate.
+        static let resets = 500
+        /// The connections, each of which costs a descriptor for each member. Beyond them, the emptiest takes more streams.
+        static let connections = 128
+        /// The seconds for which an unused connection is kept.
+        static let idleSeconds = 60
+    }
+
+    private struct Connection {
+        var streams = 0
+        var resets = 0
+        var idleSeconds = 0
+
+        var isCalm: Bool { resets < Limit.resets }
+    }
+
+    private var connections: [Connection] = []
+
+    /// Returns the number of the connection for a new stream. The first ones are preferred, so that the last ones fall idle.
+    mutating func take() -> Int {
+        let number = connections.firstIndex { $0.streams < Limit.streams && $0.isCalm } ?? another()
+        connections[number].streams += 1
+        connections[number].idleSeconds = 0
+        return number
+    }
+
+    private mutating func another() -> Int {
+        guard connections.count >= Limit.connections else {
+            connections.append(Connection())
+            return connections.count - 1
+        }
+        func load(_ number: Int) -> (Int, Int) { (connections[number].isCalm ? 0 : 1, connections[number].streams) }
+        return connections.indices.min { load($0) < load($1) } ?? 0
+    }
+
+    /// A stream on the connection `number` is over.
+    mutating func release(_ number: Int, wasReset: Bool) {
+        connections[number].streams -= 1
+        if wasReset { connections[number].resets += 1 }
+    }
+
+    /// A second has passed. Returns the connections to close; the first one stays.
+    mutating func tick() -> [Int] {
+        var unused: [Int] = []
+        for number in connections.indices {
+            connections[number].resets = 0
+            guard number > 0, connections[number].streams == 0 else { continue }
+            connections[number].idleSeconds += 1
+            if connections[number].idleSeconds == Limit.idleSeconds { unused.append(number) }
+        }
+        return unused
+    }
+}

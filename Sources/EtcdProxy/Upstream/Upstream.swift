@@ -1,0 +1,188 @@
+import EtcdAPI
+import EtcdClient
+import EtcdMessages
+import EtcdRPC
+import Logging
+import NIOCore
+
+/// The way to the members, on which no client is in the way of another. Belongs to the event loop.
+///
+/// Calls, lasting streams and the proxy's own business have separate connections.
+final class Upstream: @unchecked Sendable {
+    let shares = ClientShares()
+    let monitor: ClusterMonitor
+    /// For the proxy's own business, of which clients cannot cause more than a few calls at a time.
+    let etcd: Etcd
+    let forwarder: Forwarder
+    /// For possessed keys.
+    let leasing: Etcd
+    private let calls: ConnectionPool
+    private let streams: ConnectionPool
+    private var endpoints: Set<Etcd.Endpoint>
+    private let synchronizationInterval: TimeAmount?
+
+    init(_ configuration: Etcd.Configuration, _ logger: Logger) throws {
+        var configuration = configuration
+        // Done here for all clients of the cluster, so that one which is made later begins with the present members.
+        synchronizationInterval = configuration.synchronizationInterval.map { TimeAmount(clamping: $0) }
+        configuration.synchronizationInterval = nil
+        endpoints = Set(configuration.endpoints)
+        etcd = try Etcd(configuration)
+        leasing = try Etcd(configuration)
+        forwarder = Forwarder(etcd)
+        calls = ConnectionPool(configuration)
+        streams = ConnectionPool(configuration)
+        monitor = ClusterMonitor(forwarder, configuration.endpoints, logger)
+    }
+
+    var eventLoop: any EventLoop { forwarder.eventLoop }
+
+    /// How many members calls go to in turn.
+    var endpointCount: Int { endpoints.count }
+
+    /// Begins what is done from time to time.
+    func start() {
+        eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { [self] _ in
+            calls.tick()
+            streams.tick()
+            monitor.tick()
+        }
+        guard let interval = synchronizationInterval else { return }
+        eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { [self] _ in synchronize() }
+    }
+
+    /// Sends the calls that were made since the last time.
+    func flush() { calls.flush() }
+
+    // MARK: Calls
+
+    /// Makes a call with one reply, when it is the turn of `share`. A client that has too many hears so at once.
+    @discardableResult
+    func call(
+        _ method: EtcdMethod, _ request: [UInt8], as caller: Caller, for share: ClientShare, isRepeatable: Bool,
+        deadline: NIODeadline? = nil, _ completion: @escaping (Result<[UInt8], any Error>) -> Void
+    ) -> UpstreamCall {
+        let call = UpstreamCall(method, request, caller, isRepeatable: isRepeatable, deadline: deadline, completion)
+        switch share.calls.add(call, size: request.count) {
+        case .begin: begin(call, share)
+        case .wait: break
+        case .refuse: call.end(.failure(Status.tooManyRequests))
+        }
+        return call
+    }
+
+    private func begin(_ call: UpstreamCall, _ share: ClientShare) {
+        guard call.completion != nil else { return ended(call, share) }
+        do {
+            let place = try calls.take()
+            call.forwarded = place.forwarder.call(
+                call.method, call.request, fields: call.caller.fields, isRepeatable: call.isRepeatable,
+                deadline: call.deadline
+            ) { [self] result in
+                var code = Status.Code.ok
+                if case .failure(let error) = result { code = Status(error).code }
+                calls.release(place, wasReset: code == .cancelled || code == .deadlineExceeded)
+                if code == .unavailable || code == .deadlineExceeded { monitor.suspect() }
+                ended(call, share)
+                call.end(result)
+            }
+        } catch {
+            ended(call, share)
+            call.end(.failure(error))
+        }
+    }
+
+    private func ended(_ call: UpstreamCall, _ share: ClientShare) {
+        share.calls.ended(size: call.request.count)
+        guard share.calls.hasWaiting, !share.isDue else { return }
+        share.isDue = true
+        // Later, so that they leave together, and not at all if their client is just going away.
+        eventLoop.assumeIsolated().execute { [self] in
+            while let next = share.calls.next() { begin(next, share) }
+            share.isDue = false
+            flush()
+        }
+    }
+
+    // MARK: Lasting streams
+
+    /// A place for a stream that counts `cost` times for `share`, or for nobody if all clients share it. Call `release` once,
+    /// when the stream is over.
+    func place(for share: ClientShare?, cost: Int = 1) throws -> (forwarder: Forwarder, release: () -> Void) {
+        guard share?.streams.take(cost) ?? true else { throw Status.tooManyRequests }
+        do {
+            let place = try streams.take()
+            let release = { [streams] in
+                share?.streams.giveBack(cost)
+                streams.release(place, wasReset: true)
+            }
+            return (place.forwarder, release)
+        } catch {
+            share?.streams.giveBack(cost)
+            throw error
+        }
+    }
+
+    // MARK: Members
+
+    /// Replaces the endpoints by those that the members name.
+    private func synchronize() {
+        forwarder.call(.memberList, [], fields: [], isRepeatable: true, deadline: .now() + ClusterMonitor.patience) {
+            [self] result in
+            guard let list = try? Etcdserverpb_MemberListResponse(serializedBytes: result.get()) else { return }
+            let named = list.members.filter { !$0.isLearner }.flatMap(\.clientUrls).compactMap {
+                try? Etcd.Endpoint($0)
+            }
+            guard !named.isEmpty, Set(named) != endpoints else { return }
+            endpoints = Set(named)
+            monitor.endpoints = named
+            for client in [etcd, leasing] { client.setEndpoints(named) }
+            for pool in [calls, streams] { pool.setEndpoints(named) }
+        }
+        forwarder.flush()
+    }
+}
+
+/// A call that waits for its turn or is at a member.
+final class UpstreamCall {
+    fileprivate let method: EtcdMethod
+    fileprivate let request: [UInt8]
+    fileprivate let caller: Caller
+    fileprivate let isRepeatable: Bool
+    fileprivate let deadline: NIODeadline?
+    fileprivate var completion: ((Result<[UInt8], any Error>) -> Void)?
+    fileprivate var forwarded: ForwardedCall?
+
+    fileprivate init(
+        _ method: EtcdMethod, _ request: [UInt8], _ caller: Caller, isRepeatable: Bool, deadline: NIODeadline?,
+        _ completion: @escaping (Result<[UInt8], any Error>) -> Void
+    ) {
+        self.method = method
+        self.request = request
+        self.caller = caller
+        self.isRepeatable = isRepeatable
+        self.deadline = deadline
+        self.completion = completion
+    }
+
+    /// Whoever asked has given up, and hears nothing more.
+    func cancel() {
+        completion = nil
+        forwarded?.cancel()
+    }
+
+    fileprivate func end(_ result: Result<[UInt8], any Error>) {
+        let completion = completion
+        self.completion = nil
+        forwarded = nil
+        completion?(result)
+    }
+}
+
+extension TimeAmount {
+    init(clamping duration: Duration) {
+        let (seconds, attoseconds) = duration.components
+        // Longer than any connection lasts.
+        self = .nanoseconds(min(seconds, 1 << 32) * 1_000_000_000 + attoseconds / 1_000_000_000)
+    }
+}

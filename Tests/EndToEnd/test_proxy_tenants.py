@@ -1,0 +1,231 @@
+"""No client of `etcd grpc-proxy` can fail another's calls, hold them up, or see keys that are not for it."""
+
+import socket
+import subprocess
+
+import grpc
+import pytest
+
+from harness import metrics, settings
+from harness.api import Client, Failure, WatchStream, api, in_parallel
+from harness.auth import User, UserCalls, set_up
+from harness.cluster import OURS
+from harness.ports import free_port
+from harness.waiting import wait_until
+
+DENIED = Failure("PERMISSION_DENIED", "etcdserver: permission denied")
+INVALID_TOKEN = Failure("UNAUTHENTICATED", "etcdserver: invalid auth token")
+
+
+@pytest.fixture
+def member(cluster_with):
+    """A member that allows as few streams on a connection as haproxy, and only small requests."""
+    options = {"bcrypt-cost": 4, "max-concurrent-streams": 100, "max-request-bytes": 600_000}
+    return cluster_with(OURS, **options).members[0]
+
+
+@pytest.fixture
+def proxy(member, proxy_to):
+    return proxy_to("grpc-proxy", [member.endpoint])
+
+
+def started(member, method: str) -> float:
+    return metrics.scrape(f"http://{member.endpoint}")["grpc_server_started_total"].value(grpc_method=method)
+
+
+def test_what_cannot_be_a_token_is_an_invalid_one(member, proxy):
+    bystander = Client(proxy.endpoint)
+    watch = bystander.watch()
+    watch.created(key=b"k")
+    tokens = ("a" * 30_000, "^" * 12_000, "\\" * 4_000, "")
+    odd = [User(proxy.endpoint, token, field) for token in tokens for field in ("token", "authorization")]
+    # While users are off, members look at no token.
+    for client in odd:
+        assert client.call("KV.Put", key=b"k").header.revision > 0
+    assert len(watch.events(len(odd))) == len(odd) and started(member, "Watch") == 1
+    set_up(UserCalls(member))
+    for client in odd:
+        assert client.call("KV.Put", key=b"k") == INVALID_TOKEN
+
+
+def test_streams_of_many_tokens_leave_room_for_others(member, proxy):
+    client = Client(proxy.endpoint)
+
+    def watch(number: int) -> WatchStream:
+        stream = WatchStream(
+            lambda requests: client.method("Watch.Watch")(requests, metadata=[("token", f"token.{number}")]),
+            api().messages.WatchRequest)
+        assert stream.created(key=b"k").created
+        return stream
+
+    streams = [watch(number) for number in range(130)]
+    assert Client(proxy.endpoint).call("KV.Put", key=b"k", value=b"v").header.revision > 0
+    assert [stream.events(1)[0].kv.value for stream in streams] == [b"v"] * len(streams)
+    client.close()
+
+
+def test_calls_that_a_member_does_not_answer_hold_up_nobody_else(cluster_with, proxy_to):
+    """etcd lets a call wait until the log has reached the index in its token."""
+    member = cluster_with("3.5", **{"max-concurrent-streams": 100, "bcrypt-cost": 4}).members[0]
+    proxy = proxy_to("grpc-proxy", [member.endpoint])
+    calls = UserCalls(proxy)
+    set_up(calls)
+    before = started(member, "Range")
+    hog = Client(proxy.endpoint)
+    request = api().messages.RangeRequest(key=b"k")
+    waiting = [hog.method("KV.Range").future(request, metadata=[("token", "abc.999999999")]) for _ in range(700)]
+    wait_until(lambda: started(member, "Range") - before >= 512, "the calls to reach the member", 20)
+    assert calls.quiet("root", "KV.Put", key=b"k").header.revision > 0
+    assert not any(call.done() for call in waiting) and started(member, "Range") - before == 512
+    for call in waiting:
+        call.cancel()
+    assert hog.call("Auth.Authenticate", name="root", password="root").token
+    hog.close()
+
+
+def test_creations_are_answered_in_order_and_a_refusal_is_for_one_alone(member, proxy):
+    bystander = Client(proxy.endpoint).watch()
+    bystander.created(key=b"k")
+    stream = Client(proxy.endpoint).watch()
+    stream.create(key=b"k", watch_id=7)
+    stream.create(key=b"x" * 1_400_000)
+    stream.create(key=b"k", start_revision=1)
+    stream.create(key=b"z", range_end=b"a")
+    stream.cancel(7)
+    stream.create(key=b"k", watch_id=7, start_revision=1)
+    stream.create(key=b"k", watch_id=7)
+    answers = [stream.next() for _ in range(7)]
+    assert [(one.watch_id, one.created, one.canceled) for one in answers] == [
+        (7, True, False), (-1, True, True), (0, True, False), (-1, True, True), (7, False, True),
+        (7, True, False), (-1, True, True)]
+    assert "too large" in answers[1].cancel_reason and "empty" in answers[3].cancel_reason
+    assert "duplicate" in answers[6].cancel_reason
+    member.put("k", "v")
+    assert bystander.events(1)[0].kv.value == b"v" and started(member, "Watch") == 1
+
+
+def test_watches_that_come_and_go_keep_their_stream(member, proxy):
+    """A member closes a connection on which too many streams are reset."""
+    stream = Client(proxy.endpoint).watch()
+    for _ in range(50):
+        stream.cancel(stream.created(key=b"k").watch_id)
+        assert stream.next().canceled
+    assert started(member, "Watch") < 25
+    wait_until(
+        lambda: metrics.scrape(f"http://{member.endpoint}")["etcd_debugging_mvcc_watcher_total"].value() == 0,
+        "the last to end", 20)
+
+
+def test_a_refused_renewal_ends_only_its_own_stream(member, proxy):
+    calls = UserCalls(proxy)
+    set_up(calls, ("anna", [("READWRITE", "a")]))
+    own, foreign = (calls.quiet("root", "Lease.LeaseGrant", TTL=60).ID for _ in range(2))
+    calls.quiet("root", "KV.Put", key=b"b", lease=foreign)
+    good, bad = (User(proxy.endpoint, calls.tokens["anna"]).stream("Lease.LeaseKeepAlive") for _ in range(2))
+    good.send(ID=own)
+    assert good.next().TTL == 60
+    bad.send(ID=foreign)
+    assert bad.next() == DENIED
+    good.send(ID=own)
+    assert good.next().TTL == 60
+
+
+def test_a_client_is_asked_to_log_in_again_when_its_watch_cannot_go_on(proxy):
+    calls = UserCalls(proxy)
+    set_up(calls, ("anna", [("READ", "a")]))
+    stream = calls.watch("anna")
+    stream.created(key=b"a")
+    calls.quiet("root", "KV.Put", key=b"a")
+    stream.events(1)
+    calls.quiet("root", "Auth.UserChangePassword", name="anna", password="new")
+    assert stream.next() == Failure("UNAVAILABLE", INVALID_TOKEN.details)
+
+
+def test_a_slow_reader_that_lost_its_permission_is_told(member, proxy):
+    calls = UserCalls(proxy)
+    set_up(calls, ("anna", [("READ", "a")]))
+    request = api().messages.WatchRequest(create_request={"key": b"a"})
+    responses = calls.client("anna").method("Watch.Watch")(iter([request]), timeout=60)
+    assert next(responses).created
+    for _ in range(60):
+        assert calls.quiet("root", "KV.Put", key=b"a", value=bytes(500_000)).header.revision > 0
+    calls.quiet("root", "Auth.RoleRevokePermission", role="role-anna", key=b"a")
+    with pytest.raises(grpc.RpcError) as end:
+        list(responses)
+    assert (end.value.code().name, end.value.details()) == ("UNAVAILABLE", DENIED.details)
+    assert DENIED.details in calls.watch("anna").created(key=b"a").cancel_reason
+
+
+def test_nothing_is_answered_from_memory_once_users_are_on(member, proxy_to):
+    flags = ("--experimental-leasing-prefix=leases/",)
+    through, beside = (proxy_to("grpc-proxy", [member.endpoint], *flags) for _ in range(2))
+    clients = {one: Client(one.endpoint) for one in (through, beside)}
+    member.put("k", "0")
+
+    def read(proxy) -> list:
+        answers = [clients[proxy].call("KV.Range", key=b"k", serializable=kind) for kind in (True, False)]
+        return [one.details if isinstance(one, Failure) else one.kvs[0].value for one in answers]
+
+    assert read(through) == [b"0"] * 2
+    # A token is no way past those who possess a key.
+    User(beside.endpoint, "any.1").call("KV.Put", key=b"k", value=b"secret")
+    assert read(through)[1] == b"secret"
+    for one in clients:
+        wait_until(
+            lambda: read(one) == [b"secret"] * 2
+            and metrics.parse(one.get("/proxy/metrics")[1])["etcd_grpc_proxy_cache_hits_total"].value() > 0,
+            "the cache to answer", 20)
+    calls = UserCalls(through)
+    set_up(calls)
+    refused = ["etcdserver: user name is empty"] * 2
+    assert read(through) == refused
+    assert User(beside.endpoint, calls.tokens["root"]).call("KV.Put", key=b"other").header.revision > 0
+    wait_until(lambda: read(beside) == refused, "the other proxy to notice", 20)
+    assert [status for status, _ in in_parallel(4, lambda _: beside.get("/proxy/health"))] == [200] * 4
+
+
+def test_nothing_outside_a_namespace_is_shown_or_changed(member, proxy_to):
+    client = Client(proxy_to("grpc-proxy", [member.endpoint], "--namespace=/a/").endpoint)
+    own, mixed = (client.call("Lease.LeaseGrant", TTL=60).ID for _ in range(2))
+    client.call("KV.Put", key=b"own", lease=own)
+    client.call("KV.Put", key=b"mixed", lease=mixed)
+    for key in (b"/", b"/b/secret"):
+        member.ask("KV.Put", key=key, value=b"v", lease=mixed)
+    assert client.call("Lease.LeaseTimeToLive", ID=mixed, keys=True).keys == [b"mixed"]
+    assert client.call("Lease.LeaseRevoke", ID=mixed) == DENIED and member.get("/b/secret") == "v"
+    assert client.call("Lease.LeaseRevoke", ID=own).header.revision > 0 and member.get("/a/own") is None
+    assert client.call("Lease.LeaseRevoke", ID=own).code == "NOT_FOUND"
+    administration = {name for name in api().methods if name.split(".")[0] in ("Auth", "Cluster", "Maintenance")}
+    assert {name for name in administration if client.call(name) != DENIED} == {
+        "Auth.Authenticate", "Auth.AuthStatus", "Cluster.MemberList", "Maintenance.Status", "Maintenance.Alarm"}
+    assert client.call("Maintenance.Alarm", action="ACTIVATE", alarm="NOSPACE") == DENIED
+
+
+def test_the_log_says_when_no_member_answers_and_when_one_does_again(member, proxy):
+    client = Client(proxy.endpoint)
+    client.watch().created(key=b"k")
+    wait_until(lambda: started(member, "Watch") == 1, "the watch to reach the member", 20)
+    member.kill()
+    lines = wait_until(lambda: [line for line in proxy.log().splitlines() if "no member answers" in line], "a warning", 20)
+    assert member.endpoint in lines[0] and "refused" in lines[0]
+    member.start()
+    wait_until(lambda: "a member answers again" in proxy.log(), "the good news", 30)
+    assert proxy.log().count("no member answers") == 1
+
+
+@pytest.mark.parametrize("kind", ("grpc-proxy", "gateway"))
+@pytest.mark.parametrize("host", ("0.0.0.0", "", "[::]"))
+def test_all_addresses_are_those_of_both_families(directory, kind, host):
+    """In a network namespace, which has no address but loopback."""
+    inside = ["unshare", "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+    if not socket.has_ipv6 or subprocess.run([*inside, "ip", "route", "get", "::1"], capture_output=True, check=False).returncode:
+        pytest.skip("no network namespace with IPv6")
+    port = free_port()
+    script = f"""
+        "$0" {kind} start --listen-addr='{host}:{port}' & trap 'kill $!' EXIT
+        until (: </dev/tcp/127.0.0.1/{port}) 2>/dev/null; do kill -0 $! || exit; sleep 0.02; done
+        : </dev/tcp/::1/{port}
+    """
+    done = subprocess.run(
+        [*inside, "bash", "-c", script, settings.UNDER_TEST], capture_output=True, timeout=30, cwd=directory, check=False)
+    assert done.returncode == 0, done.stderr

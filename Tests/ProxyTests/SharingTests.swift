@@ -1,0 +1,86 @@
+import Testing
+
+@testable import EtcdProxy
+
+/// What clients share is used up by none of them.
+@Suite struct SharingTests {
+    private typealias Limit = StreamPlaces.Limit
+
+    @Test(arguments: 0..<5) func noConnectionHasMoreStreamsOrResetsThanServersAllow(seed: UInt64) {
+        var random = SeededRandom(seed: seed)
+        var places = StreamPlaces()
+        var open: [Int] = []
+        var streams: [Int: Int] = [:]
+        var resets: [Int: Int] = [:]
+        for step in 1...10_000 {
+            if open.isEmpty || Int.random(in: 0..<100, using: &random) < 53 {
+                let number = places.take()
+                open.append(number)
+                streams[number, default: 0] += 1
+            } else {
+                let number = open.remove(at: Int.random(in: open.indices, using: &random))
+                places.release(number, wasReset: true)
+                streams[number, default: 0] -= 1
+                resets[number, default: 0] += 1
+            }
+            #expect(streams.values.allSatisfy { $0 <= Limit.streams })
+            #expect(resets.values.allSatisfy { $0 <= Limit.resets + Limit.streams })
+            guard step % 4_000 == 0 else { continue }
+            resets = [:]
+            #expect(places.tick().isEmpty)
+        }
+    }
+
+    @Test func beyondTheLastConnectionTheEmptiestIsUsedAndIdleOnesAreClosed() {
+        var places = StreamPlaces()
+        let taken = (0..<Limit.connections * (Limit.streams + 1)).map { _ in places.take() }
+        #expect(Array(taken.suffix(Limit.connections)) == Array(0..<Limit.connections))
+        for number in taken where number != 5 { places.release(number, wasReset: false) }
+        let closed = (0..<2 * Limit.idleSeconds).flatMap { _ in places.tick() }
+        #expect(closed == (1..<Limit.connections).filter { $0 != 5 })
+        #expect(places.take() == 0)
+    }
+
+    @Test func callsBeyondTheLimitWaitInOrder() {
+        var queue = CallQueue<Int>()
+        let limit = CallQueue<Int>.callLimit
+        let verdicts = (0..<limit + 2).map { queue.add($0, size: 1) }
+        #expect(verdicts == Array(repeating: .begin, count: limit) + [.wait, .wait])
+        #expect(queue.next() == nil)
+        for _ in 0..<3 { queue.ended(size: 1) }
+        // There is room, but others came first.
+        #expect(queue.add(-1, size: 1) == .wait)
+        #expect((0..<4).map { _ in queue.next() } == [limit, limit + 1, -1, nil])
+    }
+
+    @Test func tooManyBytesAreRefusedUntilACallHasEnded() {
+        var queue = CallQueue<Int>()
+        let limit = CallQueue<Int>.byteLimit
+        #expect(queue.add(0, size: limit) == .begin)
+        #expect(queue.add(1, size: 1) == .refuse)
+        queue.ended(size: limit)
+        #expect(queue.add(1, size: 1) == .begin)
+    }
+
+    @Test func whoAsksMeanwhileSharesTheNextQuestion() {
+        var open: [(Int) -> Void] = []
+        var heard: [Int] = []
+        let question = SharedQuestion<Int> { open.append($0) }
+        for _ in 0..<3 { question.ask { heard.append($0) } }
+        #expect(open.count == 1)
+        open.removeFirst()(1)
+        open.removeFirst()(2)
+        #expect(heard == [1, 2, 2] && open.isEmpty)
+    }
+
+    @Test func onlyWhatEveryServerTakesIsHandedOnAsAToken() {
+        func sent(_ bytes: [UInt8]) -> String { bytes.withUnsafeBytes { Caller.token($0) } }
+        for token in ["abcDEF.12", "Bearer ey-J_.a+/~==", String(repeating: "a", count: Caller.tokenLimit)] {
+            #expect(sent(Array(token.utf8)) == token)
+        }
+        for token in ["", " a", "a ", String(repeating: "a", count: Caller.tokenLimit + 1)] {
+            #expect(sent(Array(token.utf8)) == Caller.invalidToken)
+        }
+        for byte in Array(0..<0x20) + Array(0x7F...UInt8.max) { #expect(sent([97, byte, 97]) == Caller.invalidToken) }
+    }
+}
