@@ -35,8 +35,20 @@ public struct EtcdProvider: Sendable {
         _ value: @escaping @Sendable (EtcdSettings) -> Value, _ use: (AsyncStream<Value>) async throws -> Return
     ) async throws -> Return {
         let (stream, continuation) = AsyncStream<Value>.makeStream(bufferingPolicy: .bufferingNewest(1))
-        let updates = contents.updates
-        let follower = Task { for try await pairs in updates { continuation.yield(value(settings(pairs))) } }
+        let follower = Task {
+            defer { continuation.finish() }
+            while true {
+                do {
+                    for try await pairs in contents.updates { continuation.yield(value(settings(pairs))) }
+                } catch {
+                    // The cache logs a refusal and keeps trying, and the stream has no way to tell of it.
+                    repeat {
+                        if contents.failure as? EtcdError == .closed { return }
+                        try await Task.sleep(for: .seconds(1))
+                    } while contents.failure != nil
+                }
+            }
+        }
         defer { follower.cancel() }
         return try await use(stream)
     }

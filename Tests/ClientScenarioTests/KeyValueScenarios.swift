@@ -60,6 +60,36 @@ import Testing
         }
     }
 
+    @Test func orderedReadsAtTheSameTimeAreNotStale() async throws {
+        let ordered = etcd.ordered()
+        try await withThrowingTaskGroup(of: Void.self) { group in
+            for number in 0..<16 {
+                group.addTask {
+                    for _ in 0..<30 {
+                        if number < 4 { try await ordered.put("key", "") } else { _ = try await ordered.get("key") }
+                    }
+                }
+            }
+            try await group.waitForAll()
+        }
+        #expect(try await ordered.get("key")?.version == 120)
+    }
+
+    @Test(arguments: [0, 1, 16, 17, 400]) func aScanIsOfOneRevision(count: Int) async throws {
+        let keys = (0..<count).map { Etcd.Bytes("key/\($0)") }.sorted()
+        for start in stride(from: 0, to: count, by: 100) {
+            try await etcd.transaction(then: keys[start...].prefix(100).map { .put($0, "old") })
+        }
+        try await etcd.put("other", "")
+        let scan = try await etcd.scan(.prefix("key/"))
+        try await etcd.delete(.prefix("key/"))
+        try await etcd.put("key/99x", "new")
+        #expect(scan.totalCount == count)
+        #expect(try await scan.reduce(into: []) { $0.append($1.key) } == keys)
+        let again = try await etcd.scan(.all, at: scan.revision, content: .keys)
+        #expect(try await again.reduce(into: []) { $0.append($1.key) } == keys + ["other"])
+    }
+
     @Test func deletionsSayWhatWasThere() async throws {
         for key in ["a", "b", "c"] { try await etcd.put(key, key) }
         let gone = try await etcd.delete(.from("b"), returningPrevious: true)

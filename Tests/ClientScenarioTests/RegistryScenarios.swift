@@ -52,4 +52,29 @@ import Testing
                     metadata: ["protocol": "grpc"])
             ])
     }
+
+    @Test func anyMetadataIsRead() async throws {
+        let deep = String(repeating: "[", count: 100) + String(repeating: "]", count: 100)
+        for (number, metadata) in ["null", #"{"weight":10,"tags":["a"],"on":true}"#, #""zone-b""#, deep].enumerated() {
+            try await etcd.put("users/\(number)", #"{"Addr":"a:\#(number)","Metadata":\#(metadata)}"#)
+        }
+        let found = try await etcd.registry(.grpc).instances(of: "users")
+        #expect(found.map(\.address) == ["a:0", "a:1", "a:2", "a:3"])
+        #expect(
+            found.prefix(3).map(\.metadata) == [
+                [:], ["weight": "10", "tags": #"["a"]"#, "on": "true"], ["value": "zone-b"],
+            ])
+    }
+
+    @Test(arguments: ["inf", "-inf", "nan", "1.7e308", "-1", "5e-324", "heavy"])
+    func anyWeightAndLoadLeaveAChoice(_ number: String) async throws {
+        for id in ["1", "2"] {
+            try await etcd.put(
+                "/micro/registry/users/\(id)",
+                #"{"name":"users","nodes":[{"address":"\#(id)","metadata":{"weight":"\#(number)","load":"\#(number)"}}]}"#
+            )
+        }
+        let directory = try await etcd.registry(.goMicro()).directory(of: "users")
+        #expect(directory.choose(.weighted) != nil && directory.choose(.leastLoaded) != nil)
+    }
 }

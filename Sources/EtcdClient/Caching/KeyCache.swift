@@ -3,7 +3,7 @@ internal import Synchronization
 
 extension Etcd {
     /// A copy of some keys in memory that follows the cluster: ``Etcd/cache(_:)``. While no member can be reached, it has what was
-    /// known last.
+    /// known last. When its watch ends, it reads the keys anew; ``failure`` and ``updates`` tell if it cannot.
     public final class KeyCache: Sendable {
         private let storage: Storage
         private let follower: Task<Void, Never>
@@ -12,21 +12,24 @@ extension Etcd {
             let storage = Storage()
             self.storage = storage
             let filled = Feed<Void>()
-            follower = Task {
+            follower = etcd.spawn {
                 var pause = ReconnectionPause()
-                while !Task.isCancelled {
+                repeat {
                     do {
-                        for try await step in etcd.mirror(keys) {
-                            if storage.take(step) { filled.replace(()) }
-                            pause.succeeded()
+                        for try await step in etcd.mirror(keys) where storage.take(step) {
+                            filled.replace(())
+                            if case .changes = step { pause.succeeded() }
                         }
                     } catch {
                         // Before the first answer it is the caller's to decide; afterwards the old contents are better than none.
                         if !storage.isFilled { return filled.finish(.failure(error)) }
-                        etcd.engine.configuration.logger.debug("a cache is behind", metadata: ["reason": "\(error)"])
-                        try? await Task.sleep(for: .milliseconds(pause.next(jitter: .random(in: 0.8...1.2))))
+                        storage.fail(error)
+                        if error is CancellationError || EtcdError.closed ~= error { return }
+                        etcd.engine.configuration.logger.log(
+                            level: Etcd.isWorthRetrying(error) ? .debug : .warning, "a cache is behind",
+                            metadata: ["reason": "\(error)"])
                     }
-                }
+                } while (try? await etcd.backOff(&pause)) != nil
             }
             do {
                 _ = try await filled.next()
@@ -44,6 +47,13 @@ extension Etcd {
         /// The revision up to which the copy has everything.
         public var revision: Int { storage.state.withLock(\.revision) }
 
+        /// Why the copy does not follow the cluster: its watch has ended, and the keys could not be read anew yet. It keeps trying
+        /// until the client is closed. A watch that only waits for a connection has not ended.
+        public var failure: (any Error)? { storage.state.withLock(\.failure) }
+
+        /// Counts the changes of the contents. Unlike the revision, it does not repeat after the cluster was restored.
+        var generation: Int { storage.state.withLock(\.generation) }
+
         /// A key with its value, or nil if it does not exist.
         public subscript(key: some BytesConvertible) -> KeyValue? {
             let key = Bytes(key.etcdBytes)
@@ -51,6 +61,9 @@ extension Etcd {
         }
 
         /// The contents after each change, beginning with the present ones. Who takes long to look gets the newest.
+        ///
+        /// It waits through timeouts and elections. It throws ``EtcdError/closed`` when the client is closed, and the reason when the
+        /// cluster refuses to show the keys.
         public var updates: Updates { Updates(cache: self) }
 
         /// Gives the contents after each change.
@@ -73,7 +86,8 @@ extension Etcd {
             struct State {
                 var pairs: [Bytes: KeyValue] = [:]
                 var revision = 0
-                var isFilled = false
+                var generation = 0
+                var failure: (any Error)?
                 /// Pages of a new state that is not complete yet.
                 var incoming: [Bytes: KeyValue] = [:]
                 var observers: [WeakFeed] = []
@@ -84,7 +98,7 @@ extension Etcd {
             }
 
             let state = Mutex(State())
-            var isFilled: Bool { state.withLock(\.isFilled) }
+            var isFilled: Bool { state.withLock { $0.generation > 0 } }
 
             /// Returns whether the contents are another state now.
             func take(_ step: Mirror.Step) -> Bool {
@@ -96,11 +110,12 @@ extension Etcd {
                         guard isLast else { return ([], nil) }
                         (state.pairs, state.incoming) = (state.incoming, [:])
                         state.revision = revision
-                        state.isFilled = true
+                        state.failure = nil
                     case .changes(let batch):
                         for event in batch.events { state.pairs[event.key] = event.kind == .deleted ? nil : event.pair }
                         state.revision = batch.revision
                     }
+                    state.generation += 1
                     state.observers.removeAll { $0.feed == nil }
                     return (state.observers, state.pairs)
                 }
@@ -109,11 +124,23 @@ extension Etcd {
                 return true
             }
 
+            /// The contents follow the cluster no more.
+            func fail(_ error: any Error) {
+                let observers = state.withLock { state in
+                    state.failure = error
+                    state.incoming = [:]
+                    return state.observers
+                }
+                guard !Etcd.isWorthRetrying(error) else { return }
+                for observer in observers { observer.feed?.finish(.failure(error)) }
+            }
+
             func follow() -> Feed<[Bytes: KeyValue]> {
                 let feed = Feed<[Bytes: KeyValue]>()
                 state.withLock { state in
                     state.observers.append(WeakFeed(feed: feed))
                     feed.replace(state.pairs)
+                    if let error = state.failure, !Etcd.isWorthRetrying(error) { feed.finish(.failure(error)) }
                 }
                 return feed
             }

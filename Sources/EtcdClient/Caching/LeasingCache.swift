@@ -10,6 +10,8 @@ extension Etcd {
     /// programs that write such keys must do it through a leasing cache with the same prefix; that of etcd's own client is one, too.
     public final class LeasingCache: Sendable {
         private struct Possession {
+            /// The session that it is bound to, which has a claim on its mark.
+            let holder: SessionKeys
             /// The revision at which it was taken.
             var revision: Int
             /// What the key is, unless a write has made that unsure.
@@ -41,6 +43,11 @@ extension Etcd {
             self.duration = duration
         }
 
+        deinit {
+            // Nobody answers for the possessions any more.
+            if let session = state.withLock({ $0.session }) { etcd.spawn { _ = try? await session.close() } }
+        }
+
         private func mark(_ key: Bytes) -> Bytes { Bytes(prefix + key.array) }
 
         // MARK: Reading
@@ -52,73 +59,88 @@ extension Etcd {
 
         /// The key, and who said last what it is.
         package func find(_ key: Bytes) async throws -> (pair: KeyValue?, header: ResponseHeader) {
-            let possession = state.withLock { $0.possessions[key] }
-            if let possession, possession.isSure { return (possession.pair, possession.header) }
-            let session = try await self.session()
-            let own = mark(key)
-            let result = try await etcd.transaction(
-                // A key with a lease may end without anyone asking for it.
-                if: [.missing(own), .lease(key) == nil], then: [.get(key), .put(own, "", lease: session.lease)],
-                else: [.get(key), .get(own)])
+            if let possession = state.withLock({ $0.possessions[key] }), possession.holder.end.value == nil {
+                return possession.isSure ? (possession.pair, possession.header) : try await refresh(key, possession)
+            }
+            try Task.checkCancellation()
+            let (holder, own) = (try await session().keys, mark(key))
+            guard holder.claims.tryClaim(own) else { return try await read(key) }
+            let result: TransactionResult
+            do {
+                result = try await holder.create(
+                    own,
+                    by: Transaction(
+                        // A key with a lease may end without anyone asking for it.
+                        if: [.missing(own), .lease(key) == nil], then: [.get(key), .put(own, "", lease: holder.lease)],
+                        else: [.get(key), .get(own)]))
+            } catch {
+                holder.claims.release(own)
+                guard error is LeaseLostError else { throw error }
+                return try await read(key)
+            }
             let pair = result.results.first?.pairs.first
             if result.succeeded {
-                state.withLock {
-                    $0.possessions[key] = Possession(revision: result.revision, pair: pair, header: result.header)
-                }
-                watchRequests(for: key, since: result.revision, session)
-            } else if pair?.lease == nil, result.results.last?.pairs.first?.lease == session.lease {
-                // What was read is the newest if no write has begun since.
-                state.withLock { state in
-                    guard let now = state.possessions[key], now.openWrites == 0, now.writes == possession?.writes else {
-                        return
-                    }
-                    state.possessions[key]?.pair = pair
-                    state.possessions[key]?.header = result.header
-                    state.possessions[key]?.isSure = true
-                }
+                keep(key, Possession(holder: holder, revision: result.revision, pair: pair, header: result.header))
+            } else {
+                holder.claims.release(own)
+                if result.results.last?.pairs.first?.lease == holder.lease { holder.sweep(own) }
             }
             return (pair, result.header)
         }
 
-        /// Gives the key back when another program asks for it.
-        private func watchRequests(for key: Bytes, since revision: Int, _ session: Session) {
-            let own = mark(key)
-            Task { [weak self, etcd] in
-                do {
-                    for try await event in try await etcd.watch(own, from: revision + 1) {
-                        if event.kind == .deleted { break }
-                        guard event.value == Self.request else { continue }
-                        self?.forget(key)
-                        try await etcd.transaction(if: [.createRevision(own) < event.revision], then: [.delete(own)])
-                        return
-                    }
-                } catch {}
-                // Not knowing whether someone asks, nothing may be kept.
-                self?.forget(key)
-                await regardless {
-                    try await etcd.transaction(if: [.lease(own) == session.lease], then: [.delete(own)])
-                }
+        private func read(_ key: Bytes) async throws -> (pair: KeyValue?, header: ResponseHeader) {
+            let listing = try await etcd.list(.key(key))
+            return (listing.first, listing.header)
+        }
+
+        /// Reads a possession that this cache has written.
+        private func refresh(_ key: Bytes, _ before: Possession) async throws -> (KeyValue?, ResponseHeader) {
+            let (pair, header) = try await read(key)
+            // What was read is the newest if no write was under way meanwhile.
+            guard before.openWrites == 0, pair?.lease == nil else { return (pair, header) }
+            state.withLock { state in
+                guard let now = state.possessions[key], now.revision == before.revision, now.writes == before.writes
+                else { return }
+                state.possessions[key]?.pair = pair
+                state.possessions[key]?.header = header
+                state.possessions[key]?.isSure = true
+            }
+            return (pair, header)
+        }
+
+        /// Keeps a possession until another program asks for it, or it cannot be known whether one does.
+        private func keep(_ key: Bytes, _ possession: Possession) {
+            let (holder, own, revision) = (possession.holder, mark(key), possession.revision)
+            holder.claims.bind(own, to: revision)
+            state.withLock { if holder.end.value == nil { $0.possessions[key] = possession } }
+            etcd.spawn { [weak self] in
+                try? await holder.etcd.waitForChange(of: .key(own), after: revision)
+                self?.forget(key, revision: revision)
+                try? await holder.delete(own, revision: revision, insisting: true)
             }
         }
 
-        private func forget(_ key: Bytes) { state.withLock { $0.possessions[key] = nil } }
+        private func forget(_ key: Bytes, revision: Int) {
+            state.withLock { if $0.possessions[key]?.revision == revision { $0.possessions[key] = nil } }
+        }
+
+        /// Lets go of a possession. Its mark is deleted in the background.
+        private func giveUp(_ key: Bytes, _ possession: Possession) {
+            forget(key, revision: possession.revision)
+            let (holder, own, revision) = (possession.holder, mark(key), possession.revision)
+            etcd.spawn { _ = try? await holder.delete(own, revision: revision, insisting: true) }
+        }
 
         /// The session that possessions are bound to. When it ends, all of them are lost.
         private func session() async throws -> Session {
-            if let session = state.withLock({ $0.session }) { return session }
+            if let session = state.withLock({ $0.session }), session.isAlive { return session }
             let new = try await etcd.session(duration)
             let session = state.withLock { state in
-                if state.session == nil { state.session = new }
-                return state.session ?? new
+                if let session = state.session, session.isAlive { return session }
+                state = State(session: new)
+                return new
             }
-            guard session === new else {
-                await regardless { try await new.close() }
-                return session
-            }
-            Task { [weak self] in
-                do { for try await _ in new.etcd.keepAlive(new.lease) { if self == nil { return } } } catch {}
-                self?.state.withLock { $0 = State() }
-            }
+            if session !== new { try? await new.close() }
             return session
         }
 
@@ -154,8 +176,16 @@ extension Etcd {
                     }
                 }
                 // Nobody possesses the key, or this cache since `revision`.
-                let result = try await etcd.transaction(
-                    if: [.createRevision(own) < revision + 1], then: [operation], else: [.update(own, Self.request)])
+                let result: TransactionResult
+                do {
+                    result = try await etcd.transaction(
+                        if: [.createRevision(own) < revision + 1], then: [operation],
+                        else: [.update(own, Self.request)])
+                } catch {
+                    // The write may still arrive, and would change the key behind this possession. A later one refuses it.
+                    if let possession { giveUp(key, possession) }
+                    throw error
+                }
                 if result.succeeded { return result.revision }
                 try await etcd.waitForDeletion(of: own, after: result.revision)
             }
@@ -187,14 +217,12 @@ extension Etcd {
 
         /// Lets go of what this cache possesses of `keys`.
         private func giveBack(_ keys: [KeyRange]) async throws {
-            let (own, session) = state.withLock { state in
-                let own = state.possessions.keys.filter { key in keys.contains { $0.contains(key) } }
-                for key in own { state.possessions[key] = nil }
-                return (own, state.session)
-            }
-            guard let session else { return }
-            for mark in own.map(mark) {
-                try await etcd.transaction(if: [.lease(mark) == session.lease], then: [.delete(mark)])
+            let own = state.withLock { $0.possessions.filter { key, _ in keys.contains { $0.contains(key) } } }
+            for (key, possession) in own.sorted(by: { $0.key < $1.key }) {
+                let (mark, revision) = (mark(key), possession.revision)
+                forget(key, revision: revision)
+                // The task that keeps the possession sees this, or the next request, and finishes the job.
+                try await etcd.transaction(if: [.createRevision(mark) == revision], then: [.delete(mark)])
             }
         }
 

@@ -2,7 +2,7 @@ extension Etcd {
     /// Some keys as they are now, and then every change of them: ``Etcd/mirror(_:at:)``.
     ///
     /// Nothing is missed between the two. If the changes to come next have been compacted, after a long time without any member,
-    /// the keys are given anew.
+    /// the keys are given anew. Any other end of the watch is thrown.
     public struct Mirror: AsyncSequence, Sendable {
         /// A part of what there is to know.
         public enum Step: Sendable {
@@ -15,8 +15,8 @@ extension Etcd {
         /// Gives the steps one after the other.
         public struct Iterator: AsyncIteratorProtocol {
             private enum Position {
-                case listing(from: Bytes?, revision: Int?)
-                case watching(Watch.Batches.Iterator)
+                case listing(after: Bytes?, revision: Int?)
+                case watching(Watch.Batches.Iterator, after: Int)
             }
 
             /// How many pairs a page has: what etcd's own client asks for.
@@ -29,36 +29,37 @@ extension Etcd {
             init(etcd: Etcd, keys: KeyRange, after revision: Int?) {
                 self.etcd = etcd
                 self.keys = keys
-                position = .listing(from: nil, revision: revision)
+                position = .listing(after: nil, revision: revision)
             }
 
             public mutating func next() async throws -> Step? {
                 while true {
                     do {
                         switch position {
-                        case .listing(let start, let revision): return try await page(from: start, at: revision)
-                        case .watching(var batches):
-                            guard let batch = try await batches.next() else { return nil }
+                        case .listing(let start, let revision): return try await page(after: start, at: revision)
+                        case .watching(var batches, let listed):
+                            guard var batch = try await batches.next() else { return nil }
+                            batch.events.removeAll { $0.revision <= listed }
                             if !batch.events.isEmpty { return .changes(batch) }
                         }
                     } catch EtcdError.compacted {
-                        position = .listing(from: nil, revision: nil)
+                        position = .listing(after: nil, revision: nil)
                     } catch is WatchCompactedError {
-                        position = .listing(from: nil, revision: nil)
+                        position = .listing(after: nil, revision: nil)
                     }
                 }
             }
 
-            private mutating func page(from start: Bytes?, at revision: Int?) async throws -> Step {
-                let rest = start.map { keys.end.isEmpty ? keys : .range($0, to: keys.end) } ?? keys
+            private mutating func page(after start: Bytes?, at revision: Int?) async throws -> Step {
+                let rest = start.map(keys.after) ?? keys
                 let listing = try await etcd.list(rest, limit: Self.pageSize, at: revision)
-                let revision = revision ?? listing.header.revision
+                let revision = listing.revision(asked: revision)
                 if listing.hasMore, let last = listing.last {
-                    // The next key after the last one.
-                    position = .listing(from: Bytes(last.key.array + [0]), revision: revision)
+                    position = .listing(after: last.key, revision: revision)
                 } else {
-                    let watch = try await etcd.watch(keys, from: revision + 1)
-                    position = .watching(watch.batches.makeAsyncIterator())
+                    // One revision early, for the reason that `waitForChange` gives.
+                    let watch = try await etcd.watch(keys, from: revision)
+                    position = .watching(watch.batches.makeAsyncIterator(), after: revision)
                 }
                 return .page(
                     listing.pairs, isFirst: start == nil, isLast: !listing.hasMore, revision: revision)

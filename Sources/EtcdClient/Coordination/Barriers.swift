@@ -31,54 +31,90 @@ extension Etcd {
         let count: Int
 
         private var etcd: Etcd { session.etcd }
-        private var waiters: KeyRange { .prefix(name + "/waiters") }
+        private var ready: String { name + "/ready" }
+        private var waiters: Read {
+            var read = Read(.prefix(name + "/waiters"))
+            read.content = .keys
+            return read
+        }
 
-        /// Returns when all have entered.
+        /// Returns when all have entered. Who comes after them gets ``BarrierError/full``.
+        ///
+        /// It waits for as long as the session lives. Whenever it throws, it no longer counts as present.
         public func enter() async throws -> Entry {
-            let own = try await etcd.createUnique(below: name + "/waiters", "", lease: session.lease)
-            let present = try await etcd.list(waiters)
-            guard present.count <= count else {
-                try await etcd.delete(own.key)
-                throw BarrierError.full
-            }
-            if present.count == count {
-                try await etcd.put(name + "/ready", "")
-            } else {
-                for try await _ in try await etcd.watch(name + "/ready", from: own.revision, leavingOut: .deletions) {
-                    break
+            try Task.checkCancellation()
+            let key = session.keys.uniqueKey(below: name + "/waiters")
+            return try await session.whileAlive {
+                try await session.keys.claims.claim(Bytes(key))
+                let (turn, present, _) = try await Turn.enter(
+                    session, key: key, value: "", looking: waiters, retrying: true)
+                do {
+                    // Those who came later do not count, or all who come at once would be refused.
+                    let place = present.count { $0.createRevision <= turn.revision }
+                    guard place <= count else { throw BarrierError.full }
+                    if place == count { try await open(by: turn) }
+                    return Entry(barrier: self, turn: turn, opening: try await waitForOpening(turn))
+                } catch {
+                    await turn.abandon()
+                    throw error
                 }
-                try Task.checkCancellation()
             }
-            return Entry(barrier: self, key: Bytes(own.key))
+        }
+
+        private func open(by turn: Turn) async throws {
+            // An attempt that comes late must not open the barrier for a later round.
+            _ = try await etcd.retrying {
+                try await etcd.transaction(
+                    if: [turn.isHeld, .modRevision(ready) < turn.revision], then: [.put(ready, "")])
+            }
+        }
+
+        /// Returns the revision at which the barrier opened.
+        private func waitForOpening(_ turn: Turn) async throws -> Int {
+            while true {
+                let (found, revision) = try await turn.readWhileHeld(Read(.key(ready)))
+                if let opening = found.first?.modRevision, opening > turn.revision { return opening }
+                try await etcd.waitForChange(of: .key(ready), after: revision, leavingOut: .deletions)
+            }
         }
 
         /// A program's place behind the barrier.
         public struct Entry: Sendable {
             let barrier: DoubleBarrier
-            let key: Bytes
+            let turn: Turn
+            /// The revision at which the barrier opened. Who came later belongs to another round.
+            let opening: Int
 
-            /// Returns when all are done.
+            /// Returns when all are done. If it throws, this program counts as done.
             public func leave() async throws {
-                let etcd = barrier.etcd
-                while true {
-                    let listing = try await etcd.list(barrier.waiters)
-                    let oldest = listing.min { $0.modRevision < $1.modRevision }
-                    let newest = listing.max { $0.modRevision < $1.modRevision }
-                    guard let oldest, let newest else { return }
-                    guard oldest.key != key else {
-                        guard newest.key != key else {
-                            // The last one tidies up.
-                            try await etcd.delete(barrier.name + "/ready")
-                            try await etcd.delete(key)
-                            return
-                        }
-                        try await etcd.waitForDeletion(of: newest.key, after: listing.header.revision)
-                        continue
-                    }
-                    // The oldest waits for all others, and these for the oldest.
-                    try await etcd.delete(key)
-                    try await etcd.waitForDeletion(of: oldest.key, after: listing.header.revision)
+                do {
+                    try await barrier.session.whileAlive { try await waitForOthers() }
+                } catch {
+                    await turn.abandon()
+                    throw error
                 }
+            }
+
+            private func waitForOthers() async throws {
+                let (etcd, key) = (barrier.etcd, Bytes(turn.key))
+                while true {
+                    let listing = try await etcd.retrying { try await etcd.read(barrier.waiters) }
+                    let round = listing.filter { $0.createRevision < opening }
+                    let oldest = round.min { $0.createRevision < $1.createRevision }
+                    let newest = round.max { $0.createRevision < $1.createRevision }
+                    guard let oldest, let newest, oldest.key != key || newest.key != key else { break }
+                    // The oldest waits for all others, and these for the oldest.
+                    if oldest.key != key { try await turn.leave() }
+                    try await etcd.waitForChange(
+                        of: .key(oldest.key == key ? newest.key : oldest.key), after: listing.header.revision,
+                        leavingOut: .writes)
+                }
+                // The last one tidies up.
+                _ = try await etcd.retrying {
+                    try await etcd.transaction(
+                        if: [turn.isHeld, .modRevision(barrier.ready) == opening], then: [.delete(barrier.ready)])
+                }
+                try await turn.leave()
             }
         }
     }

@@ -17,24 +17,30 @@ extension Etcd {
             guard result.succeeded else { throw LeaseLostError(lease: turn.session.lease) }
         }
 
-        /// Lets the next candidate lead.
+        /// Lets the next candidate lead. It survives failures as ``Lock/unlock()`` does.
         public func resign() async throws { try await turn.leave() }
     }
 }
 
 extension Etcd.Session {
-    /// Stands for election and returns when it is won. `value` tells others who leads.
+    /// Stands for election and returns when it is won. `value` tells others who leads. It survives failures as
+    /// ``lock(_:timeout:)`` does.
+    ///
+    /// The candidate is the session: if that leads already, the call proclaims `value` and returns the same leadership.
     public func campaign(_ election: String, value: some Etcd.BytesConvertible) async throws -> Etcd.Leadership {
-        let value = Bytes(value.etcdBytes)
-        let turn = try await Turn(self, in: election, value: value)
-        do {
-            // The session may stand already, with another value.
-            if let earlier = turn.earlierValue, earlier != value { try await Leadership(turn: turn).proclaim(value) }
-            try await turn.wait()
-        } catch {
-            await regardless { try await turn.leave() }
-            throw error
+        let (key, value) = (key(in: election), Bytes(value.etcdBytes))
+        if isAlive, let revision = keys.claims.leadingRevision(of: Bytes(key)) {
+            let present = Leadership(turn: Turn(session: self, key: key, revision: revision))
+            do {
+                try await present.proclaim(value)
+                return present
+            } catch is LeaseLostError {
+                // Somebody has deleted the key.
+                try await present.resign()
+            }
         }
+        let turn = try await Turn.take(self, key: key, behind: election + "/", value: value)
+        keys.claims.setLeads(true, Bytes(key), revision: turn.revision)
         return Leadership(turn: turn)
     }
 }
@@ -45,9 +51,9 @@ extension Etcd {
     ///     try await etcd.withLeadership("scheduler", value: hostName) { _ in try await schedule() }
     ///
     /// If the leadership is lost meanwhile, the task of `body` is cancelled, and the call throws ``LeaseLostError``.
-    public func withLeadership<Result: Sendable>(
+    nonisolated(nonsending) public func withLeadership<Result>(
         _ election: String, value: some BytesConvertible, session duration: Duration = Session.defaultDuration,
-        _ body: @escaping @Sendable (Leadership) async throws -> Result
+        _ body: nonisolated(nonsending) (Leadership) async throws -> Result
     ) async throws -> Result {
         let value = Bytes(value.etcdBytes)
         return try await withSession(duration) { try await body(try await $0.campaign(election, value: value)) }
@@ -55,13 +61,11 @@ extension Etcd {
 
     /// The present leader's key with its value, or nil if nobody leads.
     public func leader(of election: String) async throws -> KeyValue? {
-        var first = Read(.prefix(election + "/"))
-        first.order = .ascending(by: .createRevision)
-        first.limit = 1
-        return try await read(first).first
+        try await read(.oldest(below: election + "/")).first
     }
 
-    /// Follows who leads: the present leader, and each later one or later value.
+    /// Follows who leads: the present leader, and each later one or later value. Who takes long to look gets the newest. After
+    /// its first answer it survives timeouts, elections and compactions.
     public func leaders(of election: String) -> Leaders { Leaders(etcd: self, election: election) }
 }
 
@@ -72,7 +76,7 @@ extension Etcd {
         public struct Iterator: AsyncIteratorProtocol {
             let etcd: Etcd
             let election: String
-            private var changes: Watch.Iterator?
+            private var hasAnswer = false
             /// The leader that was given last.
             private var last: KeyValue?
 
@@ -82,17 +86,19 @@ extension Etcd {
             }
 
             public mutating func next() async throws -> KeyValue? {
+                let line = election + "/"
                 while true {
-                    if var changes {
-                        // Any change in the line may be one of its first place.
-                        guard try await changes.next() != nil else { return nil }
-                        self.changes = changes
-                    } else {
-                        changes = try await etcd.watch(.prefix(election + "/")).makeAsyncIterator()
+                    let listing = try await etcd.retrying(if: { hasAnswer && Etcd.isWorthRetrying($0) }) {
+                        try await etcd.read(.oldest(below: line))
                     }
-                    guard let leader = try await etcd.leader(of: election), leader != last else { continue }
-                    last = leader
-                    return leader
+                    hasAnswer = true
+                    if let leader = listing.first, leader != last {
+                        last = leader
+                        return leader
+                    }
+                    // Nobody else can lead before the leader's key changes.
+                    try await etcd.waitForChange(
+                        of: listing.first.map { .key($0.key) } ?? .prefix(line), after: listing.header.revision)
                 }
             }
         }

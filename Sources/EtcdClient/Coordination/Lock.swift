@@ -16,29 +16,27 @@ extension Etcd {
         public var isHeld: Condition { turn.isHeld }
 
         /// Gives the lock to the next who waits.
+        ///
+        /// It tries until that is known to be done or the session is lost, and goes on in the background if the task is cancelled. If
+        /// the cluster refuses it, the lock is still held. A second call does nothing.
         public func unlock() async throws { try await turn.leave() }
     }
 }
 
 extension Etcd.Session {
     /// Waits for a lock and takes it. After `timeout` it gives up and throws ``EtcdError/deadlineExceeded``.
+    ///
+    /// It keeps its place through timeouts, elections and compactions, and throws ``Etcd/LeaseLostError`` when the session is lost.
+    /// Whenever it throws, it leaves the line: it waits a few seconds for that, and then goes on in the background.
+    ///
+    /// Tasks of one session exclude each other like those of different ones, so a task that holds the lock must not ask for it again.
     public func lock(_ name: String, timeout: Duration? = nil) async throws -> Etcd.Lock {
-        let turn = try await Turn(self, in: name)
-        do {
-            try await within(timeout) { try await turn.wait() }
-        } catch {
-            await regardless { try await turn.leave() }
-            throw error
-        }
-        return Lock(turn: turn)
+        Lock(turn: try await Turn.take(self, key: key(in: name), behind: name + "/", timeout: timeout))
     }
 
-    /// Takes a lock if nobody has it; otherwise returns nil at once.
+    /// Takes a lock if nobody has it or waits for it, in this session or another; otherwise returns nil at once.
     public func tryLock(_ name: String) async throws -> Etcd.Lock? {
-        let turn = try await Turn(self, in: name)
-        if turn.isFirst { return Lock(turn: turn) }
-        try await turn.leave()
-        return nil
+        try await Turn.takeIfFree(self, key: key(in: name), behind: name + "/").map(Lock.init)
     }
 }
 
@@ -54,9 +52,9 @@ extension Etcd {
     ///
     /// After `timeout` the call waits no longer and throws ``EtcdError/deadlineExceeded``. After this program has died, others wait
     /// for `duration`.
-    public func withLock<Result: Sendable>(
+    nonisolated(nonsending) public func withLock<Result>(
         _ name: String, timeout: Duration? = nil, session duration: Duration = Session.defaultDuration,
-        _ body: @escaping @Sendable (Lock) async throws -> Result
+        _ body: nonisolated(nonsending) (Lock) async throws -> Result
     ) async throws -> Result {
         try await withSession(duration) { session in try await body(try await session.lock(name, timeout: timeout)) }
     }

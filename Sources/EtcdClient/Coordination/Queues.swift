@@ -1,9 +1,3 @@
-#if canImport(FoundationEssentials)
-    internal import FoundationEssentials
-#else
-    internal import Foundation
-#endif
-
 extension Etcd {
     /// A queue that programs share: each element is taken by one of them, the oldest first. If taking one fails for want of an
     /// answer, the element may be gone.
@@ -13,7 +7,13 @@ extension Etcd {
 
         /// Adds an element at the end.
         public func enqueue(_ value: some BytesConvertible) async throws {
-            _ = try await etcd.createUnique(below: name, value)
+            // The key is called after the time, which others may have, too.
+            var time = etcd.unixNanoseconds
+            while try await !etcd.transaction(
+                if: [.missing("\(name)/\(time)")], then: [.put("\(name)/\(time)", value)]
+            ).succeeded {
+                time = max(time + 1, etcd.unixNanoseconds)
+            }
         }
 
         /// Takes the first element, and waits for one if there is none.
@@ -39,6 +39,9 @@ extension Etcd {
                 last.content = .keys
                 let listing = try await etcd.read(last)
                 let number = listing.first.flatMap { Int($0.key.string.split(separator: "/").last ?? "") } ?? -1
+                guard number < .max else {
+                    throw EtcdError(.outOfRange, "the last key below \(prefix) leaves no number for another element")
+                }
                 let result = try await etcd.transaction(
                     if: [.modRevision(mark) < listing.header.revision + 1],
                     then: [.put(mark, ""), .put("\(prefix)/\(Self.padded(number + 1, 16))", value)])
@@ -63,33 +66,24 @@ extension Etcd {
     /// The queue with priorities with this name, which programs with etcd's own client share.
     public func priorityQueue(_ name: String) -> PriorityQueue { PriorityQueue(etcd: self, name: name) }
 
-    /// Writes a new key below `name`, called after the time.
-    func createUnique(
-        below name: String, _ value: some BytesConvertible, lease: LeaseID? = nil
-    ) async throws -> (key: String, revision: Int) {
-        while true {
-            let key = "\(name)/\(Int64(Date().timeIntervalSince1970 * 1e9))"
-            let result = try await transaction(if: [.missing(key)], then: [.put(key, value, lease: lease)])
-            if result.succeeded { return (key, result.revision) }
-        }
-    }
-
     /// Deletes the first key with `prefix` and returns its value. Waits for one if there is none.
     fileprivate func takeFirst(below prefix: String, by order: Read.Field) async throws -> Bytes {
         var first = Read(.prefix(prefix))
         first.order = .ascending(by: order)
         first.limit = 1
+        var listing = try await read(first)
         while true {
-            let listing = try await read(first)
-            guard let pair = listing.first else {
-                for try await _ in try await watch(
-                    .prefix(prefix), from: listing.header.revision + 1, leavingOut: .deletions)
-                { break }
+            if let pair = listing.first {
                 try Task.checkCancellation()
-                continue
+                // Someone else may have been faster. A cancellation must not lose an element that has been taken.
+                let result = try await shielded {
+                    try await transaction(if: [.unchanged(pair)], then: [.delete(pair.key)])
+                }
+                if result.succeeded { return pair.value }
+            } else {
+                try await waitForChange(of: .prefix(prefix), after: listing.header.revision, leavingOut: .deletions)
             }
-            // Someone else may have been faster.
-            if try await transaction(if: [.unchanged(pair)], then: [.delete(pair.key)]).succeeded { return pair.value }
+            listing = try await retrying { try await read(first) }
         }
     }
 }

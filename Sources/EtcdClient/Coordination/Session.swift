@@ -1,5 +1,3 @@
-internal import Synchronization
-
 extension Etcd {
     /// A sign of life of this program: a lease that is kept alive. Locks, candidacies and registrations are bound to it, so that
     /// they end soon after the program does, however that happens.
@@ -14,46 +12,72 @@ extension Etcd {
         public let etcd: Etcd
         /// The lease that keys are attached to.
         public let lease: LeaseID
-        private let renewals: LeaseRenewals
+        let keys: SessionKeys
+        private let renewer: Task<Void, Never>
 
         init(_ etcd: Etcd, lease: LeaseID, renewals: LeaseRenewals) {
+            let keys = SessionKeys(etcd, lease: lease)
             self.etcd = etcd
             self.lease = lease
-            self.renewals = renewals
+            self.keys = keys
+            renewer = etcd.spawn {
+                keys.end.open(await renewals.failure() ?? LeaseLostError(lease: lease))
+            }
         }
 
-        /// Ends the session and deletes its keys.
-        public func close() async throws { try await etcd.revokeLease(lease) }
+        deinit { stop() }
 
-        /// Does `body`, and cancels it with ``LeaseLostError`` if the session ends before.
-        func keeping<Result: Sendable>(_ body: @escaping @Sendable () async throws -> Result) async throws -> Result {
-            try await etcd.whileKept(etcd.keepAlive(lease), body).get()
+        /// Whether the session still holds what is bound to it, as far as this program can know. Once false, it stays so.
+        public var isAlive: Bool { keys.end.value == nil }
+
+        /// Returns when the session is over: it or its client was closed, or its lease was revoked or could not be renewed in time.
+        /// That somebody else has revoked it shows at the next renewal. Throws only if the task is cancelled.
+        public func waitUntilLost() async throws { _ = try await keys.end.wait() }
+
+        /// Does `body`. If the session is lost or closed before it ends, it is cancelled and the call throws ``LeaseLostError``.
+        nonisolated(nonsending) public func whileAlive<Result>(
+            _ body: nonisolated(nonsending) () async throws -> Result
+        ) async throws -> Result {
+            try await keys.whileAlive(body)
+        }
+
+        /// Ends the session and deletes its keys. It is no error if they are gone already. If it throws, the lease is renewed no
+        /// more and ends after its time.
+        public func close() async throws {
+            // The holder of a lock hears of it before anybody else can have that lock.
+            stop()
+            try await etcd.shielded { [etcd, lease] in try await etcd.endLease(lease) }
+        }
+
+        /// Renews the lease no more, and tells all who wait.
+        func stop() {
+            keys.end.open(LeaseLostError(lease: lease))
+            renewer.cancel()
         }
     }
 }
 
 extension Etcd {
     /// Begins a session. Others wait for `duration` after this program has died. With `lease` it takes over a lease that exists, such
-    /// as that of the same program before its restart.
+    /// as that of the same program before its restart, and its places at locks. Two sessions must not use one lease at the same time.
     public func session(_ duration: Duration = Session.defaultDuration, lease: LeaseID? = nil) async throws -> Session {
         if let lease { return Session(self, lease: lease, renewals: keepAlive(lease)) }
         let lease = try await grantLease(duration)
         return Session(self, lease: lease.id, renewals: keepAlive(lease))
     }
 
-    /// Does `body` in a session, which ends with it.
-    public func withSession<Result: Sendable>(
-        _ duration: Duration = Session.defaultDuration, _ body: @escaping @Sendable (Session) async throws -> Result
+    /// Does `body` in a session, which ends with it. If the session is lost before, `body` is cancelled and the call throws
+    /// ``LeaseLostError``.
+    nonisolated(nonsending) public func withSession<Result>(
+        _ duration: Duration = Session.defaultDuration,
+        _ body: nonisolated(nonsending) (Session) async throws -> Result
     ) async throws -> Result {
         try await withLease(duration) { lease in
-            try await body(Session(self, lease: lease.id, renewals: keepAlive(lease)))
+            let session = Session(self, lease: lease.id, renewals: keepAlive(lease))
+            defer { session.stop() }
+            return try await body(session)
         }
     }
-}
-
-/// Does `body` even if the task is cancelled: what must be cleaned up in any case.
-func regardless(_ body: @escaping @Sendable () async throws -> Void) async {
-    await Task { try? await body() }.value
 }
 
 /// Does `body`, but no longer than `limit`.

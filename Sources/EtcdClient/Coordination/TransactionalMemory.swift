@@ -35,14 +35,14 @@ extension Etcd {
         }
 
         /// The value of a key, or nil if it does not exist. What this attempt has written is seen, too.
-        public func get(_ key: some BytesConvertible) async throws -> Bytes? {
+        nonisolated(nonsending) public func get(_ key: some BytesConvertible) async throws -> Bytes? {
             let key = Bytes(key.etcdBytes)
             if let value = written[key] { return value }
             return try await pair(key)?.value
         }
 
         /// The revision of the last change of a key, before this attempt.
-        public func revision(of key: some BytesConvertible) async throws -> Int? {
+        nonisolated(nonsending) public func revision(of key: some BytesConvertible) async throws -> Int? {
             try await pair(Bytes(key.etcdBytes))?.modRevision
         }
 
@@ -62,7 +62,7 @@ extension Etcd {
 
         private var hasOneRevision: Bool { isolation == .serializableSnapshot || isolation == .serializable }
 
-        private func pair(_ key: Bytes) async throws -> KeyValue? {
+        nonisolated(nonsending) private func pair(_ key: Bytes) async throws -> KeyValue? {
             if let pair = reads[key] { return pair }
             if let pair = known[key] {
                 reads[key] = pair
@@ -78,17 +78,18 @@ extension Etcd {
         }
 
         /// Writes everything, unless others were faster. Returns nil if it went well, and otherwise what the keys are now.
-        func commit() async throws -> (revision: Int, pairs: [Bytes: KeyValue?])? {
+        nonisolated(nonsending) func commit() async throws -> (revision: Int, pairs: [Bytes: KeyValue?])? {
             var conditions: [Condition] = []
+            let keys = reads.keys.sorted()
+            let writes = writes.sorted { $0.key < $1.key }
             if isolation != .readCommitted {
-                for (key, pair) in reads { conditions.append(.modRevision(key) == pair?.modRevision ?? 0) }
+                for key in keys { conditions.append(.modRevision(key) == (reads[key] ?? nil)?.modRevision ?? 0) }
             }
             if isolation == .serializableSnapshot, let revision {
-                for key in writes.keys where reads[key] == nil { conditions.append(.modRevision(key) < revision + 1) }
+                for (key, _) in writes where reads[key] == nil { conditions.append(.modRevision(key) < revision + 1) }
             }
-            let keys = Array(reads.keys)
             let result = try await etcd.transaction(
-                if: conditions, then: Array(writes.values), else: keys.map { .get($0) })
+                if: conditions, then: writes.map(\.value), else: keys.map { .get($0) })
             if result.succeeded { return nil }
             let pairs = zip(keys, result.results).map { ($0, $1.pairs.first) }
             return (result.revision, Dictionary(uniqueKeysWithValues: pairs))
@@ -106,8 +107,9 @@ extension Etcd {
     ///
     /// `body` should do nothing but read and write keys: it may run several times.
     @discardableResult
-    public func atomically<Result>(
-        _ isolation: Isolation = .serializableSnapshot, _ body: (TransactionalMemory) async throws -> Result
+    nonisolated(nonsending) public func atomically<Result>(
+        _ isolation: Isolation = .serializableSnapshot,
+        _ body: nonisolated(nonsending) (TransactionalMemory) async throws -> Result
     ) async throws -> Result {
         var memory = TransactionalMemory(self, isolation)
         while true {

@@ -1,69 +1,131 @@
 /// A place in the line of those who want the same thing: a key below a common prefix, bound to a session. The oldest key has
-/// its turn. Locks and elections are built on it, with the keys of etcd's own client, so that programs of both take turns.
+/// its turn. Locks, elections and double barriers are built on it, with the keys of etcd's own client, so that programs of both
+/// take turns.
 struct Turn: Sendable {
     let session: Session
-    /// The prefix of all who wait.
-    let line: String
     let key: String
     /// The revision at which the key was created. Whoever has the turn later has a higher one.
     let revision: Int
-    /// Whether nobody was in front when the key was created.
-    let isFirst: Bool
-    /// The value that the key had before, if the session stood in the line already.
-    let earlierValue: Bytes?
 
     private var etcd: Etcd { session.etcd }
 
-    /// Takes a place.
-    init(_ session: Session, in name: String, value: Bytes = "") async throws {
-        self.session = session
-        line = name + "/"
-        key = line + session.lease.description
-        var first = Read(.prefix(line))
-        first.order = .ascending(by: .createRevision)
-        first.limit = 1
-        // The second time it finds what the first time did.
-        let result = try await session.etcd.commit(
-            Transaction(
-                if: [.missing(key)], then: [.put(key, value, lease: session.lease), .read(first)],
-                else: [.get(key), .read(first)]),
-            isRepeatable: true)
-        let own = result.succeeded ? nil : result.results.first?.pairs.first
-        revision = own?.createRevision ?? result.revision
-        earlierValue = own?.value
-        isFirst = result.results.last?.pairs.first?.createRevision == revision
-    }
-
-    /// Waits until all who were in front are gone.
-    func wait() async throws {
-        guard !isFirst else { return }
-        while true {
-            var previous = Read(.prefix(line))
-            previous.created = 0...revision - 1
-            previous.order = .descending(by: .createRevision)
-            previous.limit = 1
-            let listing = try await etcd.read(previous)
-            guard let next = listing.first else { break }
-            // Everyone waits for the one in front alone, so that a free lock does not wake them all.
-            try await etcd.waitForDeletion(of: next.key, after: listing.header.revision)
-        }
-        // The session may have ended while it waited, and its key with it.
-        guard try await etcd.get(key)?.createRevision == revision else { throw LeaseLostError(lease: session.lease) }
-    }
-
-    /// Leaves the line, or gives up the turn.
-    func leave() async throws {
-        try await etcd.transaction(if: [isHeld], then: [.delete(key)])
-    }
-
     /// Holds in transactions as long as the place is taken.
     var isHeld: Condition { .createRevision(key) == revision }
+
+    /// Takes the place `key`, which the caller has claimed, and returns what `look` reads at that moment. If it throws, the claim
+    /// is released. With `retrying` it survives what is worth it.
+    static func enter(
+        _ session: Session, key: String, value: Bytes, looking look: Read, retrying: Bool
+    ) async throws -> (turn: Turn, seen: [KeyValue], earlier: KeyValue?) {
+        // The second time it finds what the first time did.
+        let creation = Transaction(
+            if: [.missing(key)], then: [.put(key, value, lease: session.lease), .read(look)],
+            else: [.get(key), .read(look)])
+        let result: TransactionResult
+        do {
+            result = try await session.etcd.retrying(if: { retrying && Etcd.isWorthRetrying($0) }) {
+                try await session.keys.create(Bytes(key), by: creation)
+            }
+        } catch {
+            session.keys.claims.release(Bytes(key))
+            throw error
+        }
+        let earlier = result.succeeded ? nil : result.results.first?.pairs.first
+        let turn = Turn(session: session, key: key, revision: earlier?.createRevision ?? result.revision)
+        session.keys.claims.bind(Bytes(key), to: turn.revision)
+        return (turn, result.results.last?.pairs ?? [], earlier)
+    }
+
+    /// Takes the place `key` and waits until no older key has the prefix `rivals`, for as long as the session lives. If it throws,
+    /// the place is left. An election's key gets `value` even if it was there already.
+    static func take(
+        _ session: Session, key: String, behind rivals: String, value: Bytes? = nil, timeout: Duration? = nil
+    ) async throws -> Turn {
+        try Task.checkCancellation()
+        return try await session.etcd.within(timeout) {
+            try await session.keys.whileAlive {
+                try await session.keys.claims.claim(Bytes(key))
+                let (turn, oldest, earlier) = try await enter(
+                    session, key: key, value: value ?? "", looking: .oldest(below: rivals), retrying: true)
+                do {
+                    if let value, let earlier, earlier.value != value { try await turn.replace(earlier, by: value) }
+                    if turn.isBehind(oldest) { try await turn.wait(behind: rivals) }
+                } catch {
+                    await turn.abandon()
+                    throw error
+                }
+                return turn
+            }
+        }
+    }
+
+    /// Takes the place `key` if no older key has the prefix `rivals`.
+    static func takeIfFree(_ session: Session, key: String, behind rivals: String) async throws -> Turn? {
+        try Task.checkCancellation()
+        return try await session.keys.whileAlive {
+            guard session.keys.claims.tryClaim(Bytes(key)) else { return nil }
+            let (turn, oldest, _) = try await enter(
+                session, key: key, value: "", looking: .oldest(below: rivals), retrying: false)
+            guard turn.isBehind(oldest) else { return turn }
+            await turn.abandon()
+            return nil
+        }
+    }
+
+    private func isBehind(_ others: [KeyValue]) -> Bool { others.contains { $0.createRevision < revision } }
+
+    private func replace(_ earlier: KeyValue, by value: Bytes) async throws {
+        _ = try await etcd.retrying {
+            try await etcd.transaction(if: [.unchanged(earlier)], then: [.put(key, value, lease: session.lease)])
+        }
+    }
+
+    private func wait(behind rivals: String) async throws {
+        var previous = Read(.prefix(rivals))
+        previous.created = 0...max(revision - 1, 0)
+        previous.order = .descending(by: .createRevision)
+        previous.limit = 1
+        previous.content = .keys
+        while true {
+            let (found, revision) = try await readWhileHeld(previous)
+            guard let next = found.first else { return }
+            // Everyone waits for the one in front alone, so that a free lock does not wake them all.
+            try await etcd.waitForChange(of: .key(next.key), after: revision, leavingOut: .writes)
+        }
+    }
+
+    /// What `read` finds, and at which revision. Throws if the place is gone.
+    func readWhileHeld(_ read: Read) async throws -> (pairs: [KeyValue], revision: Int) {
+        let result = try await etcd.retrying { try await etcd.transaction(if: [isHeld], then: [.read(read)]) }
+        guard result.succeeded else { throw LeaseLostError(lease: session.lease) }
+        return (result.results.flatMap(\.pairs), result.revision)
+    }
+
+    /// Leaves the line, or gives up the turn. It returns when that is done or the session is lost, and goes on if it is cancelled.
+    func leave() async throws {
+        let (keys, key, revision) = (session.keys, Bytes(key), revision)
+        keys.claims.setLeads(false, key, revision: revision)
+        try await etcd.shielded(goingOn: true) { try await keys.delete(key, revision: revision, insisting: false) }
+    }
+
+    /// Leaves where nobody could try again: it goes on in the background until it is done or the session is lost.
+    func abandon() async {
+        let (keys, key, revision) = (session.keys, Bytes(key), revision)
+        await etcd.regardless(goingOn: true) { try await keys.delete(key, revision: revision, insisting: true) }
+    }
 }
 
-extension Etcd {
-    /// Returns when `key` is deleted, which existed at `revision`.
-    func waitForDeletion(of key: Bytes, after revision: Int) async throws {
-        for try await _ in try await watch(key, from: revision + 1, leavingOut: .writes) { return }
-        throw CancellationError()
+extension Read {
+    /// The key with `prefix` that was created first.
+    static func oldest(below prefix: String) -> Read {
+        var read = Read(.prefix(prefix))
+        read.order = .ascending(by: .createRevision)
+        read.limit = 1
+        return read
     }
+}
+
+extension Session {
+    /// The session's key in the line of a lock or an election.
+    func key(in name: String) -> String { "\(name)/\(lease)" }
 }

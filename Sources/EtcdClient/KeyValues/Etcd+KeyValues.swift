@@ -118,8 +118,9 @@ extension Etcd {
     /// Carries out `transaction`.
     @discardableResult
     public func commit(_ transaction: Transaction) async throws -> TransactionResult {
+        guard transaction.isReadOnly else { return try await commit(transaction, isRepeatable: false) }
         // One that only reads can be asked again, like any read.
-        try await commit(transaction, isRepeatable: transaction.isReadOnly)
+        return try await inOrder(\.header) { try await commit(transaction, isRepeatable: true) }
     }
 
     /// Carries out `transaction`, more than once if it is repeatable and an answer is lost.

@@ -2,16 +2,14 @@ internal import Synchronization
 
 /// The newest revision that a client has seen: nothing older is shown to it.
 final class RevisionFloor: Sendable {
+    /// How often each endpoint is asked, as in etcd's own client: other calls take turns, too, and members catch up meanwhile.
+    static let rounds = 5
+
     private let revision = Mutex(0)
 
-    /// Whether an answer of `revision` is not older than what was seen. From then on it is the newest, if it is newer.
-    func admits(_ revision: Int) -> Bool {
-        self.revision.withLock { newest in
-            guard revision >= newest else { return false }
-            newest = revision
-            return true
-        }
-    }
+    var value: Int { revision.withLock { $0 } }
+
+    func raise(to seen: Int) { revision.withLock { $0 = max($0, seen) } }
 }
 
 extension Etcd {
@@ -35,10 +33,19 @@ extension Etcd {
         -> Answer
     {
         guard let floor else { return try await ask() }
-        // Calls go to the endpoints in turn, so that this asks each of them twice.
-        for _ in 0..<2 * engine.configuration.endpoints.count {
-            let answer = try await ask()
-            if floor.admits(answer[keyPath: header].revision) { return answer }
+        // Reads that run at the same time have no order: only what was seen before this one began counts.
+        let least = floor.value
+        var pause = ReconnectionPause()
+        for round in 0..<RevisionFloor.rounds {
+            if round > 0 { try await backOff(&pause) }
+            // Calls go to the endpoints in turn.
+            for _ in engine.configuration.endpoints {
+                let answer = try await ask()
+                let revision = answer[keyPath: header].revision
+                guard revision >= least else { continue }
+                floor.raise(to: revision)
+                return answer
+            }
         }
         throw StaleAnswerError()
     }

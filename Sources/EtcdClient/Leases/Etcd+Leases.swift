@@ -5,16 +5,26 @@ extension Etcd {
     /// Makes a lease that lasts for `duration`, in whole seconds, unless it is renewed.
     public func grantLease(_ duration: Duration, id: LeaseID? = nil) async throws -> Lease {
         let (seconds, rest) = duration.components
-        let reply = try await call(.leaseGrant, isRepeatable: true) {
+        // Made twice, a lease that the server numbers only leaves one that nobody uses. A chosen number would be refused as taken,
+        // or come back to life after it was revoked.
+        let reply = try await call(.leaseGrant, isRepeatable: (id?.rawValue ?? 0) == 0) {
             $0.int64(1, seconds + (rest > 0 ? 1 : 0))
             $0.int64(2, id?.rawValue ?? 0)
         }
         return try reply.read(Lease.init(decoding:))
     }
 
-    /// Ends a lease and deletes its keys.
+    /// Ends a lease and deletes its keys. ``EtcdError/leaseNotFound`` says that it is gone, which may be the work of an attempt whose
+    /// answer was lost.
     public func revokeLease(_ lease: LeaseID) async throws {
         _ = try await call(.leaseRevoke, isRepeatable: true) { $0.int64(1, lease.rawValue) }
+    }
+
+    /// Revokes a lease unless it is gone.
+    func endLease(_ lease: LeaseID) async throws {
+        do {
+            try await revokeLease(lease)
+        } catch EtcdError.leaseNotFound {}
     }
 
     /// Renews a lease once. Returns how long it lasts from now on.
@@ -76,43 +86,35 @@ extension Etcd {
     ///         try await work()
     ///     }
     ///
-    /// If the lease is lost before `body` ends, its task is cancelled and the call throws ``LeaseLostError``.
-    public func withLease<Result: Sendable>(
-        _ duration: Duration = .seconds(60), _ body: @escaping @Sendable (Lease) async throws -> Result
+    /// `body` runs on the caller's actor, in a child task. If the lease is lost before it ends, that task is cancelled and the call
+    /// throws ``LeaseLostError``.
+    nonisolated(nonsending) public func withLease<Result>(
+        _ duration: Duration = .seconds(60), _ body: nonisolated(nonsending) (Lease) async throws -> Result
     ) async throws -> Result {
         let lease = try await grantLease(duration)
-        let outcome = await whileKept(keepAlive(lease)) { try await body(lease) }
-        // Cancelled tasks clean up, too. If it fails, the lease ends by itself.
-        let cleaning = Task { try? await revokeLease(lease.id) }
-        await cleaning.value
+        let renewals = keepAlive(lease)
+        // A body that is cancelled still has its lease until it returns.
+        defer { withExtendedLifetime(renewals) {} }
+        let outcome: Swift.Result<Result, any Error>
+        do {
+            outcome = .success(try await cancelling(upon: { await renewals.failure() }) { try await body(lease) })
+        } catch {
+            outcome = .failure(error)
+        }
+        // If it fails, the lease ends by itself.
+        await regardless { try await endLease(lease.id) }
         return try outcome.get()
     }
+}
 
-    /// Does `body`, and cancels it when `renewals` end.
-    func whileKept<Result: Sendable>(
-        _ renewals: LeaseRenewals, _ body: @escaping @Sendable () async throws -> Result
-    ) async -> Swift.Result<Result, any Error> {
-        await withTaskGroup(of: Swift.Result<Result, any Error>?.self) { group in
-            group.addTask {
-                do {
-                    return .success(try await body())
-                } catch {
-                    return .failure(error)
-                }
-            }
-            group.addTask {
-                do {
-                    for try await _ in renewals {}
-                    return nil
-                } catch {
-                    return error is CancellationError ? nil : .failure(error)
-                }
-            }
-            // Whichever is first: the end of the work, or that of the lease.
-            var first = await group.next() ?? nil
-            group.cancelAll()
-            while let next = await group.next() { first = first ?? next }
-            return first ?? .failure(CancellationError())
+extension LeaseRenewals {
+    /// Waits until they end, and returns why; nil if the task is cancelled.
+    func failure() async -> (any Error)? {
+        do {
+            for try await _ in self {}
+            return nil
+        } catch {
+            return error is CancellationError ? nil : error
         }
     }
 }

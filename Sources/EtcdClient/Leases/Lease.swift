@@ -26,11 +26,11 @@ extension Etcd {
 extension Etcd {
     /// What is left of a lease.
     public struct LeaseStatus: Hashable, Sendable {
-        /// How long it still lasts; nil if it does not exist.
-        public internal(set) var remaining: Duration?
+        /// How long it still lasts, in whole seconds and so zero in its last one; nil if it does not exist.
+        public internal(set) var remaining: Duration? = .zero
         /// How long it was granted for.
         public internal(set) var granted = Duration.zero
-        /// The keys that end with it, if they were asked for.
+        /// The keys that end with it, if they were asked for. In a namespace, only those that are in it.
         public internal(set) var keys: [Bytes] = []
 
         init(decoding bytes: UnsafeRawBufferPointer, in keyspace: Namespace) throws(WireError) {
@@ -40,9 +40,11 @@ extension Etcd {
                 case 3:
                     let seconds = try reader.int64(tag)
                     // etcd says -1 for a lease that it does not have.
-                    remaining = seconds > 0 ? .seconds(seconds) : nil
+                    remaining = seconds >= 0 ? .seconds(seconds) : nil
                 case 4: granted = .seconds(try reader.int64(tag))
-                case 5: keys.append(keyspace.stripped(try reader.bytes(tag)))
+                case 5:
+                    let key = try reader.bytes(tag)
+                    if key.starts(with: keyspace.prefix) { keys.append(keyspace.stripped(key)) }
                 default: try reader.skip(tag)
                 }
             }

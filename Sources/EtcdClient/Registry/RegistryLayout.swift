@@ -37,22 +37,23 @@ extension Etcd {
             keys: { .prefix($0 + "/") }, key: { "\($0.service)/\($0.address)" }, encode: { Bytes($0.address) },
             decode: { service, pair in [ServiceInstance(service, address: pair.value.string)] })
 
-        /// The layout of the package `naming` of etcd's own client, from which gRPC for Go resolves names.
+        /// The layout of the package `naming` of etcd's own client, from which gRPC for Go resolves names. Metadata that is not text
+        /// is given as JSON, and under the name `value` if it is not an object.
         public static let grpc = RegistryLayout(
             keys: { .prefix($0 + "/") }, key: { "\($0.service)/\($0.id)" },
             encode: { try Bytes(json: GRPCEndpoint($0)) },
             decode: { service, pair in
                 guard let endpoint = try? pair.value.decoded(as: GRPCEndpoint.self) else { return [] }
-                return [ServiceInstance(service, address: endpoint.Addr, metadata: endpoint.Metadata ?? [:])]
+                return [ServiceInstance(service, address: endpoint.Addr, metadata: endpoint.Metadata?.texts ?? [:])]
             })
     }
 }
 
 private struct StandardInstance: Codable {
-    var id: String
+    var id: String?
     var address: String
     var version: String?
-    var metadata: [String: String]?
+    var metadata: InstanceMetadata?
     var weight: Double?
     var load: Double?
     var healthy: Bool?
@@ -61,7 +62,7 @@ private struct StandardInstance: Codable {
         id = instance.id
         address = instance.address
         version = instance.version
-        metadata = instance.metadata
+        metadata = InstanceMetadata(instance.metadata)
         weight = instance.weight
         load = instance.load
         healthy = instance.isHealthy
@@ -69,7 +70,8 @@ private struct StandardInstance: Codable {
 
     func instance(of service: String) -> ServiceInstance {
         ServiceInstance(
-            service, id: id, address: address, version: version ?? "", metadata: metadata ?? [:], weight: weight ?? 1,
+            service, id: id, address: address, version: version ?? "", metadata: metadata?.texts ?? [:],
+            weight: weight ?? 1,
             load: load ?? 0, isHealthy: healthy ?? true)
     }
 }
@@ -77,9 +79,9 @@ private struct StandardInstance: Codable {
 /// A service with one of its nodes, as go-micro writes it.
 private struct GoMicroService: Codable {
     struct Node: Codable {
-        var id: String
+        var id: String?
         var address: String
-        var metadata: [String: String]?
+        var metadata: InstanceMetadata?
     }
 
     /// What go-micro has no field for goes into a node's metadata.
@@ -87,7 +89,7 @@ private struct GoMicroService: Codable {
 
     var name: String
     var version: String
-    var metadata: [String: String]?
+    var metadata: InstanceMetadata?
     /// Descriptions of methods, which programs of other languages do not have.
     var endpoints: [String]?
     var nodes: [Node]
@@ -105,23 +107,25 @@ private struct GoMicroService: Codable {
         if instance.weight != 1 { details[Self.weight] = "\(instance.weight)" }
         if instance.load != 0 { details[Self.load] = "\(instance.load)" }
         if !instance.isHealthy { details[Self.health] = "false" }
-        nodes = [Node(id: instance.id, address: instance.address, metadata: details)]
+        nodes = [Node(id: instance.id, address: instance.address, metadata: InstanceMetadata(details))]
     }
 
     init(from decoder: any Decoder) throws {
         let container = try decoder.container(keyedBy: CodingKeys.self)
         name = try container.decode(String.self, forKey: .name)
         version = try container.decodeIfPresent(String.self, forKey: .version) ?? ""
-        metadata = try container.decodeIfPresent([String: String].self, forKey: .metadata)
+        metadata = try container.decodeIfPresent(InstanceMetadata.self, forKey: .metadata)
         endpoints = nil
         nodes = try container.decodeIfPresent([Node].self, forKey: .nodes) ?? []
     }
 
+    private static func number(_ text: String) -> Double? { Double(text).flatMap { $0.isFinite ? $0 : nil } }
+
     var instances: [ServiceInstance] {
         nodes.map { node in
-            var details = node.metadata ?? [:]
-            let weight = details.removeValue(forKey: Self.weight).flatMap(Double.init) ?? 1
-            let load = details.removeValue(forKey: Self.load).flatMap(Double.init) ?? 0
+            var details = node.metadata?.texts ?? [:]
+            let weight = details.removeValue(forKey: Self.weight).flatMap(Self.number) ?? 1
+            let load = details.removeValue(forKey: Self.load).flatMap(Self.number) ?? 0
             let isHealthy = details.removeValue(forKey: Self.health) != "false"
             return ServiceInstance(
                 name, id: node.id, address: node.address, version: version, metadata: details, weight: weight,
@@ -133,12 +137,12 @@ private struct GoMicroService: Codable {
 
 /// An address as the package `naming` writes it. The names of the fields are those in the JSON.
 private struct GRPCEndpoint: Codable {
-    var Op = 0
+    var Op: Int? = 0
     var Addr: String
-    var Metadata: [String: String]?
+    var Metadata: InstanceMetadata?
 
     init(_ instance: ServiceInstance) {
         Addr = instance.address
-        Metadata = instance.metadata.isEmpty ? nil : instance.metadata
+        Metadata = instance.metadata.isEmpty ? nil : InstanceMetadata(instance.metadata)
     }
 }

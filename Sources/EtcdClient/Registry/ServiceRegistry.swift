@@ -32,17 +32,17 @@ extension Etcd {
         }
 
         /// Registers an instance while `body` runs.
-        public func withRegistration<Result: Sendable>(
+        nonisolated(nonsending) public func withRegistration<Result>(
             _ instance: ServiceInstance, for duration: Duration = .seconds(10),
-            _ body: (Registration) async throws -> Result
+            _ body: nonisolated(nonsending) (Registration) async throws -> Result
         ) async throws -> Result {
             let registration = try await register(instance, for: duration)
             do {
                 let result = try await body(registration)
-                await regardless { try await registration.end() }
+                await etcd.regardless { try await registration.end() }
                 return result
             } catch {
-                await regardless { try await registration.end() }
+                await etcd.regardless { try await registration.end() }
                 throw error
             }
         }
@@ -54,7 +54,7 @@ extension Etcd {
 
         /// Follows the instances of a service.
         public func directory(of service: String) async throws -> ServiceDirectory {
-            ServiceDirectory(service, layout, try await etcd.cache(layout.keys(service)))
+            ServiceDirectory(etcd, service, layout, try await etcd.cache(layout.keys(service)))
         }
     }
 }
@@ -66,6 +66,7 @@ extension Etcd {
             var instance: ServiceInstance
             var lease: LeaseID?
             var keeper: Task<Void, Never>?
+            var changes = 0
             var hasEnded = false
         }
 
@@ -82,7 +83,7 @@ extension Etcd {
         deinit {
             let (lease, keeper, etcd) = state.withLock { ($0.hasEnded ? nil : $0.lease, $0.keeper, registry.etcd) }
             keeper?.cancel()
-            if let lease { Task { try? await etcd.revokeLease(lease) } }
+            if let lease { etcd.spawn { _ = try? await etcd.endLease(lease) } }
         }
 
         /// The instance as it is registered.
@@ -90,7 +91,7 @@ extension Etcd {
 
         func begin() async throws {
             let lease = try await write()
-            let keeper = Task { [weak self, etcd = registry.etcd] in
+            let keeper = registry.etcd.spawn { [weak self, etcd = registry.etcd] in
                 await Self.keep(lease, etcd) { try await self?.write() }
             }
             state.withLock { $0.keeper = keeper }
@@ -99,43 +100,51 @@ extension Etcd {
         /// Keeps `lease` alive, and writes the instance anew with another one when it is gone.
         private static func keep(_ lease: Lease, _ etcd: Etcd, _ write: () async throws -> Lease?) async {
             var lease = lease
-            var pause = ReconnectionPause()
-            while !Task.isCancelled {
-                do { for try await _ in etcd.keepAlive(lease) {} } catch {}
-                while !Task.isCancelled {
-                    do {
-                        guard let next = try await write() else { return }
-                        lease = next
-                        pause.succeeded()
-                        break
-                    } catch {
-                        etcd.engine.configuration.logger.warning(
-                            "cannot register again", metadata: ["reason": "\(error)"])
-                        try? await Task.sleep(for: .milliseconds(pause.next(jitter: .random(in: 0.8...1.2))))
-                    }
-                }
+            while let failure = await etcd.keepAlive(lease).failure(), !(EtcdError.closed ~= failure) {
+                let next = try? await etcd.retrying(if: { error in
+                    if error is CancellationError || EtcdError.closed ~= error { return false }
+                    etcd.engine.configuration.logger.warning("cannot register again", metadata: ["reason": "\(error)"])
+                    return true
+                }) { try await write() }
+                guard let next else { return }
+                lease = next
             }
         }
 
         private func write() async throws -> Lease {
-            let lease = try await registry.etcd.grantLease(duration)
-            let instance = instance
-            try await registry.etcd.put(
-                registry.layout.key(instance), try registry.layout.encode(instance), lease: lease.id)
-            state.withLock { $0.lease = lease.id }
+            let etcd = registry.etcd
+            // The cluster may still have the last lease, and a late write would bind the key to it again.
+            if let last = state.withLock(\.lease) { try await etcd.endLease(last) }
+            let lease = try await etcd.grantLease(duration)
+            let hasEnded = state.withLock { state in
+                state.lease = lease.id
+                return state.hasEnded
+            }
+            guard !hasEnded else { throw CancellationError() }
+            try await publish(with: lease.id)
             return lease
+        }
+
+        /// Writes the instance until it has not changed meanwhile: writes of several tasks arrive in any order.
+        private func publish(with lease: LeaseID?) async throws {
+            while true {
+                let (instance, changes) = state.withLock { ($0.instance, $0.changes) }
+                try await registry.etcd.put(
+                    registry.layout.key(instance), try registry.layout.encode(instance), lease: lease)
+                if state.withLock(\.changes) == changes { return }
+            }
         }
 
         /// Changes what others see of the instance, such as its load or health. Its service and id stay.
         public func update(_ change: (inout ServiceInstance) -> Void) async throws {
-            let (instance, lease) = state.withLock { state in
+            let lease = state.withLock { state in
                 let (service, id) = (state.instance.service, state.instance.id)
                 change(&state.instance)
                 (state.instance.service, state.instance.id) = (service, id)
-                return (state.instance, state.lease)
+                state.changes += 1
+                return state.lease
             }
-            try await registry.etcd.put(
-                registry.layout.key(instance), try registry.layout.encode(instance), lease: lease)
+            try await publish(with: lease)
         }
 
         /// Takes the instance back at once.
@@ -145,7 +154,7 @@ extension Etcd {
                 return (state.lease, state.keeper)
             }
             keeper?.cancel()
-            if let lease { try await registry.etcd.revokeLease(lease) }
+            if let lease { try await registry.etcd.endLease(lease) }
         }
     }
 }
@@ -164,26 +173,31 @@ extension Etcd {
             case weighted
         }
 
+        private let etcd: Etcd
         private let service: String
         private let layout: RegistryLayout
         private let cache: KeyCache
         private let position = Mutex(0)
-        /// What was decoded last, and the revision of it.
-        private let decoded = Mutex<(revision: Int, instances: [ServiceInstance])>((-1, []))
+        /// What was decoded last, and the generation of the cache then.
+        private let decoded = Mutex<(generation: Int, instances: [ServiceInstance])>((-1, []))
 
-        init(_ service: String, _ layout: RegistryLayout, _ cache: KeyCache) {
+        init(_ etcd: Etcd, _ service: String, _ layout: RegistryLayout, _ cache: KeyCache) {
+            self.etcd = etcd
             self.service = service
             self.layout = layout
             self.cache = cache
         }
 
+        /// Why the instances do not follow the cluster: ``KeyCache/failure``.
+        public var failure: (any Error)? { cache.failure }
+
         /// All instances, sorted by their keys.
         public var instances: [ServiceInstance] {
             // Read first: at worst, newer pairs are decoded once more.
-            let revision = cache.revision
-            if let known = decoded.withLock({ $0.revision == revision ? $0.instances : nil }) { return known }
+            let generation = cache.generation
+            if let known = decoded.withLock({ $0.generation == generation ? $0.instances : nil }) { return known }
             let instances = instances(in: cache.pairs)
-            decoded.withLock { $0 = (revision, instances) }
+            decoded.withLock { $0 = (generation, instances) }
             return instances
         }
 
@@ -203,19 +217,27 @@ extension Etcd {
                 }
             case .leastLoaded:
                 let least = healthy.lazy.map(\.load).min() ?? 0
-                return healthy.filter { $0.load <= least }.randomElement()
-            case .weighted:
-                var rest = Double.random(
-                    in: 0..<max(healthy.reduce(0) { $0 + max($1.weight, 0) }, .leastNonzeroMagnitude))
-                for instance in healthy {
-                    rest -= max(instance.weight, 0)
-                    if rest < 0 { return instance }
-                }
-                return healthy.last
+                return Self.pick(healthy, by: healthy.map { $0.load <= least ? 1 : 0 }, at: etcd.jitter(0...1))
+            case .weighted: return Self.pick(healthy, by: healthy.map(\.weight), at: etcd.jitter(0...1))
             }
         }
 
-        /// All instances after each change, beginning with the present ones.
+        /// The instance at `share` (0 to 1) of all `weights`, or the last if none has any.
+        private static func pick(_ instances: [ServiceInstance], by weights: [Double], at share: Double)
+            -> ServiceInstance?
+        {
+            // Other programs write the weights, and their sum must not overflow.
+            let largest = max(weights.max() ?? 0, .leastNonzeroMagnitude)
+            let weights = weights.map { max($0, 0) / largest }
+            var rest = share * weights.reduce(0, +)
+            for (instance, weight) in zip(instances, weights) where weight > 0 {
+                rest -= weight
+                if rest <= 0 { return instance }
+            }
+            return weights.lastIndex { $0 > 0 }.map { instances[$0] } ?? instances.last
+        }
+
+        /// All instances after each change, beginning with the present ones. It ends as ``KeyCache/updates`` does.
         public var updates: Updates { Updates(directory: self) }
 
         /// Gives all instances after each change.
