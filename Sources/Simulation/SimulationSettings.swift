@@ -29,6 +29,9 @@ public struct SimulationSettings: Sendable {
     /// How long the cluster may take to finish what is under way once it has a leader, in microseconds.
     static let longestSettling: Int64 = 30_000_000
 
+    /// Whether the runs are those of ``ClientSimulation``, which has no other settings.
+    package var isOfClients = false
+
     public init() {}
 
     /// These settings with a mistake, and with the workload in which it shows.

@@ -5,6 +5,7 @@ import Simulation
 let usage = """
     usage: simulate [--seeds N] [--first SEED] [--jobs N] [--members N] [--seconds N] [--repeat]
            simulate --seed SEED [--trace] [--members N] [--seconds N]
+           simulate --client [--seeds N] [--first SEED] [--jobs N] [--repeat] [--seed SEED [--trace]]
            simulate --damage [--seeds N] [--first SEED] [--jobs N] [--seed SEED [--trace]]
 
     --seeds N     run this many seeds, from --first on (100, from 1)
@@ -14,6 +15,7 @@ let usage = """
     --workload W  with this workload, and with no others; may be given again
     --mistake W   with members that make this mistake, which is to be found
     --mistakes    try each mistake with --seeds seeds, and tell how many it takes until it is noticed
+    --client      run programs with the client library against a model of a cluster in trouble
     --damage      damage the files of a data directory for each seed, and cut the power at every operation
     --repeat      run each seed twice and compare the digests
     --seed SEED   run one seed; with --trace say all that happens
@@ -50,6 +52,7 @@ while let argument = arguments.popFirst() {
         guard let mistake = arguments.popFirst().flatMap(Mistake.init(rawValue:)) else { fail(usage) }
         settings.mistake = mistake
     case "--mistakes": showsMistakes = true
+    case "--client": settings.isOfClients = true
     case "--damage": sweepsDamage = true
     case "--workload":
         guard let workload = arguments.popFirst().flatMap(Workload.init(rawValue:)) else { fail(usage) }
@@ -66,6 +69,7 @@ func show(_ report: SimulationReport, _ settings: SimulationSettings, withLast: 
     guard let violation = report.violation else { return }
     for line in withLast ? report.last : [] { print("    \(line)") }
     print("VIOLATION \(violation)")
+    guard !settings.isOfClients else { return print("replay: simulate --client --seed \(report.seed) --trace") }
     let seconds = settings.duration / 1_000_000
     let workloads = (settings.workloads ?? []).map { " --workload \($0)" }.sorted().joined()
     print(
@@ -80,6 +84,7 @@ runningSeeds.tellOnTrap()
     runningSeeds.note(seed)
     defer { runningSeeds.forget(seed) }
     do {
+        if settings.isOfClients { return try ClientSimulation(seed: seed, trace: trace ? { print($0) } : nil).run() }
         return try Simulation(seed: seed, settings: settings, trace: trace ? { print($0) } : nil).run()
     } catch {
         fail("simulate: seed \(seed): \(error)\n")
@@ -160,10 +165,12 @@ struct Totals {
     func show(seconds: Double) {
         print("faults: \(Self.list(faults))")
         print("happenings: \(Self.list(happenings))")
-        print(
-            "elections after healing slower than two election timeouts: \(slowElections), "
-                + "the slowest \(slowestElection) ms")
-        print("histories that were checked with the help of the log: \(undecided)")
+        if happenings["becameLeader"] != nil {
+            print(
+                "elections after healing slower than two election timeouts: \(slowElections), "
+                    + "the slowest \(slowestElection) ms")
+            print("histories that were checked with the help of the log: \(undecided)")
+        }
         print(
             "simulate: \(runs) seeds, \(faults.values.reduce(0, +)) faults, \(operations) operations, "
                 + "\(violations.count) violations, \(different.count) not repeatable, "

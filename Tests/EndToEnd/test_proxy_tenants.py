@@ -195,10 +195,9 @@ def test_nothing_outside_a_namespace_is_shown_or_changed(member, proxy_to):
     assert client.call("Lease.LeaseRevoke", ID=mixed) == DENIED and member.get("/b/secret") == "v"
     assert client.call("Lease.LeaseRevoke", ID=own).header.revision > 0 and member.get("/a/own") is None
     assert client.call("Lease.LeaseRevoke", ID=own).code == "NOT_FOUND"
-    administration = {name for name in api().methods if name.split(".")[0] in ("Auth", "Cluster", "Maintenance")}
-    assert {name for name in administration if client.call(name) != DENIED} == {
-        "Auth.Authenticate", "Auth.AuthStatus", "Cluster.MemberList", "Maintenance.Status", "Maintenance.Alarm"}
-    assert client.call("Maintenance.Alarm", action="ACTIVATE", alarm="NOSPACE") == DENIED
+    maintenance = {name for name in api().methods if name.startswith("Maintenance.")}
+    assert {name for name in maintenance if client.call(name) == DENIED} == {
+        "Maintenance.Snapshot", "Maintenance.Hash", "Maintenance.HashKV"}
 
 
 def test_the_log_says_when_no_member_answers_and_when_one_does_again(member, proxy):

@@ -13,12 +13,12 @@ extension Etcd {
             self.storage = storage
             let filled = Feed<Void>()
             follower = etcd.spawn {
-                var pause = ReconnectionPause()
+                var pause = Backoff(longest: Etcd.longestPause)
                 repeat {
                     do {
                         for try await step in etcd.mirror(keys) where storage.take(step) {
                             filled.replace(())
-                            if case .changes = step { pause.succeeded() }
+                            if case .changes = step { pause.reset() }
                         }
                     } catch {
                         // Before the first answer it is the caller's to decide; afterwards the old contents are better than none.

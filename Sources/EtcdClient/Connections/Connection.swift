@@ -14,6 +14,8 @@ final class Connection: CallConnection, WireUser {
         case heard
         /// It is being pinged, which a proxy may answer for a member that is frozen.
         case quiet
+        /// It has not answered ``Connection/checkLife(within:)``.
+        case forsaken
         case ended(EtcdMessages.EtcdError)
     }
 
@@ -28,6 +30,9 @@ final class Connection: CallConnection, WireUser {
 
     /// How many acknowledgements may wait for a server that asks for them and does not read.
     private static let unreadAcknowledgements = 10_000
+
+    /// How often etcd's members allow a ping.
+    private static let checkInterval = TimeAmount.seconds(5)
 
     /// Nil after the end.
     var tell: ((Connection, Event) -> Void)?
@@ -44,6 +49,7 @@ final class Connection: CallConnection, WireUser {
     private var isReading = false
     private var isDraining = false
     private var check: ScheduledWork?
+    private var lastCheck = NIODeadline.distantPast
     private var acknowledgementsRead = 0
 
     init(
@@ -154,6 +160,20 @@ final class Connection: CallConnection, WireUser {
             guard needsKeepalive, surroundings.now >= lastHeard + keepalive.interval else { return scheduleKeepalive() }
             ping()
         }
+    }
+
+    /// Finds out soon whether a connection that takes no calls, and thus no probe, still works.
+    func checkLife(within patience: TimeAmount) {
+        let (now, heard) = (surroundings.now, lastHeard)
+        guard !isForsaken, now - lastCheck >= Self.checkInterval, now - heard >= patience else { return }
+        lastCheck = now
+        _ = surroundings.schedule(in: patience) { [weak self] in
+            guard let self, lastHeard == heard else { return }
+            isForsaken = true
+            tell?(self, .forsaken)
+        }
+        session.ping()
+        flush()
     }
 
     private func ping() {

@@ -139,7 +139,8 @@ final class Link {
     private func heard(_ sender: Connection, _ event: Connection.Event) {
         switch event {
         case .ready: break
-        case .quiet: if let connection { isSlow(on: connection) }
+        case .quiet: isSlow(on: sender)
+        case .forsaken: engine.linksChanged()
         case .heard: if standing == .silent, sender === connection { rate(.slow) }
         case .draining:
             guard sender === connection else { return }
@@ -193,8 +194,9 @@ final class Link {
 
     /// A call on `sender` has waited for longer than it should.
     func isSlow(on sender: any CallConnection) {
-        guard sender === connection, sender is Connection, standing == .good, surroundings.now - lastProbe >= patience
-        else { return }
+        guard let sender = sender as? Connection else { return }
+        if sender !== connection { sender.checkLife(within: patience) }
+        guard connection?.isUsable == true, standing == .good, surroundings.now - lastProbe >= patience else { return }
         standing = .slow
         sendProbe()
     }

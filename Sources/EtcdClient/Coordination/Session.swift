@@ -62,8 +62,8 @@ extension Etcd {
     /// as that of the same program before its restart, and its places at locks. Two sessions must not use one lease at the same time.
     public func session(_ duration: Duration = Session.defaultDuration, lease: LeaseID? = nil) async throws -> Session {
         if let lease { return Session(self, lease: lease, renewals: keepAlive(lease)) }
-        let lease = try await grantLease(duration)
-        return Session(self, lease: lease.id, renewals: keepAlive(lease))
+        let (lease, renewals) = try await keptLease(duration)
+        return Session(self, lease: lease.id, renewals: renewals)
     }
 
     /// Does `body` in a session, which ends with it. If the session is lost before, `body` is cancelled and the call throws

@@ -56,11 +56,7 @@ final class SessionKeys: Sendable {
     }
 
     /// Whether a write that failed with `error` is sure not to happen.
-    static func isRefusal(_ error: any Error) -> Bool {
-        guard let error = error as? EtcdError else { return false }
-        let codes: [EtcdError.Code] = [.invalidArgument, .permissionDenied, .unauthenticated]
-        return codes.contains(error.code) || error.reasonOfSilence != nil
-    }
+    static func isRefusal(_ error: any Error) -> Bool { (error as? EtcdError)?.mayHaveHappened == false }
 
     /// Deletes the claimed `key` if it was created at `revision`, and releases the claim. It tries until that is done or the
     /// session is over. A refusal is thrown and the claim stays, unless it is `insisting`.

@@ -35,7 +35,7 @@ extension Etcd {
         guard let floor else { return try await ask() }
         // Reads that run at the same time have no order: only what was seen before this one began counts.
         let least = floor.value
-        var pause = ReconnectionPause()
+        var pause = Backoff(longest: Etcd.longestPause)
         for round in 0..<RevisionFloor.rounds {
             if round > 0 { try await backOff(&pause) }
             // Calls go to the endpoints in turn.

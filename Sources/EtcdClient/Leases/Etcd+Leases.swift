@@ -1,5 +1,6 @@
 internal import EtcdMessages
 internal import EtcdWireFormat
+internal import NIOCore
 
 extension Etcd {
     /// Makes a lease that lasts for `duration`, in whole seconds, unless it is renewed.
@@ -79,6 +80,18 @@ extension Etcd {
         LeaseRenewals(subscription: LeaseSubscription(lease.id, duration: lease.duration, owner: owner))
     }
 
+    /// Makes a lease and keeps it alive. It counts from when it was asked for, since the answer may have been long on its way.
+    func keptLease(_ duration: Duration) async throws -> (Lease, LeaseRenewals) {
+        var start = engine.surroundings.now
+        let lease = try await grantLease(duration)
+        if engine.surroundings.now - start > TimeAmount(lease.duration / 3) {
+            start = engine.surroundings.now
+            try await renewLease(lease.id)
+        }
+        let subscription = LeaseSubscription(lease.id, duration: lease.duration, from: start, owner: owner)
+        return (lease, LeaseRenewals(subscription: subscription))
+    }
+
     /// Does `body` with a lease that is kept alive meanwhile and revoked afterwards, with all keys that were attached to it.
     ///
     ///     try await etcd.withLease(.seconds(10)) { lease in
@@ -91,8 +104,7 @@ extension Etcd {
     nonisolated(nonsending) public func withLease<Result>(
         _ duration: Duration = .seconds(60), _ body: nonisolated(nonsending) (Lease) async throws -> Result
     ) async throws -> Result {
-        let lease = try await grantLease(duration)
-        let renewals = keepAlive(lease)
+        let (lease, renewals) = try await keptLease(duration)
         // A body that is cancelled still has its lease until it returns.
         defer { withExtendedLifetime(renewals) {} }
         let outcome: Swift.Result<Result, any Error>

@@ -1,4 +1,5 @@
 internal import EtcdWireFormat
+internal import NIOCore
 
 extension Etcd {
     /// A lease: keys that are attached to it are deleted when it ends.
@@ -92,12 +93,12 @@ final class LeaseSubscription: Sendable {
     private let owner: EngineOwner
     private let lease: LeaseID
 
-    init(_ lease: LeaseID, duration: Duration?, owner: EngineOwner) {
+    init(_ lease: LeaseID, duration: Duration?, from start: NIODeadline? = nil, owner: EngineOwner) {
         self.owner = owner
         self.lease = lease
         let (engine, feed) = (owner.engine, feed)
         let seconds = duration.map { Int($0.components.seconds) }
-        engine.post(.run { engine.leases.add(lease, seconds: seconds, to: feed) })
+        engine.post(.run { engine.leases.add(lease, seconds: seconds, from: start, to: feed) })
     }
 
     deinit {

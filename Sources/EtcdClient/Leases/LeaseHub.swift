@@ -47,12 +47,6 @@ final class LeaseHub: LastingStreamUser {
         perform([])
     }
 
-    /// The client has revoked `lease`, so that nobody has to wait for the next renewal to learn of it.
-    func revoked(_ lease: LeaseID) {
-        session.remove(lease)
-        perform([.ended(lease)])
-    }
-
     func close() {
         isClosed = true
         timer.take()?.work.cancel()

@@ -1,9 +1,13 @@
 internal import EtcdMessages
+internal import NIOCore
 
 extension Etcd {
     /// How long a call that was cancelled or has failed still waits for a write or a cleanup under way: the default timeout of a
     /// call, so that it is enough whenever the cluster works.
     static let gracePeriod = Duration.seconds(5)
+
+    /// The longest pause between a recipe's attempts, each of which has waited for the cluster by itself.
+    static let longestPause = TimeAmount.seconds(2)
 
     /// Whether a call that failed with `error` may succeed later by itself, as after an election or a reconnect.
     static func isWorthRetrying(_ error: any Error) -> Bool {
@@ -20,15 +24,15 @@ extension Etcd {
     }
 
     /// Waits before another attempt, longer each time.
-    func backOff(_ pause: inout ReconnectionPause) async throws {
-        try await sleep(for: .milliseconds(pause.next(jitter: jitter(0.8...1.2))))
+    func backOff(_ pause: inout Backoff) async throws {
+        try await sleep(for: .nanoseconds(pause.next(engine.surroundings).nanoseconds))
     }
 
     /// Does `body`, which must be safe to repeat, until it succeeds or fails with an error that is not worth retrying.
     func retrying<Result>(
         if isWorthRetrying: (any Error) -> Bool = Etcd.isWorthRetrying, _ body: () async throws -> Result
     ) async throws -> Result {
-        var pause = ReconnectionPause()
+        var pause = Backoff(longest: Etcd.longestPause)
         while true {
             do {
                 return try await body()
@@ -51,7 +55,7 @@ extension Etcd {
         } catch {
             guard Self.isWorthRetrying(error) else { throw error }
         }
-        var pause = ReconnectionPause()
+        var pause = Backoff(longest: Etcd.longestPause)
         try await backOff(&pause)
     }
 

@@ -4,12 +4,8 @@ import EtcdRPC
 
 /// Keeps clients of a namespace from the calls that show or change what is outside of it.
 final class NamespaceCalls: @unchecked Sendable {
-    /// What programs need to work with their own keys. A method that is not listed is refused.
-    private static let open: Set<EtcdMethod> = [
-        .range, .rangeStream, .put, .deleteRange, .txn, .compact, .watch, .leaseGrant, .leaseKeepAlive,
-        .leaseTimeToLive, .leaseLeases, .memberList, .status, .authStatus, .authenticate, .lock, .unlock, .campaign,
-        .proclaim, .leader, .observe, .resign,
-    ]
+    /// What reads all keys. Administration is handed on as by etcd's proxy: members guard it by users.
+    private static let closed: [EtcdMethod] = [.snapshot, .hash, .hashKV]
 
     private let calls: PassedCalls
     private let keyspace: Keyspace
@@ -21,16 +17,11 @@ final class NamespaceCalls: @unchecked Sendable {
 
     var methods: [String: Method] {
         var table: [String: Method] = [:]
-        for method in EtcdMethod.allCases where !Self.open.contains(method) {
+        for method in Self.closed {
             table[method.path] =
                 method.kind == .unary
                 ? .unary { call, _ in call.fail(.permissionDenied) }
                 : .stream { call in RefusedStream(call, .permissionDenied) }
-        }
-        table[EtcdMethod.alarm.path] = .unary { [self] call, message in
-            // Health checks list the alarms.
-            let isListing = (try? Etcdserverpb_AlarmRequest(serializedBytes: message))?.action == .get
-            if isListing { calls.pass(.alarm, call, message) } else { call.fail(.permissionDenied) }
         }
         table[EtcdMethod.leaseRevoke.path] = .unary { [self] call, message in revoke(call, message) }
         return table
