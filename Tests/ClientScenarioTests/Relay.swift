@@ -30,8 +30,7 @@ final class Relay: Sendable {
 
     init() throws {
         let first = try #require(Scenario.endpoints?.split(separator: ",").first)
-        let url = try #require(URL(string: String(first)))
-        let target = try #require(url.port)
+        let target = try #require(Int(first.split(separator: ":").last ?? ""))
         let listener = Self.makeSocket()
         self.listener = listener
         var port = 0
@@ -41,7 +40,8 @@ final class Relay: Sendable {
         ]
         try #require(results == [0, 0, 0])
         var configuration = try Scenario.configuration()
-        configuration.endpoints = try Etcd.Endpoint.list("\(url.scheme ?? "http")://127.0.0.1:\(port)")
+        configuration.endpoints = try Etcd.Endpoint.list(
+            "\(first.hasPrefix("https:") ? "https" : "http")://127.0.0.1:\(port)")
         self.configuration = configuration
         signal(SIGPIPE, SIG_IGN)
         Thread.detachNewThread { [self] in

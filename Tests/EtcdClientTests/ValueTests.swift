@@ -49,9 +49,31 @@ import Testing
         #expect(Etcd.Bytes("a") < "b" && Etcd.Bytes("a") < "aa")
     }
 
-    @Test func revisionsNeverGoBack() {
-        let floor = RevisionFloor()
-        #expect([5, 7, 6, 7, 8].map(floor.admits) == [true, true, false, true, true])
+    @Test func revisionsNeverGoBack() async throws {
+        let etcd = try Etcd("http://127.0.0.1:1").ordered()
+        @Sendable func header(_ revision: Int) -> Etcd.ResponseHeader {
+            var header = Etcd.ResponseHeader()
+            header.revision = revision
+            return header
+        }
+        // An answer may be older than one to a read that began later.
+        let overtaken = try await etcd.inOrder(\.self) {
+            _ = try await etcd.inOrder(\.self) { header(7) }
+            return header(5)
+        }
+        #expect(overtaken.revision == 5)
+        var answers = [6, 7]
+        let next = try await etcd.inOrder(\.self) { header(answers.removeFirst()) }
+        #expect(next.revision == 7)
+        await #expect(throws: Etcd.StaleAnswerError.self) { try await etcd.inOrder(\.self) { header(6) } }
+    }
+
+    @Test func pagesOfAScanShrinkWithLargeValues() {
+        let sizes = [(16, 10), (1_000, 10), (16, 1_000_000), (1, 9_000_000)].map { (count: Int, bytes: Int) in
+            let pair = Etcd.KeyValue(key: "key", value: Etcd.Bytes([UInt8](repeating: 0, count: bytes)))
+            return Etcd.Scan.pageSize(after: Array(repeating: pair, count: count))
+        }
+        #expect(sizes == [64, 1_000, 4, 1])
     }
 
     @Test func aFeedKeepsItsOrderAndItsLimit() async throws {
