@@ -12,8 +12,10 @@ struct YAMLReader: ~Copyable {
     private static let deepestLevel = 100
 
     private let parser: UnsafeMutablePointer<yaml_parser_t>
-    private var anchors: [String: YAMLNode] = [:]
+    private var anchors: [String: (node: YAMLNode, levels: Int)] = [:]
     private var level = 0
+    /// The deepest level within the node that is being read.
+    private var reached = 0
 
     /// The root of the first document in `text`; nil if there is none. As in etcd, what follows it is ignored.
     static func firstDocument(of text: String) throws(Failure) -> YAMLNode? {
@@ -63,24 +65,34 @@ struct YAMLReader: ~Copyable {
     private mutating func node(_ event: Event) throws(Failure) -> YAMLNode {
         level += 1
         defer { level -= 1 }
-        guard level <= Self.deepestLevel else {
-            throw Failure(line: event.line, problem: "more than \(Self.deepestLevel) levels")
-        }
+        let reachedBefore = reached
+        reached = level
+        defer { reached = max(reached, reachedBefore) }
+        try reach(levels: 1, at: event)
         let content: YAMLNode.Content
         switch event.type {
         case YAML_ALIAS_EVENT:
-            guard let node = event.anchor.flatMap({ anchors[$0] }) else {
+            guard let anchored = event.anchor.flatMap({ anchors[$0] }) else {
                 throw Failure(line: event.line, problem: "found undefined alias")
             }
-            return node
+            try reach(levels: anchored.levels, at: event)
+            return anchored.node
         case YAML_SCALAR_EVENT: content = event.text
         case YAML_SEQUENCE_START_EVENT: content = .sequence(try sequence())
         case YAML_MAPPING_START_EVENT: content = .mapping(try mapping())
         default: invariantFailure("a node of a configuration begins with event \(event.type.rawValue)")
         }
         let node = YAMLNode(content: content, line: event.line)
-        if let anchor = event.anchor { anchors[anchor] = node }
+        if let anchor = event.anchor { anchors[anchor] = (node, reached - level + 1) }
         return node
+    }
+
+    /// Notes that so many levels begin at the present one. An alias has those of the node that it stands for.
+    private mutating func reach(levels: Int, at event: Event) throws(Failure) {
+        reached = max(reached, level + levels - 1)
+        guard reached <= Self.deepestLevel else {
+            throw Failure(line: event.line, problem: "more than \(Self.deepestLevel) levels")
+        }
     }
 
     private mutating func sequence() throws(Failure) -> [YAMLNode] {

@@ -182,6 +182,10 @@ import Testing
             ),
             ("name: &a [*a]", ["etcd.yml: line 1: found undefined alias"]),
             ("name: " + String(repeating: "[", count: 101), ["etcd.yml: line 1: more than 100 levels"]),
+            (
+                "x:\n- &a [x]\n" + String(repeating: "- &a [*a]\n", count: 200),
+                ["etcd.yml: line 99: more than 100 levels"]
+            ),
             ("proxy: on", ["--proxy=on: the v2 proxy is not served (removed in v3.6); run etcd without it"]),
             (
                 "discovery-config: {auth: {password: [hush]}}",
