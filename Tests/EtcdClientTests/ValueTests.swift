@@ -8,7 +8,8 @@ import Testing
         ("one", "one:2379", nil), ("127.0.0.1", "127.0.0.1:2379", nil), ("[::1]:99", "[::1]:99", nil),
         ("::1", "[::1]:2379", nil), ("http://[fe80::1]", "[fe80::1]:2379", false), ("HTTP://one/", "one:2379", false),
         ("unix:///run/etcd.sock", "localhost", false), ("unix:relative", "localhost", false),
-        ("unixs:///run/etcd.sock", "localhost", true),
+        ("unixs:///run/etcd.sock", "localhost", true), (":99", "localhost:99", nil),
+        ("https://:99", "localhost:99", true), ("http://one:99/v3", "one:99", false),
     ])
     func endpointsHaveManyForms(_ text: String, _ authority: String, _ isSecure: Bool?) throws {
         let endpoint = try Etcd.Endpoint(text)
@@ -16,10 +17,15 @@ import Testing
     }
 
     @Test(arguments: [
-        "", "http://", "ftp://one", "one:port", "one:0", "one:65536", "unix://", "http://one/path", "a b",
+        "", "http://", "ftp://one", "one:port", "one:0", "one:65536", "unix://", "one/path", "a b",
     ])
     func whatIsNoEndpointIsRefused(_ text: String) {
         #expect(throws: Etcd.ConfigurationError.self) { try Etcd.Endpoint(text) }
+    }
+
+    @Test(arguments: ["a:1,b:2", ",a:1,,b:2,", " a:1 , b:2\r\n", #""a:1","b:2""#])
+    func listsAreTakenAsPeopleSaveThem(_ text: String) throws {
+        #expect(try Etcd.Endpoint.list(text).map(\.description) == ["a:1", "b:2"])
     }
 
     @Test func rangesContainWhatEtcdWouldReturn() {

@@ -17,9 +17,10 @@ extension Etcd {
         /// The endpoint as it was written.
         public let description: String
 
-        /// Reads `http://host:port`, `https://host:port`, `host:port`, `unix:///path` or `unixs:///path`.
+        /// Reads `http://host:port`, `https://host:port`, `host:port`, `unix:///path` or `unixs:///path`. As in etcd's client,
+        /// `:port` means this machine, and the path of a URL is ignored.
         public init(_ text: some StringProtocol) throws(ConfigurationError) {
-            let text = text.drop { $0 == " " }
+            let text = Self.trimmed(text, of: \.isWhitespace)
             description = String(text)
             let parts = description.split(separator: "://", maxSplits: 1, omittingEmptySubsequences: false)
             let scheme = parts.count == 2 ? parts[0].lowercased() : description.hasPrefix("unix:") ? "unix" : ""
@@ -35,6 +36,7 @@ extension Etcd {
                 address = .socket(path: String(rest))
                 return
             }
+            if !scheme.isEmpty { rest = rest.prefix { $0 != "/" } }
             if rest.hasSuffix("/") { rest = rest.dropLast() }
             var host = rest
             var port = Self.defaultPort
@@ -45,10 +47,10 @@ extension Etcd {
                     throw ConfigurationError("endpoint \"\(text)\" has no port from 1 to 65535")
                 }
                 port = number
-                host = rest[..<colon]
+                host = colon == rest.startIndex ? "localhost" : rest[..<colon]
             }
             if host.first == "[", host.last == "]" { host = host.dropFirst().dropLast() }
-            guard !host.isEmpty, !host.contains(where: { "/?#@ \"<>".contains($0) }) else {
+            guard !host.isEmpty, !host.contains(where: { "/?#@\"<>".contains($0) || $0.isWhitespace }) else {
                 throw ConfigurationError("endpoint \"\(text)\" does not have the form http://host:port")
             }
             address = .host(String(host), port: port)
@@ -61,11 +63,21 @@ extension Etcd {
             description = "process:\(member.name)"
         }
 
-        /// The endpoints in a list such as `http://one:2379,http://two:2379`.
+        /// The endpoints in a list such as `http://one:2379,http://two:2379`. They may be in double quotes, and empty ones are
+        /// left out.
         public static func list(_ text: some StringProtocol) throws(ConfigurationError) -> [Endpoint] {
             var endpoints: [Endpoint] = []
-            for part in text.split(separator: ",") { endpoints.append(try Endpoint(part)) }
+            for part in text.split(separator: ",") {
+                let part = trimmed(part) { $0.isWhitespace || $0 == "\"" }
+                if !part.isEmpty { endpoints.append(try Endpoint(part)) }
+            }
             return endpoints
+        }
+
+        private static func trimmed(_ text: some StringProtocol, of isPadding: (Character) -> Bool) -> Substring {
+            var rest = String(text).drop(while: isPadding)
+            while let last = rest.last, isPadding(last) { rest = rest.dropLast() }
+            return rest
         }
 
         /// The host, if it is no socket in the file system.
