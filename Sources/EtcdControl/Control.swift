@@ -21,7 +21,7 @@ public enum Control {
                     utilities,
                     [Mirror.command, Check.command, versionCommand, options]
                         + [
-                            Benchmark.command, Tree.command, Export.exportCommand, Export.importCommand, Top.command,
+                            Benchmark.command, Tree.command, Export.command, Import.command, Top.command,
                             Shell.command,
                         ].map { $0.with { $0.isAddition = true } })
         ).with {
@@ -48,6 +48,7 @@ public enum Control {
 
     /// Does what the arguments of this process say, and ends it. `ETCDCTL_API=2` asks for the commands of the version-2 API.
     public static func run() -> Never {
-        (ProcessEnvironment.value("ETCDCTL_API") == "2" ? Version2.tool : tool).run()
+        guard ProcessEnvironment.value("ETCDCTL_API") == "2" else { tool.run() }
+        Version2.tool.run(Version2.usualForm(of: RawText.arguments))
     }
 }

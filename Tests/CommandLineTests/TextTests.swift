@@ -69,3 +69,17 @@ import Testing
         #expect(text(100, 100, after: 10) == "100 keys of 100 keys (100 %)")
     }
 }
+
+@Suite struct TerminalTextTests {
+    @Test(arguments: [
+        ("ä\t€\r\n😀\n", "ä\t€\r\n😀\n"), ("\u{1B}[2J\u{07}\u{0}", #"\x1b[2J\x07\x00"#), ("a\rb\r", #"a\x0db\x0d"#),
+        ("\u{7F}\u{9B}", #"\u007f\u009b"#),
+    ])
+    func controlsAreEscaped(text: String, expected: String) {
+        #expect(TerminalText.escaped(text.utf8) == Array(expected.utf8))
+    }
+
+    @Test func whatIsNotUTF8IsEscaped() {
+        #expect(TerminalText.escaped([0x9B, 0xC3, 0x1B, 0xE2, 0x82]) == Array(#"\x9b\xc3\x1b\xe2\x82"#.utf8))
+    }
+}

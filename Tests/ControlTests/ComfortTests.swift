@@ -43,9 +43,36 @@ import Testing
 
 @Suite struct TreeTests {
     private static func tree(_ keys: [String], depth: Int = .max) -> String {
-        var root = Tree.Folder()
-        for key in keys { root.add(key) }
-        return root.lines(depth: depth).joined(separator: "\n")
+        var lines: [String] = []
+        Tree.draw(keys.map { Array($0.utf8) }, depth: depth) { lines.append($0) }
+        return lines.joined(separator: "\n")
+    }
+
+    @Test func eachKeyIsOneLineOfText() {
+        #expect(Self.tree(["a\nb", "c\u{1B}[2J"]) == #"├── "a\nb""# + "\n" + #"└── "c\x1b[2J""#)
+        #expect(Self.tree(["cafe\u{301}", "caf\u{E9}"]).split(separator: "\n").count == 2)
+        let deep = String(repeating: "/", count: 100_000)
+        #expect(Self.tree([deep, deep + "a", deep + "b"]) == "└── \(deep)\n    ├── a\n    └── b")
+    }
+
+    @Test func pagesFollowTheSizeOfValues() {
+        #expect(Listings.page(after: 10, largest: 100) == 20)
+        #expect(Listings.page(after: 4_000, largest: 100) == 5_000)
+        #expect(Listings.page(after: 4_000, largest: 1 << 20) == 16)
+        #expect(Listings.page(after: 10, largest: 100 << 20) == 1)
+    }
+
+    /// Whatever a key holds, the completed line names that key and nothing else.
+    @Test(arguments: ["k a", "k\"", "k'", "k\\n", "k\n", "k\u{1B}]0;x\u{07}", "k \u{301}", "k --prefix", "kä"])
+    func completedKeysAreOneWord(key: String) throws {
+        var editor = LineEditor()
+        editor.insert("del 'k")
+        let (words, typed) = try #require(Words.splitUnfinished("del 'k"))
+        #expect(words == ["del", "k"])
+        editor.replace(typed, with: try #require(KeyCompletion.replacement(for: "k", among: [key])))
+        #expect(try Words.split(String(editor.text)) == ["del", key])
+        let folder = try #require(KeyCompletion.replacement(for: "k", among: [key + "/"]))
+        #expect(Words.splitUnfinished("del " + folder)?.words == ["del", key + "/"])
     }
 
     @Test func foldersFollowFromSlashes() {

@@ -101,8 +101,7 @@ def test_export_and_import(ctl, member_with):
     assert target.quiet("get", "", "--prefix", "--print-value-only").output == ctl.quiet(
         "get", "", "--prefix", "--print-value-only").output
     refused = ctl.quiet("import", stdin='{"key":"a","value":"1"}\nnonsense\n')
-    assert (refused.code, refused.errors) == (
-        3, "Error: line 2 is no key with a value as `etcdctl export` writes it\n")
+    assert refused.code == 3 and refused.errors.startswith("Error: line 2 is not a JSON object")
 
 
 def test_a_script_for_each_event(ctl):
@@ -134,6 +133,21 @@ def test_shell(ctl):
     assert ctl.quiet("shell", stdin="# a comment\nput k \"v w\"\nget k\n").output == "OK\nk\nv w\n"
 
 
+def test_keys_stay_text_at_a_terminal(ctl):
+    """No command hands an escape sequence on, a pipe still gets every byte, and Tab quotes what it completes."""
+    title = "\x1b]0;title\a"
+    ctl.quiet("put", f"e/{title}", title)
+    ctl.quiet("put", "sp/a z", "1")
+    ctl.quiet("put", "sp/b", "1")
+    assert ctl.quiet("get", "e/", "--prefix").output == f"e/{title}\n{title}\n"
+    shell = Terminal(ctl, "etcdctl", "shell").wait("etcd> ")
+    for line in ("get e/ --prefix\r", "tree e/\r", "get e/\t\r"):
+        shell.type(line).wait(r"\n.*\\x1b\]0;title").wait("etcd> ")
+    shell.type("del sp/a\t\r").wait(r"\n1\r").wait("etcd> ").type("exit\r")
+    assert shell.end() == 0 and title not in shell.shown
+    assert ctl.quiet("get", "sp/", "--prefix", "--keys-only").output.split() == ["sp/b"]
+
+
 @pytest.mark.parametrize("shell", ("bash", "zsh", "fish"))
 def test_completion(ctl, shell):
     """The tab key in each shell, with the script that the tool writes for it."""
@@ -151,11 +165,13 @@ def test_completion(ctl, shell):
 
 
 def test_advice_for_people_alone(ctl):
-    """At a terminal an error says what may help. A script gets nothing but etcd's text."""
+    """At a terminal an error says what may help. A script gets etcd's text, after a log line with the cause."""
     command = ("etcdctl", "--command-timeout=300ms", "get", "x")
     environment = clean_environment() | {"ETCDCTL_ENDPOINTS": "127.0.0.1:1", "PATH": f"{TOOLS}:{os.environ['PATH']}"}
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout, done.stderr) == (1, "", "Error: context deadline exceeded\n")
+    cause, error = done.stderr.splitlines()
+    assert (done.returncode, done.stdout, error) == (1, "", "Error: context deadline exceeded")
+    assert "refused" in json.loads(cause)["error"]
     Terminal(ctl, *command, endpoint="127.0.0.1:1").wait("Error: context deadline exceeded").wait(
         "No member could be reached: 127.0.0.1:1: Connection refused")
 

@@ -124,7 +124,7 @@ def test_libraries_of_the_machine_are_not_loaded(packages, machine_with, directo
     assert machine.run("getent hosts nowhere.example").returncode == -signal.SIGABRT
     machine.type(f"dpkg -i {bring(machine, packages['.deb'])}")
     done = machine.run("etcdctl --endpoints http://nowhere.example:2379 --command-timeout=1s get key")
-    assert (done.returncode, done.stderr) == (1, "Error: context deadline exceeded\n")
+    assert (done.returncode, done.stderr.splitlines()[-1]) == (1, "Error: context deadline exceeded")
 
 
 def test_archive(packages, machine_with):

@@ -76,7 +76,7 @@ package struct Invocation: Sendable {
     /// The texts given for each flag.
     var given: [String: [String]]
     /// The flags that were given on the command line and not by a variable.
-    let typed: Set<String>
+    var typed: Set<String>
 
     package var command: Command { path[path.count - 1] }
 
@@ -113,6 +113,8 @@ package struct CommandFailure: Error, CustomStringConvertible {
     package let description: String
     /// What a person can do about it, for those who sit at a terminal.
     package var hint: String?
+    /// A line for standard error where that is no terminal: the cause, if ``description`` has only etcd's general words.
+    package var logLine: String?
 
     package init(_ code: Code, _ description: String, hint: String? = nil) {
         self.init(exitCode: code.rawValue, description, hint: hint)
@@ -123,9 +125,29 @@ package struct CommandFailure: Error, CustomStringConvertible {
         self.description = description
         self.hint = hint
     }
+
+    /// The failure with another code and text, and the same cause.
+    package func reworded(exitCode: Int32, _ description: String) -> CommandFailure {
+        var failure = CommandFailure(exitCode: exitCode, description, hint: hint)
+        failure.logLine = logLine
+        return failure
+    }
+
+    /// Says what went wrong on standard error: in `text`, or as `Error: …`.
+    package func report(as text: String? = nil) {
+        if let logLine, !isStandardErrorTerminal { complain(logLine) }
+        if let text = text ?? (description.isEmpty ? nil : "Error: \(description)") { complain(text) }
+        if let hint, isStandardErrorTerminal { complain(hint) }
+    }
 }
 
 extension Invocation {
+    /// Goes on as if `texts` had been typed for the flag.
+    package mutating func set(_ flag: AnyFlag, to texts: [String]) {
+        given[flag.name] = texts
+        typed.insert(flag.name)
+    }
+
     /// The texts that were given for a flag; nil if there were none.
     package func texts(of flag: AnyFlag) -> [String]? { given[flag.name] }
 

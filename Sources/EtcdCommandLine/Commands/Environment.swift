@@ -38,13 +38,17 @@ package enum ProcessEnvironment {
 
 extension Invocation {
     /// The invocation, with the values of variables for flags that were not typed. `variable` says which one sets a flag.
-    /// - Throws: if a variable and the command line both set a flag: one of them would silently lose.
-    package func reading(_ flags: [AnyFlag], from variable: (String) -> String) throws(CommandFailure) -> Invocation {
+    /// - Throws: if a variable and the command line both set a flag: one of them would silently lose. With
+    ///   `prefersTyped`, the variable does.
+    package func reading(
+        _ flags: [AnyFlag], prefersTyped: Bool = false, from variable: (String) -> String
+    ) throws(CommandFailure) -> Invocation {
         var copy = self
         for flag in flags {
             let name = variable(flag.name)
             guard let value = ProcessEnvironment.value(name) else { continue }
             guard !typed.contains(flag.name) else {
+                if prefersTyped { continue }
                 throw CommandFailure(
                     .error,
                     "conflicting environment variable \"\(name)\" is shadowed by corresponding command-line flag "

@@ -149,15 +149,14 @@ package struct FlagReader {
     }
 
     private mutating func readName(_ word: String, _ rest: inout ArraySlice<String>) throws(FlagRefusal) {
-        let parts = word.dropFirst(2).split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
-        let name = String(parts[0])
+        let (name, attached) = RawText.cut(String(word.dropFirst(2)), at: "=")
         guard !name.isEmpty, !name.hasPrefix("-") else { throw FlagRefusal("bad flag syntax: \(word)") }
         guard let flag = flags.first(where: { $0.name == name }) else {
             guard name == "help" else { throw FlagRefusal("unknown flag: --\(name)") }
             asksForHelp = true
             return
         }
-        if parts.count == 2 { return try add(String(parts[1]), to: flag) }
+        if let attached { return try add(attached, to: flag) }
         if flag.isSwitch { return try add("true", to: flag) }
         guard let value = rest.popFirst() else { throw FlagRefusal("flag needs an argument: --\(name)") }
         try add(value, to: flag)

@@ -8,7 +8,7 @@ import Dispatch
     import Darwin
 #endif
 
-/// Runs other programs, which share this one's input and output.
+/// Runs other programs, which share this one's output.
 package enum Program {
     /// How a program ended.
     package enum Status: Equatable, Sendable, CustomStringConvertible {
@@ -24,11 +24,19 @@ package enum Program {
         }
     }
 
-    /// Runs the program that `words` name, and waits until it has ended. `variables` are added to its environment.
+    /// Runs the program that `words` name, and waits until it has ended. `variables` are added to its environment. It
+    /// gets no input: that belongs to the loop or the script that has started this process.
     package static func run(
         _ words: [String], variables: [(String, String)]
     ) async throws(CommandFailure) -> Status {
         StandardOutput.flush()
+        if let name = variables.first(where: { $0.1.utf8.contains(0) })?.0 {
+            throw CommandFailure(
+                .error, "exec: \(name) would contain a NUL byte, which no environment variable can hold")
+        }
+        guard !words.contains(where: { $0.utf8.contains(0) }) else {
+            throw CommandFailure(.error, "exec: an argument contains a NUL byte")
+        }
         let names = Set(variables.map(\.0))
         var environment = variables.map { RawText.bytes("\($0)=\($1)") }
         var entry = environ
@@ -38,35 +46,60 @@ package enum Program {
             if !names.contains(String(variable.prefix { $0 != "=" })) { environment.append(RawText.bytes(variable)) }
         }
         var process = pid_t()
-        // Signals that this process waits for are the program's own affair.
+        // Signals that this process handles are the program's own affair. What `nohup` has had ignored stays so.
         var attributes = posix_spawnattr_t()
         posix_spawnattr_init(&attributes)
         defer { posix_spawnattr_destroy(&attributes) }
-        var (none, all) = (sigset_t(), sigset_t())
+        var (none, handled) = (sigset_t(), sigset_t())
         sigemptyset(&none)
-        sigfillset(&all)
+        sigemptyset(&handled)
+        for number in [SIGINT, SIGTERM, SIGPIPE] { sigaddset(&handled, number) }
         posix_spawnattr_setsigmask(&attributes, &none)
-        posix_spawnattr_setsigdefault(&attributes, &all)
+        posix_spawnattr_setsigdefault(&attributes, &handled)
         posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF))
+        var actions = posix_spawn_file_actions_t()
+        posix_spawn_file_actions_init(&actions)
+        defer { posix_spawn_file_actions_destroy(&actions) }
+        posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
+        for descriptor in clientDescriptors() { posix_spawn_file_actions_addclose(&actions, descriptor) }
         let failure = withPointers(words.map { RawText.bytes($0) }) { arguments in
             withPointers(environment) { environment in
-                arguments[0].map { posix_spawnp(&process, $0, nil, &attributes, arguments, environment) } ?? ENOMEM
+                arguments[0].map { posix_spawnp(&process, $0, &actions, &attributes, arguments, environment) } ?? ENOMEM
             }
         }
         guard failure == 0 else {
-            let reason = failure == ENOENT ? "executable file not found in $PATH" : String(cString: strerror(failure))
-            throw CommandFailure(.error, "exec: \"\(words[0])\": \(reason)")
+            guard failure != ENOENT || words[0].contains("/") else {
+                throw CommandFailure(.error, "exec: \"\(words[0])\": executable file not found in $PATH")
+            }
+            throw CommandFailure(.error, "fork/exec \(words[0]): \(String(cString: strerror(failure)).lowercased())")
         }
         let child = process
         let status = await withUnsafeContinuation { continuation in
             // A thread of its own, because it does nothing but wait.
-            DispatchQueue.global().async {
+            DispatchQueue(label: "program").async {
                 var status: Int32 = 0
                 while waitpid(child, &status, 0) < 0, errno == EINTR {}
                 continuation.resume(returning: status)
             }
         }
         return status & 0x7F == 0 ? .exited(status >> 8 & 0xFF) : .signalled(status & 0x7F)
+    }
+
+    /// The sockets and event queues of this process, which SwiftNIO leaves open across `exec`. Files and pipes are the caller's,
+    /// as after `3>log`, and are passed on.
+    private static func clientDescriptors() -> [Int32] {
+        // The lowest free number is always given out, so there is none of ours behind a long gap.
+        let longestGap: Int32 = 64
+        var found: [Int32] = []
+        var (descriptor, lastOpen) = (STDERR_FILENO, STDERR_FILENO)
+        while descriptor - lastOpen < longestGap {
+            descriptor += 1
+            var status = stat()
+            guard fstat(descriptor, &status) == 0 else { continue }
+            lastOpen = descriptor
+            if [S_IFSOCK, 0].contains(status.st_mode & S_IFMT) { found.append(descriptor) }
+        }
+        return found
     }
 
     /// Lets the first of `programs` that there is take the place of this one. Returns only if there is none, with that as the reason.
@@ -84,9 +117,8 @@ package enum Program {
     private static func withPointers<Result>(
         _ texts: [[UInt8]], _ body: ([UnsafeMutablePointer<CChar>?]) -> Result
     ) -> Result {
-        // What is behind a zero could not be passed on.
         let pointers = texts.map { text in
-            let characters = text.prefix { $0 != 0 }.map { CChar(bitPattern: $0) } + [0]
+            let characters = text.map { CChar(bitPattern: $0) } + [0]
             return characters.withUnsafeBufferPointer { $0.baseAddress.flatMap { strdup($0) } }
         }
         defer { for pointer in pointers { free(pointer) } }

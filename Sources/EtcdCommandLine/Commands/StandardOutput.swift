@@ -9,14 +9,25 @@ import Synchronization
 #endif
 
 /// The process's standard output. What is written appears at the next ``flush()``, or when much has come together.
+///
+/// A terminal gets control characters as escapes (``TerminalText``); a pipe or a file gets every byte as it is.
 package enum StandardOutput {
     private static let pending = Mutex<[UInt8]>([])
     /// Enough for one call of the system to cost little.
     private static let enough = 64 << 10
 
+    package static let isTerminal = isatty(STDOUT_FILENO) != 0
+
     package static func write(_ text: String) { write(RawText.bytes(text)) }
 
     package static func write(_ bytes: some Collection<UInt8>) {
+        if isTerminal { append(TerminalText.escaped(bytes)) } else { append(bytes) }
+    }
+
+    /// Writes a control sequence of the tool's own, such as one that moves the cursor.
+    package static func control(_ sequence: String) { append(sequence.utf8) }
+
+    private static func append(_ bytes: some Collection<UInt8>) {
         pending.withLock { pending in
             pending += bytes
             if pending.count >= enough { send(&pending) }
@@ -32,6 +43,12 @@ package enum StandardOutput {
                 let rest = UnsafeRawBufferPointer(rebasing: bytes[written...])
                 let result = systemWrite(STDOUT_FILENO, rest.baseAddress, rest.count)
                 if result < 0, errno == EINTR { continue }
+                if result < 0, errno == EAGAIN {
+                    // The parent process has made the output non-blocking, and its reader is behind.
+                    var output = pollfd(fd: STDOUT_FILENO, events: Int16(POLLOUT), revents: 0)
+                    _ = poll(&output, 1, -1)
+                    continue
+                }
                 guard result > 0 else { return end(errno) }
                 written += result
             }

@@ -53,17 +53,23 @@ package struct Tool: Sendable {
     ///
     /// The main thread only waits. An asynchronous `main` would end it, for which the unwinder sorts its tables: that alone takes
     /// longer than most commands.
-    package func run() -> Never {
-        Task.detached {
-            let code = await perform(RawText.arguments)
-            StandardOutput.flush()
-            exit(code)
+    package func run(_ words: [String] = RawText.arguments) -> Never {
+        // The number of a closed stream would go to the first socket, and output with it.
+        for stream in [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO] where fcntl(stream, F_GETFD) < 0 {
+            _ = open("/dev/null", O_RDWR)
         }
+        Task.detached { Self.end(await perform(words)) }
         while true { pause() }
     }
 
-    /// Does what `words` say. Returns the code to end with.
-    package func perform(_ words: [String]) async -> Int32 {
+    /// Ends the process, after all its output.
+    package static func end(_ code: Int32) -> Never {
+        StandardOutput.flush()
+        exit(code)
+    }
+
+    /// Does what `words` say. Returns the code to end with. `amend` may add flags to those of the words.
+    package func perform(_ words: [String], amend: (inout Invocation) -> Void = { _ in }) async -> Int32 {
         if words.first == CompletionScripts.command {
             await complete(Array(words.dropFirst()))
             return 0
@@ -73,7 +79,9 @@ package struct Tool: Sendable {
             case .help(let path): showHelp(path)
             case .run(let invocation) where invocation.path.count == 2 && invocation.command.name == "help":
                 return help(invocation.arguments)
-            case .run(let invocation): return await run(invocation)
+            case .run(var invocation):
+                amend(&invocation)
+                return await run(invocation)
             }
             return 0
         } catch {
@@ -91,8 +99,7 @@ package struct Tool: Sendable {
             return 0
         } catch let failure as CommandFailure {
             StandardOutput.flush()
-            if !failure.description.isEmpty { complain("Error: \(failure.description)") }
-            if let hint = failure.hint, isatty(STDERR_FILENO) != 0 { complain(hint) }
+            failure.report()
             return failure.code
         } catch {
             StandardOutput.flush()
@@ -133,15 +140,19 @@ package struct Tool: Sendable {
     }
 
     private func complete(_ words: [String]) async {
-        for candidate in await candidates(words) {
+        // Shells read a candidate a line, and some show it as it is.
+        for candidate in await candidates(words) where TerminalText.isPlain(candidate.word) {
             StandardOutput.write("\(candidate.word)\(candidate.meaning.isEmpty ? "" : "\t\(candidate.meaning)")\n")
         }
     }
 }
 
+let isStandardErrorTerminal = isatty(STDERR_FILENO) != 0
+
 /// Writes a line for the person at the terminal.
 package func complain(_ line: String) {
     StandardOutput.flush()
-    let bytes = RawText.bytes(line) + [UInt8(ascii: "\n")]
+    var bytes = RawText.bytes(line) + [UInt8(ascii: "\n")]
+    if isStandardErrorTerminal { bytes = TerminalText.escaped(bytes) }
     _ = bytes.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
 }

@@ -12,7 +12,9 @@ package struct ProgressLine {
     /// How often it is redrawn.
     private static let interval = Duration.milliseconds(100)
 
-    private let isShown = isatty(STDERR_FILENO) != 0
+    /// What ends sooner shows nothing, so that a script with a terminal captures the result alone.
+    private static let delay = Duration.seconds(1)
+
     private let began = ContinuousClock.now
     private var drawn: ContinuousClock.Instant?
     private let describe: (Int) -> String
@@ -24,8 +26,9 @@ package struct ProgressLine {
 
     /// So many steps are done. Without `total`, it is not known how many there will be.
     package mutating func update(_ done: Int, of total: Int?) {
-        guard isShown else { return }
+        guard isStandardErrorTerminal else { return }
         let now = ContinuousClock.now
+        guard now - began >= Self.delay else { return }
         if let drawn, now - drawn < Self.interval { return }
         drawn = now
         show(Self.text(done, of: total, after: now - began, describe))
@@ -47,7 +50,7 @@ package struct ProgressLine {
 
     private func show(_ text: String) {
         // Back to the beginning of the line, which is cleared first.
-        let bytes = Array("\r\u{1B}[K\(text)".utf8)
+        let bytes = Array("\r\u{1B}[K".utf8) + TerminalText.escaped(text.utf8)
         _ = bytes.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
     }
 }

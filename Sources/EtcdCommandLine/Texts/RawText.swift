@@ -45,6 +45,13 @@ package enum RawText {
         (base + 0x80...base + 0xFF).contains(scalar.value)
     }
 
+    /// What is before and after the first `separator`, which is ASCII. Unlike `split`, it finds one that a combining mark follows.
+    package static func cut(_ text: String, at separator: Unicode.Scalar) -> (before: String, after: String?) {
+        let scalars = text.unicodeScalars
+        guard let place = scalars.firstIndex(of: separator) else { return (text, nil) }
+        return (String(scalars[..<place]), String(scalars[scalars.index(after: place)...]))
+    }
+
     /// The arguments of this process, without its name.
     package static var arguments: [String] {
         guard let first = kernel_arguments(), first.pointee != nil else { return [] }

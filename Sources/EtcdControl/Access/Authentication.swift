@@ -14,10 +14,10 @@ enum Authentication {
             _ = try await connection.call(.authEnable)
         } catch let error as EtcdClient.EtcdError where error.message == rootRoleMissing {
             // The user root is there, so its role can be given to it.
-            _ = try await connection.call(.roleAdd) { $0.string(1, "root") }
+            _ = try await connection.call(.roleAdd) { $0.string(Fields.AuthRoleAddRequest.name, "root") }
             _ = try await connection.call(.userGrantRole) {
-                $0.string(1, "root")
-                $0.string(2, "root")
+                $0.string(Fields.AuthUserGrantRoleRequest.user, "root")
+                $0.string(Fields.AuthUserGrantRoleRequest.role, "root")
             }
             _ = try await connection.call(.authEnable)
         }
@@ -32,12 +32,13 @@ enum Authentication {
     private static let status = Command(cluster: "status", "", "Says whether a user is needed") { invocation in
         let connection = try await connection(invocation, "status")
         let reply = try await connection.call(.authStatus, isRepeatable: true)
-        let message = try reply.message()
+        let message = try reply.message(Fields.AuthStatusResponse.self)
         try connection.output.show(
             reply,
             simple: {
                 StandardOutput.write(
-                    "Authentication Status: \(message.flag(2))\nAuthRevision: \(message.number(3))\n")
+                    "Authentication Status: \(message.flag(.enabled))\nAuthRevision: \(message.number(.authRevision))\n"
+                )
             })
     }
 

@@ -13,13 +13,15 @@ enum Role {
 
     private static let add = Command(cluster: "add", "<role name>", "Adds a role") { invocation in
         try await User.simple(
-            invocation, .roleAdd, 1, "role add command requires role name as its argument", hasFields: true
+            invocation, .roleAdd, Fields.AuthRoleAddRequest.self,
+            "role add command requires role name as its argument", hasFields: true
         ) { "Role \($0[0]) created" }
     }
 
     private static let delete = Command(cluster: "delete", "<role name>", "Removes a role") { invocation in
         try await User.simple(
-            invocation, .roleDelete, 1, "role delete command requires role name as its argument", hasFields: true
+            invocation, .roleDelete, Fields.AuthRoleDeleteRequest.self,
+            "role delete command requires role name as its argument", hasFields: true
         ) { "Role \($0[0]) deleted" }
     }
 
@@ -38,13 +40,13 @@ enum Role {
         }
         let connection = try await Connection(invocation)
         let reply = try await connection.call(.roleList, isRepeatable: true, .answer)
-        let message = try reply.message()
+        let message = try reply.message(Fields.AuthRoleListResponse.self)
         let output = connection.output
         try output.show(
-            reply, simple: { for role in message.texts(2) { StandardOutput.write("\(role)\n") } },
+            reply, simple: { for role in message.texts(.roles) { StandardOutput.write("\(role)\n") } },
             fields: {
                 output.headerFields(try message.header)
-                let roles = message.all(2).map { " " + output.quoted($0) }
+                let roles = message.all(.roles).map { " " + output.quoted($0) }
                 StandardOutput.write("\"Roles\" :\(roles.joined())\n")
             })
     }
@@ -59,19 +61,18 @@ enum Role {
                 .badArguments,
                 "role grant command requires role name, permission type, and key [endkey] as its argument")
         }
-        let kinds: [String: UInt64] = ["READ": 0, "WRITE": 1, "READWRITE": 2]
-        guard let kind = kinds[arguments[1].uppercased()] else {
+        guard let kind = PermissionKind.allCases.first(where: { $0.name == arguments[1].uppercased() }) else {
             throw CommandFailure(.badArguments, "invalid permission type: \(arguments[1])")
         }
         let (key, end) = try range(Array(arguments.dropFirst(2)), invocation)
-        var permission = WireWriter()
-        permission.varint(1, kind)
-        permission.bytes(2, key)
-        permission.bytes(3, end)
         let connection = try await Connection(invocation)
         let reply = try await connection.call(.roleGrantPermission, .answer) {
-            $0.string(1, arguments[0])
-            $0.alwaysBytes(2, permission.bytes)
+            $0.string(Fields.AuthRoleGrantPermissionRequest.name, arguments[0])
+            $0.message(Fields.AuthRoleGrantPermissionRequest.perm) {
+                $0.varint(Fields.Permission.permType, kind.rawValue)
+                $0.bytes(Fields.Permission.key, key)
+                $0.bytes(Fields.Permission.rangeEnd, end)
+            }
         }
         try User.show(reply, connection.output, "Role \(arguments[0]) updated", hasFields: true)
     }
@@ -88,9 +89,9 @@ enum Role {
         let (key, end) = try range(Array(arguments.dropFirst()), invocation)
         let connection = try await Connection(invocation)
         let reply = try await connection.call(.roleRevokePermission, .answer) {
-            $0.string(1, arguments[0])
-            $0.bytes(2, key)
-            $0.bytes(3, end)
+            $0.string(Fields.AuthRoleRevokePermissionRequest.role, arguments[0])
+            $0.bytes(Fields.AuthRoleRevokePermissionRequest.key, key)
+            $0.bytes(Fields.AuthRoleRevokePermissionRequest.rangeEnd, end)
         }
         let keys =
             switch end {
@@ -125,37 +126,42 @@ enum Role {
     // MARK: What a role may do
 
     static func ask(_ name: String, _ connection: Connection) async throws -> Reply {
-        try await connection.call(.roleGet, isRepeatable: true, .answer) { $0.string(1, name) }
+        try await connection.call(.roleGet, isRepeatable: true, .answer) {
+            $0.string(Fields.AuthRoleGetRequest.role, name)
+        }
     }
 
     static func show(_ name: String, _ reply: Reply, _ output: Output) throws {
-        let message = try reply.message()
-        let permissions = try message.messages(2)
+        let message = try reply.message(Fields.AuthRoleGetResponse.self)
+        let permissions = try message.messages(.perm, of: Fields.Permission.self)
         try output.show(
             reply,
             simple: {
                 StandardOutput.write("Role \(name)\n")
                 // This role may do everything, and needs no permissions for it.
                 let isRoot = name == "root" && permissions.isEmpty
-                for (heading, kind) in [("KV Read:", UInt64(0)), ("KV Write:", 1)] {
+                for (heading, kind) in [("KV Read:", PermissionKind.read), ("KV Write:", .write)] {
                     StandardOutput.write("\(heading)\n")
                     if isRoot { StandardOutput.write("\t[, <open ended>\n") }
-                    for permission in permissions where [kind, 2].contains(permission.number(1)) { show(permission) }
+                    for permission in permissions
+                    where [kind, .readWrite].contains(PermissionKind(rawValue: permission.number(.permType))) {
+                        show(permission)
+                    }
                 }
             },
             fields: {
                 output.headerFields(try message.header)
                 for permission in permissions {
-                    let kinds = ["READ", "WRITE", "READWRITE"]
-                    StandardOutput.write("\"PermType\" :  \(kinds[Int(min(permission.number(1), 2))])\n")
-                    output.quotedField("Key", permission.bytes(2))
-                    output.quotedField("RangeEnd", permission.bytes(3))
+                    let kind = permission.number(.permType)
+                    StandardOutput.write("\"PermType\" :  \(PermissionKind(rawValue: kind)?.name ?? String(kind))\n")
+                    output.quotedField("Key", permission.bytes(.key))
+                    output.quotedField("RangeEnd", permission.bytes(.rangeEnd))
                 }
             })
     }
 
-    private static func show(_ permission: Message) {
-        let (key, end) = (permission.bytes(2), permission.bytes(3))
+    private static func show(_ permission: Message<Fields.Permission>) {
+        let (key, end) = (permission.bytes(.key), permission.bytes(.rangeEnd))
         let name = RawText.decode(key)
         guard !end.isEmpty else { return StandardOutput.write("\t\(name)\n") }
         let range = end == [0] ? "[\(name), <open ended>" : "[\(name), \(RawText.decode(end)))"

@@ -23,22 +23,23 @@ enum User {
         var user = invocation.arguments[0]
         var password = invocation[newPassword]
         if !invocation[noPassword], password.isEmpty {
-            let parts = user.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-            if parts.count == 2 {
-                guard !parts[0].isEmpty else {
+            if case (let name, let attached?) = RawText.cut(user, at: ":") {
+                guard !name.isEmpty else {
                     throw CommandFailure(.badArguments, "empty user name is not allowed")
                 }
-                (user, password) = (String(parts[0]), String(parts[1]))
+                (user, password) = (name, attached)
             } else {
                 password = try readPassword(invocation, for: user)
             }
         }
         let connection = try await Connection(invocation)
         let reply = try await connection.call(.userAdd, .answer) {
-            $0.string(1, user)
-            if !invocation[noPassword] { $0.string(2, password) }
+            $0.string(Fields.AuthUserAddRequest.name, user)
+            if !invocation[noPassword] { $0.string(Fields.AuthUserAddRequest.password, password) }
             // The options are always there, as etcd's client has it.
-            $0.alwaysBytes(3, invocation[noPassword] ? [8, 1] : [])
+            $0.message(Fields.AuthUserAddRequest.options) {
+                $0.bool(Fields.UserAddOptions.noPassword, invocation[noPassword])
+            }
         }
         try show(reply, connection.output, "User \(user) created", hasFields: true)
     }
@@ -46,12 +47,13 @@ enum User {
     /// The password that a person types, or the first word of the standard input.
     private static func readPassword(_ invocation: Invocation, for user: String) throws(CommandFailure) -> String {
         if invocation[interactive] { return try PasswordPrompt.askTwice(for: user) }
-        return StandardInput.line()?.split(whereSeparator: \.isWhitespace).first.map(String.init) ?? ""
+        return try StandardInput.line()?.split(whereSeparator: \.isWhitespace).first.map(String.init) ?? ""
     }
 
     private static let delete = Command(cluster: "delete", "<user name>", "Removes a user") { invocation in
         try await simple(
-            invocation, .userDelete, 1, "user delete command requires user name as its argument", hasFields: true
+            invocation, .userDelete, Fields.AuthUserDeleteRequest.self,
+            "user delete command requires user name as its argument", hasFields: true
         ) { "User \($0[0]) deleted" }
     }
 
@@ -63,8 +65,10 @@ enum User {
         }
         let user = invocation.arguments[0]
         let connection = try await Connection(invocation)
-        let reply = try await connection.call(.userGet, isRepeatable: true, .answer) { $0.string(1, user) }
-        let roles = try reply.message().texts(2)
+        let reply = try await connection.call(.userGet, isRepeatable: true, .answer) {
+            $0.string(Fields.AuthUserGetRequest.name, user)
+        }
+        let roles = try reply.message(Fields.AuthUserGetResponse.self).texts(.roles)
         guard invocation[detail] else {
             return try connection.output.show(
                 reply,
@@ -83,7 +87,7 @@ enum User {
         }
         let connection = try await Connection(invocation)
         let reply = try await connection.call(.userList, isRepeatable: true, .answer)
-        let users = try reply.message().texts(2)
+        let users = try reply.message(Fields.AuthUserListResponse.self).texts(.users)
         try connection.output.show(reply, simple: { for user in users { StandardOutput.write("\(user)\n") } })
     }
 
@@ -97,8 +101,8 @@ enum User {
         let password = try readPassword(invocation, for: user)
         let connection = try await Connection(invocation)
         let reply = try await connection.call(.userChangePassword, .answer) {
-            $0.string(1, user)
-            $0.string(2, password)
+            $0.string(Fields.AuthUserChangePasswordRequest.name, user)
+            $0.string(Fields.AuthUserChangePasswordRequest.password, password)
         }
         try show(reply, connection.output, "Password updated", hasFields: true)
     }
@@ -107,7 +111,8 @@ enum User {
         cluster: "grant-role", "<user name> <role name>", "Gives a user a role"
     ) { invocation in
         try await simple(
-            invocation, .userGrantRole, 2, "user grant command requires user name and role name as its argument",
+            invocation, .userGrantRole, Fields.AuthUserGrantRoleRequest.self,
+            "user grant command requires user name and role name as its argument",
             hasFields: true
         ) { "Role \($0[1]) is granted to user \($0[0])" }
     }
@@ -116,21 +121,22 @@ enum User {
         cluster: "revoke-role", "<user name> <role name>", "Takes a role from a user"
     ) { invocation in
         try await simple(
-            invocation, .userRevokeRole, 2, "user revoke-role requires user name and role name as its argument",
+            invocation, .userRevokeRole, Fields.AuthUserRevokeRoleRequest.self,
+            "user revoke-role requires user name and role name as its argument",
             hasFields: true
         ) { "Role \($0[1]) is revoked from user \($0[0])" }
     }
 
     /// A call whose fields are the arguments, and whose answer says nothing.
-    static func simple(
-        _ invocation: Invocation, _ method: EtcdMethod, _ count: Int, _ usage: String, hasFields: Bool,
+    static func simple<Field: MessageField>(
+        _ invocation: Invocation, _ method: EtcdMethod, _ fields: Field.Type, _ usage: String, hasFields: Bool,
         _ done: ([String]) -> String
     ) async throws {
         let arguments = invocation.arguments
-        guard arguments.count == count else { throw CommandFailure(.badArguments, usage) }
+        guard arguments.count == Field.allCases.count else { throw CommandFailure(.badArguments, usage) }
         let connection = try await Connection(invocation)
         let reply = try await connection.call(method, .answer) {
-            for (place, argument) in arguments.enumerated() { $0.string(place + 1, argument) }
+            for (field, argument) in zip(Field.allCases, arguments) { $0.string(field, argument) }
         }
         try show(reply, connection.output, done(arguments), hasFields: hasFields)
     }

@@ -56,6 +56,14 @@ struct LineEditor {
         cursor += new.count
     }
 
+    /// Puts `new` in the place of `old`, which stands before the cursor.
+    mutating func replace(_ old: String, with new: String) {
+        let before = String(text[..<cursor]).unicodeScalars.dropLast(old.unicodeScalars.count)
+        text.removeSubrange(..<cursor)
+        cursor = 0
+        insert(String(before) + new)
+    }
+
     private mutating func takeControl(_ byte: UInt8) -> Action? {
         switch byte {
         case 0x0D, 0x0A: return enter()

@@ -11,87 +11,96 @@ import EtcdCommandLine
 
 /// `etcdctl shell`: commands one after the other, with a history, and with completion of commands and keys.
 enum Shell {
+    /// Whether the command is a line of the shell, whose input and process it must leave alone.
+    @TaskLocal static var isRunning = false
+
     static let command = Command(
         cluster: "shell", "", "Takes one command after the other, with history and completion"
     ) { invocation in
-        // What was given to the shell holds for all its commands.
-        let shared = GlobalFlags.all.compactMap { flag in
-            invocation.texts(of: flag).map { texts in texts.map { "--\(flag.name)=\($0)" } }
-        }.flatMap { $0 }
-        guard isatty(STDIN_FILENO) != 0 else { return try await readLines(shared) }
+        guard invocation.arguments.isEmpty else {
+            throw CommandFailure(.badArguments, "shell command reads standard input and takes no arguments")
+        }
+        let shell = try withPassword(invocation)
+        try await $isRunning.withValue(true) {
+            if isatty(STDIN_FILENO) != 0 { await converse(shell) } else { try await readScript(shell) }
+        }
+    }.with {
+        $0.details = """
+            Takes one command after the other, with history and completion. Flags of the shell hold for each command that does not
+            have them itself.
+
+            From a file or a pipe, it stops at the first command that fails, with that command's exit code.
+            """
+    }
+
+    /// Asks for a missing password once, and not for each command.
+    private static func withPassword(_ invocation: Invocation) throws -> Invocation {
+        let flags = try invocation.reading(GlobalFlags.all, from: GlobalFlags.variable)
+        let user = flags[GlobalFlags.user]
+        guard flags[GlobalFlags.password].isEmpty, RawText.cut(user, at: ":").after == nil,
+            let credentials = try flags.identity().0
+        else { return invocation }
+        var invocation = invocation
+        invocation.set(GlobalFlags.password.definition, to: [credentials.password])
+        return invocation
+    }
+
+    private static func converse(_ shell: Invocation) async {
         let historyFile = ProcessEnvironment.value("HOME").map { "\($0)/.etcdctl_history" }
         var editor = LineEditor(history: historyFile.map { HistoryFile.read($0) } ?? [])
         let terminal = RawTerminal()
+        let flags = GlobalFlags.all.flatMap { flag in (shell.texts(of: flag) ?? []).map { "--\(flag.name)=\($0)" } }
         StandardOutput.write("etcdctl \(Control.version): type help, or exit to leave\n")
-        while let line = await terminal.readLine("etcd> ", &editor, complete: { await complete($0, shared) }) {
-            let words = try? Words.split(line)
-            guard let words, !words.isEmpty else {
-                if words == nil { complain("the quotes do not match") }
-                continue
+        while let line = await terminal.readLine(
+            "etcd> ", &editor, complete: { await Control.tool.candidates(flags + $0) })
+        {
+            do {
+                let words = try Words.split(line)
+                if words.isEmpty { continue }
+                if ["exit", "quit"].contains(words[0]) { break }
+                if let historyFile { HistoryFile.write(editor.history, historyFile) }
+                // Ctrl-C ends the command and not the shell.
+                _ = try await untilInterrupted { _ in await perform(words, shell) }
+            } catch {
+                CommandFailure(error).report()
             }
-            if ["exit", "quit"].contains(words[0]) { break }
-            if let historyFile { HistoryFile.write(editor.history, historyFile) }
-            await perform(words, shared)
         }
     }
 
-    /// Carries out the lines of a file or a pipe.
-    private static func readLines(_ shared: [String]) async throws {
-        while let line = StandardInput.line() {
-            let words = try Words.split(line)
-            if words.isEmpty || words[0].hasPrefix("#") { continue }
+    /// Carries out the lines of a file or a pipe, up to the first that fails: the next ones may be the rest of a transaction, or count
+    /// on what has failed.
+    private static func readScript(_ shell: Invocation) async throws {
+        while true {
+            let (line, isEnded) = try StandardInput.textLine()
+            if line.isEmpty, !isEnded { return }
+            if line.drop(while: Words.isSpace).first == UInt8(ascii: "#") { continue }
+            let words = try Words.split(RawText.decode(line))
+            if words.isEmpty { continue }
             if ["exit", "quit"].contains(words[0]) { return }
-            await perform(words, shared)
+            let code = await perform(words, shell)
+            guard code == 0 else { throw CommandFailure(exitCode: code) }
         }
     }
 
-    private static func perform(_ words: [String], _ shared: [String]) async {
+    private static func perform(_ words: [String], _ shell: Invocation) async -> Int32 {
         let words = words[0] == "etcdctl" ? Array(words.dropFirst()) : words
-        guard words.first != "shell" else { return complain("this is the shell already") }
-        // Ctrl-C ends the command and not the shell.
-        _ = try? await untilInterrupted { await Control.tool.perform(words + shared) }
-        StandardOutput.flush()
-    }
-
-    private static func complete(_ text: String, _ shared: [String]) async -> [Completion.Candidate] {
-        var words = text.split(separator: " ").map(String.init)
-        if text.isEmpty || text.last == " " { words.append("") }
-        return await Control.tool.candidates(shared + words)
-    }
-}
-
-/// Completes keys, like the names of files: up to the next slash.
-enum KeyCompletion {
-    /// A person waits for it.
-    private static let patience = Duration.milliseconds(700)
-    private static let most = 200
-    private static let commands: Set<String> = ["get", "put", "del", "watch", "tree", "export", "lock", "elect"]
-
-    static func candidates(_ path: [Command], _ words: [String]) async -> [Completion.Candidate] {
-        guard path.count == 2, commands.contains(path[1].name), let word = words.last else { return [] }
-        guard
-            let invocation = try? Control.tool.parse(words.dropLast() + ["--", word]),
-            let connection = try? await Connection(invocation)
-        else { return [] }
-        var read = Etcd.Read(.prefix(RawText.bytes(word)))
-        read.content = .keys
-        read.limit = most
-        read.consistency = .serializable
-        guard let listing = try? await connection.etcd.timingOut(after: patience).read(read) else { return [] }
-        return names(listing.pairs.map { RawText.decode($0.key.array) }, after: word)
-            .map { Completion.Candidate($0) }
-    }
-
-    static func names(_ keys: [String], after word: String) -> [String] {
-        var names: [String] = []
-        for key in keys {
-            let rest = key.dropFirst(word.count)
-            // The last slash may end the key itself.
-            let end = rest.firstIndex(of: "/").map { rest.index(after: $0) } ?? rest.endIndex
-            let name = word + rest[..<end]
-            if names.last != name { names.append(name) }
+        guard (try? Control.tool.parse(words))?.command.name != "shell" else {
+            complain("Error: this is the shell already")
+            return CommandFailure.Code.badArguments.rawValue
         }
-        return names
+        defer { StandardOutput.flush() }
+        return await Control.tool.perform(words) { inherit(&$0, from: shell) }
+    }
+
+    /// Gives a command the flags of the shell that it does not have itself.
+    static func inherit(_ invocation: inout Invocation, from shell: Invocation) {
+        // The shell's password is not another user's.
+        let identity = [GlobalFlags.user, GlobalFlags.password, GlobalFlags.token].map(\.name)
+        let isAnother = invocation.has(GlobalFlags.user) || invocation.has(GlobalFlags.token)
+        for flag in GlobalFlags.all where invocation.texts(of: flag) == nil {
+            if isAnother, identity.contains(flag.name) { continue }
+            if let texts = shell.texts(of: flag) { invocation.set(flag, to: texts) }
+        }
     }
 }
 
@@ -129,7 +138,7 @@ private struct RawTerminal {
 
     /// Lets a line be typed. Returns nil when the person wants to leave.
     func readLine(
-        _ prompt: String, _ editor: inout LineEditor, complete: (String) async -> [Completion.Candidate]
+        _ prompt: String, _ editor: inout LineEditor, complete: ([String]) async -> [Completion.Candidate]
     ) async -> String? {
         var raw = usual
         cfmakeraw(&raw)
@@ -151,13 +160,14 @@ private struct RawTerminal {
                 write("\n")
                 return line
             case .complete(let text)?:
-                offer(await complete(text), text, &editor)
+                guard let (words, typed) = Words.splitUnfinished(text), let word = words.last else { break }
+                offer(await complete(words).map(\.word), for: word, typed: typed, &editor)
                 draw(prompt, editor)
             case .cancel?:
                 write("^C\n")
                 draw(prompt, editor)
             case .clear?:
-                write("\u{1B}[H\u{1B}[2J")
+                StandardOutput.control("\u{1B}[H\u{1B}[2J")
                 draw(prompt, editor)
             case .end?:
                 write("\n")
@@ -167,33 +177,24 @@ private struct RawTerminal {
     }
 
     /// Adds what all candidates have in common, or lists them.
-    private func offer(_ candidates: [Completion.Candidate], _ text: String, _ editor: inout LineEditor) {
-        let word = text.split(separator: " ", omittingEmptySubsequences: false).last.map(String.init) ?? ""
-        guard let first = candidates.first?.word else { return }
-        let common = candidates.dropFirst().reduce(first) { String($0.commonPrefix(with: $1.word)) }
-        if common.count > word.count {
-            editor.insert(String(common.dropFirst(word.count)))
-            if candidates.count == 1, let last = common.last, !"/=".contains(last) { editor.insert(" ") }
+    private func offer(_ candidates: [String], for word: String, typed: String, _ editor: inout LineEditor) {
+        if let replacement = KeyCompletion.replacement(for: word, among: candidates) {
+            editor.replace(typed, with: replacement)
         } else if candidates.count > 1 {
-            write("\n" + candidates.map(\.word).joined(separator: "  ") + "\n")
+            write("\n" + candidates.map { Words.quoted($0) }.joined(separator: "  ") + "\n")
         }
     }
 
     private func draw(_ prompt: String, _ editor: LineEditor) {
         let back = editor.text.count - editor.cursor
-        write("\r\u{1B}[K\(prompt)\(String(editor.text))" + (back > 0 ? "\u{1B}[\(back)D" : ""))
+        StandardOutput.control("\r\u{1B}[K")
+        StandardOutput.write(prompt + String(editor.text))
+        if back > 0 { StandardOutput.control("\u{1B}[\(back)D") }
+        StandardOutput.flush()
     }
 
     private func write(_ text: String) {
         StandardOutput.write(text)
         StandardOutput.flush()
-    }
-}
-
-extension String {
-    fileprivate func commonPrefix(with other: String) -> Substring {
-        self[
-            ..<(zip(indices, other).first { self[$0] != $1 }?.0
-                ?? index(startIndex, offsetBy: Swift.min(count, other.count)))]
     }
 }

@@ -1,14 +1,6 @@
 import EtcdClient
 import EtcdCommandLine
 
-#if canImport(Glibc)
-    import Glibc
-#elseif canImport(Musl)
-    import Musl
-#else
-    import Darwin
-#endif
-
 /// `etcdctl top`: what all members do, again and again.
 enum Top {
     private static let interval = Flag("interval", nil, Duration.seconds(2), "how often to look")
@@ -19,9 +11,8 @@ enum Top {
         flags: [interval.definition, rounds.definition, Endpoints.cluster.definition]
     ) { invocation in
         let connection = try await Connection(invocation)
-        let isTerminal = isatty(STDOUT_FILENO) != 0
         let endpoints = try await connection.eachEndpoint(ofCluster: invocation[Endpoints.cluster])
-        _ = try await untilInterrupted {
+        _ = try await untilInterrupted { _ in
             var before: [String: Moment] = [:]
             var round = 0
             while invocation[rounds] == 0 || round < invocation[rounds] {
@@ -29,7 +20,8 @@ enum Top {
                 round += 1
                 let now = try await moments(connection, endpoints)
                 // A terminal is cleared first; a file gets one table after the other.
-                StandardOutput.write((isTerminal ? "\u{1B}[H\u{1B}[2J" : "") + table(now, before).drawn)
+                if StandardOutput.isTerminal { StandardOutput.control("\u{1B}[H\u{1B}[2J") }
+                StandardOutput.write(table(now, before).drawn)
                 StandardOutput.flush()
                 before = now
             }
@@ -57,7 +49,7 @@ enum Top {
                     do {
                         let status = try await only.etcd.maintenance.status(of: only.configuration.endpoints[0])
                         moment.status = status
-                        moment.name = names[status.header.memberID] ?? ""
+                        moment.name = Words.shown(names[status.header.memberID] ?? "")
                         let began = ContinuousClock.now
                         _ = try await only.etcd.get("health")
                         moment.latency = .now - began

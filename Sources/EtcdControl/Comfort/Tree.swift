@@ -13,93 +13,43 @@ enum Tree {
         }
         let connection = try await Connection(invocation)
         let prefix = invocation.arguments.first ?? ""
-        var root = Folder()
-        for try await pairs in Listings(keys: .prefix(RawText.bytes(prefix)), content: .keys, etcd: connection.etcd) {
-            for pair in pairs { root.add(RawText.decode(pair.key.array.dropFirst(RawText.bytes(prefix).count))) }
+        let start = RawText.bytes(prefix)
+        var names: [[UInt8]] = []
+        for try await pairs in Listings(keys: .prefix(start), content: .keys, etcd: connection.etcd) {
+            for pair in pairs { names.append(Array(pair.key.array.dropFirst(start.count))) }
         }
-        if !prefix.isEmpty { StandardOutput.write("\(prefix)\n") }
+        if !prefix.isEmpty { StandardOutput.write("\(Words.shown(prefix))\n") }
         let depth = invocation[depth]
-        for line in root.lines(depth: depth > 0 ? depth : .max) { StandardOutput.write("\(line)\n") }
-        StandardOutput.write("\n\(root.count) keys\n")
+        draw(names, depth: depth > 0 ? depth : .max) { StandardOutput.write("\($0)\n") }
+        StandardOutput.write("\n\(names.count) keys\n")
     }
 
-    /// What begins with the same part of a name.
-    struct Folder {
-        /// The parts in the order in which they came, which is that of the keys.
-        private var names: [String] = []
-        private var folders: [String: Folder] = [:]
-        /// The keys in it and below it.
-        private(set) var count = 0
-        /// Whether there is a key that ends here.
-        private var isKey = false
-
-        mutating func add(_ name: String) {
-            count += 1
-            guard !name.isEmpty else {
-                isKey = true
-                return
-            }
+    /// Gives the lines for names that are in the order of their bytes. A folder is a run of names that begin alike, so that nothing
+    /// is built and nothing recurses, however many slashes there are.
+    static func draw(_ names: [[UInt8]], depth: Int, line: (String) -> Void) {
+        let slash = UInt8(ascii: "/")
+        // The folders that are open: the names still to show, and how many of their bytes are shown above them.
+        var open = [(rest: names[...], shown: 0)]
+        while let (folder, shown) = open.popLast() {
+            // A key that ends with the folder's name has no line of its own.
+            let rest = folder.drop { $0.count == shown }
+            guard let first = rest.first else { continue }
             // A slash belongs to the part before it, so that `a` and `a/` stay apart.
-            let end = name.firstIndex(of: "/").map { name.index(after: $0) } ?? name.endIndex
-            let part = String(name[..<end])
-            if folders[part] == nil { names.append(part) }
-            folders[part, default: Folder()].add(String(name[end...]))
-        }
-
-        func lines(depth: Int, indentation: String = "") -> [String] {
-            names.enumerated().flatMap { place, name -> [String] in
-                guard let folder = folders[name] else { return [] }
-                let isLast = place == names.count - 1
+            let part = first[shown...].firstIndex(of: slash).map { first[shown...$0] }
+            let inner = part.map { part in rest.prefix { $0[shown...].starts(with: part) } } ?? rest.prefix(1)
+            var title = first[shown...]
+            if inner.count > 1, let last = inner.last {
                 // Parts with nothing beside them share a line.
-                var (title, inner) = (name, folder)
-                while inner.names.count == 1, !inner.isKey, let only = inner.folders[inner.names[0]] {
-                    title += inner.names[0]
-                    inner = only
-                }
-                let isHidden = depth <= 1 && !inner.names.isEmpty
-                let line =
-                    "\(indentation)\(isLast ? "└── " : "├── ")\(title)\(isHidden ? " (\(inner.count) keys)" : "")"
-                guard !isHidden else { return [line] }
-                return [line] + inner.lines(depth: depth - 1, indentation: indentation + (isLast ? "    " : "│   "))
+                let common = title.prefix(zip(title, last[shown...]).prefix { $0 == $1 }.count)
+                title = common.lastIndex(of: slash).map { common[...$0] } ?? common
             }
+            let following = rest[inner.endIndex...]
+            let isHidden = inner.count > 1 && open.count + 1 >= depth
+            line(
+                open.map { $0.rest.isEmpty ? "    " : "│   " }.joined() + (following.isEmpty ? "└── " : "├── ")
+                    + Words.shown(RawText.decode(title)) + (isHidden ? " (\(inner.count) keys)" : ""))
+            open.append((following, shown))
+            if inner.count > 1, !isHidden { open.append((inner, title.endIndex)) }
         }
     }
-}
-
-/// Keys as they were at one moment, some at a time.
-struct Listings: AsyncSequence {
-    struct Iterator: AsyncIteratorProtocol {
-        /// Enough for the way to the server to cost little.
-        private static let pageSize = 5_000
-
-        private let etcd: Etcd
-        private var read: Etcd.Read?
-
-        init(_ listings: Listings) {
-            etcd = listings.etcd
-            var read = Etcd.Read(listings.keys)
-            read.content = listings.content
-            read.limit = Self.pageSize
-            self.read = read
-        }
-
-        mutating func next() async throws -> [Etcd.KeyValue]? {
-            guard var read else { return nil }
-            let listing = try await etcd.read(read)
-            read.revision = read.revision ?? listing.header.revision
-            if listing.hasMore, let last = listing.last {
-                read.keys = .range(last.key.array + [0], to: read.keys.end)
-                self.read = read
-            } else {
-                self.read = nil
-            }
-            return listing.pairs
-        }
-    }
-
-    let keys: Etcd.KeyRange
-    let content: Etcd.Read.Content
-    let etcd: Etcd
-
-    func makeAsyncIterator() -> Iterator { Iterator(self) }
 }

@@ -1,7 +1,6 @@
 import EtcdClient
 import EtcdCommandLine
 import EtcdMessages
-import EtcdRPCClient
 import EtcdWireFormat
 import Logging
 
@@ -13,19 +12,19 @@ struct Connection: Sendable {
     var configuration: Etcd.Configuration
     let etcd: Etcd
     private let limits: MessageLimits
+    /// Whether other tasks make calls at the same time, so that no thread may wait for one.
+    private var isConcurrent = false
 
     /// Reads the flags. The connection is made when it is first used.
     init(_ invocation: Invocation) async throws {
-        let invocation = try invocation.reading(GlobalFlags.all, from: GlobalFlags.variable)
-        Self.reportUnknownVariables()
+        // As in etcd's etcdctl, variables set the flags that a command inherits.
+        let inherited = invocation.path.dropLast().flatMap(\.sharedFlags)
+        let invocation = try invocation.reading(inherited, from: GlobalFlags.variable)
+        Self.reportUnknownVariables(besides: inherited)
         let endpoints = try await Self.endpoints(invocation)
         if invocation[GlobalFlags.debug] { Self.reportFlags(invocation) }
         var configuration = Etcd.Configuration(endpoints: endpoints)
-        configuration.timeout = invocation[GlobalFlags.commandTimeout]
-        configuration.connectTimeout = invocation[GlobalFlags.dialTimeout]
-        // Servers end connections that ask for a sign of life more often; etcd's client asks no more often, either.
-        configuration.keepaliveInterval = max(invocation[GlobalFlags.keepaliveTime], .seconds(10))
-        configuration.keepaliveTimeout = invocation[GlobalFlags.keepaliveTimeout]
+        configuration.setTimeouts(invocation)
         configuration.tls = try invocation.tls()
         let output = try Output(invocation)
         (configuration.credentials, configuration.token) = try invocation.identity()
@@ -51,10 +50,12 @@ struct Connection: Sendable {
     }
 
     /// The way to one member alone.
-    func only(_ endpoint: String) throws -> Connection {
+    func only(_ endpoint: String, isConcurrent: Bool = false) throws -> Connection {
         var configuration = configuration
         configuration.endpoints = [try Self.endpoint(endpoint)]
-        return try Connection(self, configuration)
+        var connection = try Connection(self, configuration)
+        connection.isConcurrent = isConcurrent
+        return connection
     }
 
     // MARK: Calls
@@ -74,50 +75,86 @@ struct Connection: Sendable {
     /// A member answers within its request time-out of 7 seconds, or says that it took too long.
     private static let longestAnswer = Duration.seconds(10)
 
+    /// What `--command-timeout` says.
+    /// - Throws: if that is no time at all: as with etcd's `etcdctl`, the command is late before anything is sent.
+    var commandTimeout: Duration {
+        get throws {
+            guard invocation[GlobalFlags.commandTimeout] > .zero else { throw EtcdClient.EtcdError.deadlineExceeded }
+            return invocation[GlobalFlags.commandTimeout]
+        }
+    }
+
+    /// As long as a member takes to answer or refuse, but no less than a command.
+    var answerTimeout: Duration { max(invocation[GlobalFlags.commandTimeout], Self.longestAnswer) }
+
     /// Makes a call.
     func call(
         _ method: EtcdMethod, isRepeatable: Bool = false, _ patience: Patience = .command,
         _ write: (inout WireWriter) -> Void = { _ in }
     ) async throws -> Reply {
-        let usual = invocation[GlobalFlags.commandTimeout]
-        let timeout: Duration? =
+        var timeout: Duration? =
             switch patience {
-            case .command: usual
-            case .answer: max(usual, Self.longestAnswer)
+            case .command: try commandTimeout
+            case .answer: answerTimeout
             case .within(let limit): limit
             case .endless: nil
             }
         var request = WireWriter()
         write(&request)
         try limits.checkRequest(request.bytes.count)
-        if let timeout, let bytes = try directly(method, request.bytes, isRepeatable: isRepeatable, within: timeout) {
-            try limits.checkReply(bytes.count)
-            return Reply(method: method, bytes: bytes)
+        var bytes: [UInt8]?
+        // A thread that waits cannot be cancelled.
+        if let limit = timeout, !isConcurrent, !Signals.areTrapped, let direct = DirectCall(configuration) {
+            let began = ContinuousClock.now
+            bytes = try direct.make(method, request.bytes, isRepeatable: isRepeatable, within: limit)
+            timeout = limit - (.now - began)
         }
-        let bytes = try await etcd.call(method, isRepeatable: isRepeatable, timeout: .some(timeout)) { $0 = request }
-        try limits.checkReply(bytes.count)
-        return Reply(method: method, bytes: bytes)
+        do {
+            if bytes == nil {
+                bytes = try await etcd.call(method, isRepeatable: isRepeatable, timeout: .some(timeout)) {
+                    $0 = request
+                }
+            }
+        } catch let error as EtcdClient.EtcdError where error.reasonOfSilence != nil {
+            throw unreached(error)
+        }
+        try limits.checkReply(bytes?.count ?? 0)
+        return Reply(method: method, bytes: bytes ?? [])
     }
 
-    /// Makes a call without the client, which is not needed to ask a member that answers. Returns nil if it does not, or if there is
-    /// more to do than to ask.
-    private func directly(
-        _ method: EtcdMethod, _ request: [UInt8], isRepeatable: Bool, within limit: Duration
-    ) throws -> [UInt8]? {
-        guard
-            configuration.tls == nil, configuration.credentials == nil, configuration.token == nil,
-            let endpoint = configuration.endpoints.first, endpoint.isSecure != true,
-            case .host(let host, let port) = endpoint.address,
-            let answer = WaitingCall.make(
-                method, request, address: host, port: port, userAgent: "swift-etcd-client", within: limit)
-        else { return nil }
-        switch answer.outcome {
-        case .succeeded: return answer.reply
-        case .unprocessed: return nil
-        case .failed(let error):
-            // Another member may well answer.
-            if isRepeatable, error.code == .unavailable { return nil }
-            throw EtcdClient.EtcdError(error)
+    /// etcd's client logs in before anything else, and a failure there counts as one to connect.
+    private func unreached(_ error: EtcdClient.EtcdError) -> CommandFailure {
+        let failure = CommandFailure(error)
+        guard configuration.credentials != nil else { return failure }
+        return failure.reworded(exitCode: CommandFailure.Code.badConnection.rawValue, failure.description)
+    }
+
+    /// Returns when a member has answered anything, and the user is logged in. It goes before calls without a timeout.
+    func reach(within limit: Duration) async throws {
+        do {
+            _ = try await etcd.call(.memberList, timeout: .some(limit))
+        } catch let error as EtcdClient.EtcdError {
+            if error.reasonOfSilence != nil || error == .deadlineExceeded { throw unreached(error) }
+            if EtcdClient.EtcdError.authenticationFailed ~= error { throw CommandFailure(error) }
+        }
+    }
+
+    /// Waits for a member, for as long as it takes, and says once why there is none. With a user it gives up instead, as etcd's
+    /// `etcdctl` does, unless `--dial-timeout` is 0.
+    func waitForMember() async throws {
+        let dialTimeout = invocation[GlobalFlags.dialTimeout]
+        let limit = max(dialTimeout, invocation[GlobalFlags.commandTimeout], .seconds(1))
+        var hasSaid = false
+        while true {
+            do {
+                return try await reach(within: limit)
+            } catch let failure as CommandFailure
+                where failure.description == EtcdClient.EtcdError.deadlineExceeded.message
+            {
+                guard configuration.credentials == nil || dialTimeout <= .zero else { throw failure }
+                if !hasSaid, failure.logLine != nil { failure.reworded(exitCode: 1, "").report() }
+                hasSaid = hasSaid || failure.logLine != nil
+            }
         }
     }
 
@@ -134,7 +171,11 @@ struct Connection: Sendable {
     private static func endpoints(_ invocation: Invocation) async throws -> [Etcd.Endpoint] {
         let domain = invocation[GlobalFlags.domain]
         guard !domain.isEmpty else {
-            return try invocation[GlobalFlags.endpoints].map { (text) throws(CommandFailure) in try endpoint(text) }
+            do {
+                return try Etcd.Endpoint.list(invocation[GlobalFlags.endpoints].joined(separator: ","))
+            } catch {
+                throw CommandFailure(.badArguments, error.description)
+            }
         }
         let service = invocation[GlobalFlags.service]
         let found = try await Etcd.Endpoint.discover(domain: domain, name: service.isEmpty ? nil : service)
@@ -150,12 +191,14 @@ struct Connection: Sendable {
     func eachEndpoint(ofCluster: Bool) async throws -> [String] {
         guard ofCluster else { return configuration.endpoints.map(\.description) }
         do {
-            let members = try await call(.memberList, isRepeatable: true) { $0.bool(1, true) }
-            return try members.message().messages(2).flatMap { $0.texts(4) }
+            let reply = try await call(.memberList, isRepeatable: true) {
+                $0.bool(Fields.MemberListRequest.linearizable, true)
+            }
+            let members = try reply.message(Fields.MemberListResponse.self).messages(.members, of: Fields.Member.self)
+            return members.flatMap { $0.texts(.clientURLs) }
         } catch {
-            throw CommandFailure(
-                .error, "failed to fetch endpoints from etcd cluster member list: \(CommandFailure(error).description)",
-                hint: CommandFailure(error).hint)
+            let failure = CommandFailure(error)
+            throw failure.reworded(exitCode: 1, "failed to fetch endpoints from etcd cluster member list: \(failure)")
         }
     }
 
@@ -177,11 +220,25 @@ struct Connection: Sendable {
         }
     }
 
-    private static func reportUnknownVariables() {
-        let known = Set(GlobalFlags.all.map { GlobalFlags.variable($0.name) }).union(GlobalFlags.otherVariables)
+    private static func reportUnknownVariables(besides flags: [AnyFlag]) {
+        let known = Set(flags.map { GlobalFlags.variable($0.name) }).union(GlobalFlags.otherVariables)
         for name in ProcessEnvironment.names(beginning: GlobalFlags.prefix) where !known.contains(name) {
             complain("unrecognized environment variable \(name)")
         }
+    }
+}
+
+extension Etcd.Configuration {
+    /// Takes the timeouts of the flags, where 0 means what it means to etcd's client.
+    mutating func setTimeouts(_ invocation: Invocation) {
+        let (interval, patience) = (invocation[GlobalFlags.keepaliveTime], invocation[GlobalFlags.keepaliveTimeout])
+        let never = Duration.seconds(Int32.max)
+        timeout = invocation[GlobalFlags.commandTimeout]
+        connectTimeout = invocation[GlobalFlags.dialTimeout] > .zero ? invocation[GlobalFlags.dialTimeout] : never
+        // Servers end connections that ping more often; etcd's client pings no more often, either.
+        keepaliveInterval = interval > .zero ? max(interval, .seconds(10)) : never
+        // gRPC's default.
+        keepaliveTimeout = patience > .zero ? patience : .seconds(20)
     }
 }
 

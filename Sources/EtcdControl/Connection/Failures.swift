@@ -15,13 +15,17 @@ extension CommandFailure {
         }
     }
 
+    /// No member has seen the request. etcd's client calls that a timeout, and logs the reason.
+    init(unreached reason: String) {
+        self.init(
+            .error, EtcdClient.EtcdError.deadlineExceeded.message,
+            hint: "No member could be reached: \(reason). Does --endpoints name running members, and do they use TLS?")
+        logLine = "{\"level\":\"warn\",\"msg\":\"no member could be reached\",\"error\":\(ClientJSON.text(reason))}"
+    }
+
     private init(_ error: EtcdClient.EtcdError) {
         if let reason = error.reasonOfSilence {
-            self.init(
-                .error, "context deadline exceeded",
-                hint:
-                    "No member could be reached: \(reason). Does --endpoints name running members, and do they use TLS?"
-            )
+            self.init(unreached: reason)
             return
         }
         let isKnown = EtcdMessages.EtcdError.all.contains { $0.message == error.message }
@@ -47,6 +51,15 @@ extension CommandFailure {
                 + "more time with --command-timeout."
         default: nil
         }
+    }
+}
+
+extension EtcdClient.EtcdError {
+    /// The reason as a member gives it when it refuses a watch: errors about users come with their code.
+    var cancelReason: String {
+        let aboutUsers: [EtcdMessages.EtcdError] = [.permissionDenied, .userEmpty, .invalidAuthToken, .authOldRevision]
+        guard let known = aboutUsers.first(where: { $0.message == message }) else { return message }
+        return "rpc error: code = \(Self(known).code.goName) desc = \(message)"
     }
 }
 

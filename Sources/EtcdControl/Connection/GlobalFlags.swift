@@ -8,13 +8,14 @@ enum GlobalFlags {
         "write-out", "w", "simple", "form of the output (fields, json, protobuf, simple, table)",
         choices: OutputForm.allCases.map(\.rawValue).sorted())
     static let hex = Flag("hex", nil, false, "write keys, values and ids in hexadecimal")
-    static let dialTimeout = Flag("dial-timeout", nil, Duration.seconds(2), "how long connecting may take")
+    static let dialTimeout = Flag(
+        "dial-timeout", nil, Duration.seconds(2), "how long connecting may take; 0 is no limit")
     static let commandTimeout = Flag(
         "command-timeout", nil, Duration.seconds(5), "how long a short command may take, without connecting")
     static let keepaliveTime = Flag(
-        "keepalive-time", nil, Duration.seconds(2), "how often a silent connection is asked for a sign of life")
+        "keepalive-time", nil, Duration.seconds(2), "how often a silent connection is pinged; 0 is never")
     static let keepaliveTimeout = Flag(
-        "keepalive-timeout", nil, Duration.seconds(6), "how long a sign of life may take")
+        "keepalive-timeout", nil, Duration.seconds(6), "how long the answer to a ping may take")
     static let maximumRequest = Flag("max-request-bytes", nil, 0, "largest request to send; 0 means 2 MiB")
     static let maximumReply = Flag("max-recv-bytes", nil, 0, "largest reply to take; 0 means 2 GiB")
     static let insecure = Flag("insecure-transport", nil, true, "talk without TLS to endpoints that name no scheme")

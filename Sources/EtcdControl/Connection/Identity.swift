@@ -22,9 +22,7 @@ extension Invocation {
         var tls = Etcd.TLS(trusting: files[0], certificate: files[1], key: files[2])
         tls.serverName = domain.isEmpty ? nil : domain
         tls.verifiesServers = !skips
-        guard (files[1] == nil) == (files[2] == nil) else {
-            throw CommandFailure(.badArguments, "KeyFile and CertFile must both be present")
-        }
+        try tls.checkFiles()
         return tls
     }
 
@@ -54,8 +52,31 @@ extension Invocation {
     static func credentials(_ user: String, _ password: String, prompt: String) throws -> Etcd.Credentials? {
         guard !user.isEmpty else { return nil }
         if !password.isEmpty { return Etcd.Credentials(user: user, password: password) }
-        let parts = user.split(separator: ":", maxSplits: 1, omittingEmptySubsequences: false)
-        if parts.count == 2 { return Etcd.Credentials(user: String(parts[0]), password: String(parts[1])) }
+        if case (let name, let attached?) = RawText.cut(user, at: ":") {
+            return Etcd.Credentials(user: name, password: attached)
+        }
         return Etcd.Credentials(user: user, password: try PasswordPrompt.ask(prompt))
+    }
+}
+
+extension Etcd.TLS {
+    /// Refuses files that cannot be used, now and not as the reason why no connection could be made.
+    func checkFiles() throws(CommandFailure) {
+        guard (certificate == nil) == (key == nil) else {
+            throw CommandFailure(.badArguments, "KeyFile and CertFile must both be present")
+        }
+        try Self.check(Self(trusting: trusted), "the CA certificate", [trusted])
+        // With the same CAs, so that the system's are not read for nothing.
+        try Self.check(self, "the certificate and its key", [certificate, key])
+    }
+
+    private static func check(_ tls: Self, _ name: String, _ files: [Material?]) throws(CommandFailure) {
+        let paths = files.compactMap { file -> String? in if case .file(let path)? = file { path } else { nil } }
+        guard !paths.isEmpty else { return }
+        do {
+            _ = try tls.handler(host: nil)
+        } catch {
+            throw CommandFailure(.badArguments, "cannot use \(name) in \(paths.joined(separator: " and ")): \(error)")
+        }
     }
 }

@@ -36,7 +36,7 @@ enum PasswordPrompt {
             StandardOutput.write("\n")
             StandardOutput.flush()
         }
-        guard let terminal else { return StandardInput.line() ?? "" }
+        guard let terminal else { return try StandardInput.line() ?? "" }
         // As etcd's etcdctl ends when it is interrupted here.
         guard let line = terminal.readLine() else { throw CommandFailure(exitCode: 255) }
         return line

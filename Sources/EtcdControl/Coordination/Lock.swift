@@ -2,6 +2,7 @@ import EtcdClient
 import EtcdCommandLine
 import EtcdMessages
 import EtcdWireFormat
+import Synchronization
 
 /// `etcdctl lock`.
 enum Lock {
@@ -18,22 +19,30 @@ enum Lock {
         }
         let connection = try await Connection(invocation)
         let program = Array(arguments.dropFirst())
-        let etcd = connection.etcd.timingOut(after: nil)
-        let status = try await untilInterrupted {
-            try await etcd.withLock(name, session: .seconds(invocation[ttl])) { lock in
-                guard program.isEmpty else {
-                    return try await Program.run(
-                        program,
-                        variables: [("ETCD_LOCK_KEY", lock.key), ("ETCD_LOCK_REV", "\(lock.fencingToken)")])
+        try await connection.waitForMember()
+        let duration = invocation[ttl] > 0 ? .seconds(invocation[ttl]) : Etcd.Session.defaultDuration
+        let holder = Holder(connection, session: duration)
+        var failure: (any Error)?
+        do {
+            try await holder.untilInterrupted { interruption in
+                try await holder.etcd.withLock(name, session: duration) { lock in
+                    guard !program.isEmpty else { return try await holder.stay(lock.key) }
+                    // The lock is kept until the program has ended, which gets Ctrl-C by itself.
+                    try interruption.ignore()
+                    let status = try await Program.run(
+                        program, variables: [("ETCD_LOCK_KEY", lock.key), ("ETCD_LOCK_REV", "\(lock.fencingToken)")])
+                    holder.status.withLock { $0 = status }
                 }
-                try await Holder.show(lock.key, connection)
-                try await Holder.stay()
             }
+        } catch {
+            failure = error is Etcd.LeaseLostError ? CommandFailure(.error, "session expired") : error
         }
-        if let status, status != .exited(0) {
-            guard case .exited(let code) = status else { throw CommandFailure(.error, "\(status)") }
+        // The program's own failure goes before a lost lock.
+        if let status = holder.status.withLock({ $0 }), status != .exited(0) {
+            guard case .exited(let code) = status else { throw CommandFailure(exitCode: 255, "\(status)") }
             throw CommandFailure(exitCode: code, "\(status)")
         }
+        if let failure { throw failure }
     }
 }
 
@@ -56,46 +65,70 @@ enum Elect {
                 invocation[listen] ? "proposal given but -l is set" : "no proposal argument but -l not set")
         }
         let connection = try await Connection(invocation)
-        let etcd = connection.etcd.timingOut(after: nil)
-        _ = try await untilInterrupted {
-            if arguments.count == 1 {
-                for try await leader in etcd.leaders(of: arguments[0]) {
-                    try await Holder.show(leader.key, connection, isObserved: true)
+        try await connection.waitForMember()
+        guard arguments.count == 2 else { return try await observe(arguments[0], connection) }
+        let holder = Holder(connection, session: Etcd.Session.defaultDuration)
+        do {
+            try await holder.untilInterrupted { _ in
+                try await holder.etcd.withLeadership(arguments[0], value: RawText.bytes(arguments[1])) {
+                    try await holder.stay($0.key)
                 }
-                throw CommandFailure(.error, "elect: observer lost")
             }
-            do {
-                try await etcd.withLeadership(arguments[0], value: RawText.bytes(arguments[1])) { leadership in
-                    try await Holder.show(leadership.key, connection)
-                    try await Holder.stay()
+        } catch is Etcd.LeaseLostError {
+            throw CommandFailure(.error, "elect: session expired")
+        }
+    }
+
+    private static func observe(_ election: String, _ connection: Connection) async throws {
+        _ = try await untilInterrupted { (_) async throws -> Void in
+            for try await leader in connection.etcd.timingOut(after: nil).leaders(of: election) {
+                let reply = try await connection.call(.range, isRepeatable: true, .endless) {
+                    RangeRequest(key: leader.key.array).encode(into: &$0)
                 }
-            } catch is Etcd.LeaseLostError {
-                throw CommandFailure(.error, "elect: session expired")
+                // etcd's client puts these answers together itself, without a number of keys.
+                let message = try reply.message(Fields.RangeResponse.self)
+                guard let pair = message.all(.kvs).first else { continue }
+                var answer = WireWriter()
+                answer.alwaysBytes(Fields.RangeResponse.header, message.bytes(.header))
+                answer.alwaysBytes(Fields.RangeResponse.kvs, pair)
+                try Get.show(Reply(method: .range, bytes: answer.bytes), connection.output)
             }
+            try Task.checkCancellation()
+            throw CommandFailure(.error, "elect: observer lost")
         }
     }
 }
 
-/// Who has a lock or leads: a key with its value.
-private enum Holder {
-    static func show(
-        _ key: some Etcd.BytesConvertible, _ connection: Connection, isObserved: Bool = false
-    ) async throws {
-        let reply = try await connection.call(.range, isRepeatable: true) {
-            RangeRequest(key: key.etcdBytes).encode(into: &$0)
-        }
-        guard isObserved else { return try Get.show(reply, connection.output) }
-        // etcd's client puts these answers together itself, without a number of keys.
-        let message = try reply.message()
-        guard let pair = message.all(2).first else { return }
-        var answer = WireWriter()
-        answer.alwaysBytes(1, message.bytes(1))
-        answer.alwaysBytes(2, pair)
-        try Get.show(Reply(method: .range, bytes: answer.bytes), connection.output)
+/// This process as one that waits for a lock or a leadership, and then has it.
+private final class Holder: Sendable {
+    let etcd: Etcd
+    /// How the program under the lock has ended.
+    let status = Mutex<Program.Status?>(nil)
+    private let connection: Connection
+    private let isStaying = Atomic(false)
+
+    init(_ connection: Connection, session: Duration) {
+        self.connection = connection
+        // No call is of use once the session is over; without a timeout, cleaning up would wait for ever for a lost cluster.
+        etcd = connection.etcd.timingOut(after: max(session, connection.answerTimeout))
     }
 
-    /// Waits until it is cancelled.
-    static func stay() async throws -> Never {
+    /// Does `body`. An interruption is the usual end of ``stay(_:)``, and a failure at any time before.
+    func untilInterrupted(_ body: @escaping @Sendable (Interruption) async throws -> Void) async throws {
+        let end: Void? = try await EtcdControl.untilInterrupted(body)
+        if end == nil, !isStaying.load(ordering: .acquiring) { throw CancellationError() }
+    }
+
+    /// Shows the key that stands for the holder, and waits until it is cancelled.
+    func stay(_ key: String) async throws {
+        let reply = try await connection.call(.range, isRepeatable: true, .endless) {
+            RangeRequest(key: key.etcdBytes).encode(into: &$0)
+        }
+        guard try reply.message(Fields.RangeResponse.self).has(.kvs) else {
+            throw CommandFailure(.error, "lock lost on init")
+        }
+        isStaying.store(true, ordering: .releasing)
+        try Get.show(reply, connection.output)
         while true { try await Task.sleep(for: .seconds(3_600)) }
     }
 }

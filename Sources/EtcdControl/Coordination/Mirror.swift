@@ -37,6 +37,8 @@ enum Mirror {
         }
         let source = try await Connection(invocation)
         let target = try Connection(source, try configuration(invocation, source))
+        try await source.waitForMember()
+        try await target.waitForMember()
         let copied = Mutex(0)
         let reports = Task {
             while (try? await Task.sleep(for: .seconds(30))) != nil {
@@ -45,14 +47,17 @@ enum Mirror {
             }
         }
         defer { reports.cancel() }
-        try await copy(from: source.etcd, to: target.etcd, invocation) { number in copied.withLock { $0 += number } }
+        // A mirror outlasts restarts of either cluster.
+        let (from, to) = (source.etcd.timingOut(after: nil), target.etcd.timingOut(after: nil))
+        try await copy(from: from, to: to, invocation) { number in copied.withLock { $0 += number } }
+        try Task.checkCancellation()
     }
 
     private static func configuration(
         _ invocation: Invocation, _ source: Connection
     ) throws -> Etcd.Configuration {
         var configuration = source.configuration
-        configuration.endpoints = [try Etcd.Endpoint(invocation.arguments[0])]
+        configuration.endpoints = try Etcd.Endpoint.list(invocation.arguments[0])
         configuration.token = nil
         configuration.credentials = try Invocation.credentials(
             invocation[user], invocation[password], prompt: "Destination Password: ")
@@ -60,6 +65,7 @@ enum Mirror {
             invocation[flag].isEmpty ? nil : .file(invocation[flag])
         }
         let tls = Etcd.TLS(trusting: file(trusted), certificate: file(certificate), key: file(key))
+        try tls.checkFiles()
         let isPlain = tls.trusted == nil && tls.certificate == nil && invocation[insecure]
         configuration.tls = isPlain ? nil : tls
         return configuration

@@ -19,8 +19,8 @@ enum Delete {
         let reply = try await connection.call(.deleteRange) { request.encode(into: &$0) }
         let output = connection.output
         try output.show(
-            reply, simple: { try show(try reply.message(), output) },
-            fields: { try fields(try reply.message(), output) })
+            reply, simple: { try show(try reply.message(Fields.DeleteRangeResponse.self), output) },
+            fields: { try fields(try reply.message(Fields.DeleteRangeResponse.self), output) })
     }
 
     /// What the flags and arguments ask for.
@@ -45,14 +45,14 @@ enum Delete {
         return request
     }
 
-    static func show(_ message: Message, _ output: Output) throws {
-        StandardOutput.write("\(message.signed(2))\n")
-        for pair in try message.pairs(3) { output.pair(pair.key, pair.value) }
+    static func show(_ message: Message<Fields.DeleteRangeResponse>, _ output: Output) throws {
+        StandardOutput.write("\(message.signed(.deleted))\n")
+        for pair in try message.pairs(.prevKVs) { output.pair(pair.key, pair.value) }
     }
 
-    static func fields(_ message: Message, _ output: Output) throws {
+    static func fields(_ message: Message<Fields.DeleteRangeResponse>, _ output: Output) throws {
         output.headerFields(try message.header)
-        output.field("Deleted", message.signed(2))
-        for pair in try message.pairs(3) { output.pairFields(pair, prefix: "Prev") }
+        output.field("Deleted", message.signed(.deleted))
+        for pair in try message.pairs(.prevKVs) { output.pairFields(pair, prefix: "Prev") }
     }
 }

@@ -1,3 +1,4 @@
+import EtcdClient
 import EtcdCommandLine
 import EtcdMessages
 import EtcdWireFormat
@@ -54,11 +55,13 @@ enum Get {
             return try await connection.call(.range, isRepeatable: true) { request.encode(into: &$0) }
         }
         // Each piece is a part of the encoded answer, so that they only have to be put together.
-        var whole: [UInt8] = []
-        for try await piece in connection.etcd.replies(.rangeStream, { request.encode(into: &$0) }) {
-            whole += try Message(piece).bytes(1)
+        return try await within(try connection.commandTimeout) {
+            var whole: [UInt8] = []
+            for try await piece in connection.etcd.replies(.rangeStream, { request.encode(into: &$0) }) {
+                whole += try Message<Fields.RangeStreamResponse>(piece).bytes(.rangeResponse)
+            }
+            return Reply(method: .range, bytes: whole)
         }
-        return Reply(method: .range, bytes: whole)
     }
 
     /// What the flags and arguments ask for.
@@ -130,7 +133,7 @@ enum Get {
                 try reply.bytes.withUnsafeBytes { bytes in
                     var reader = WireReader(bytes)
                     while let tag = try reader.next() {
-                        guard tag.field == 2 else {
+                        guard tag.field == Fields.RangeResponse.kvs.rawValue else {
                             try reader.skip(tag)
                             continue
                         }
@@ -138,14 +141,14 @@ enum Get {
                         output.pair(pair.key, pair.value, valueOnly: valueOnly)
                     }
                 }
-            }, fields: { try fields(try reply.message(), output) })
+            }, fields: { try fields(try reply.message(Fields.RangeResponse.self), output) })
     }
 
-    static func fields(_ message: Message, _ output: Output) throws {
+    static func fields(_ message: Message<Fields.RangeResponse>, _ output: Output) throws {
         output.headerFields(try message.header)
-        for pair in try message.pairs(2) { output.pairFields(pair) }
-        output.field("More", message.flag(3))
-        output.field("Count", message.signed(4))
+        for pair in try message.pairs(.kvs) { output.pairFields(pair) }
+        output.field("More", message.flag(.more))
+        output.field("Count", message.signed(.count))
     }
 }
 

@@ -17,11 +17,12 @@ enum Lease {
         let seconds = try Numbers.decimal(invocation.arguments[0], orSay: { "bad TTL (\($0))" })
         let connection = try await Connection(invocation)
         let reply = try await explaining("failed to grant lease") {
-            try await connection.call(.leaseGrant) { $0.int64(1, seconds) }
+            try await connection.call(.leaseGrant) { $0.int64(Fields.LeaseGrantRequest.ttl, seconds) }
         }
-        let message = try reply.message()
-        try show(reply, connection.output, error: message.text(4)) {
-            "lease \(identity(message)) granted with TTL(\(message.signed(3))s)"
+        let message = try reply.message(Fields.LeaseGrantResponse.self)
+        let (lease, granted) = (message.signed(.id), message.signed(.ttl))
+        try show(reply, lease, seconds: granted, connection.output, error: message.text(.error)) {
+            "lease \(text(lease)) granted with TTL(\(granted)s)"
         }
     }
 
@@ -34,7 +35,7 @@ enum Lease {
         let lease = try lease(invocation)
         let connection = try await Connection(invocation)
         let reply = try await explaining("failed to revoke lease") {
-            try await connection.call(.leaseRevoke) { $0.int64(1, lease) }
+            try await connection.call(.leaseRevoke) { $0.int64(Fields.LeaseRevokeRequest.id, lease) }
         }
         try connection.output.show(
             reply, simple: { StandardOutput.write("lease \(text(lease)) revoked\n") },
@@ -51,19 +52,19 @@ enum Lease {
         let connection = try await Connection(invocation)
         let reply = try await connecting {
             try await connection.call(.leaseTimeToLive, isRepeatable: true, .answer) {
-                $0.int64(1, lease)
-                $0.bool(2, invocation[keys])
+                $0.int64(Fields.LeaseTimeToLiveRequest.id, lease)
+                $0.bool(Fields.LeaseTimeToLiveRequest.keys, invocation[keys])
             }
         }
-        try showTime(try reply.message(), reply, connection.output, withKeys: invocation[keys])
+        try showTime(reply, connection.output, withKeys: invocation[keys])
     }
 
     private static let list = Command(cluster: "list", "", "Shows all leases") { invocation in
         let connection = try await Connection(invocation)
         let reply = try await connecting { try await connection.call(.leaseLeases, isRepeatable: true, .answer) }
         let output = connection.output
-        let message = try reply.message()
-        let leases = try message.messages(2).map { $0.signed(1) }
+        let message = try reply.message(Fields.LeaseLeasesResponse.self)
+        let leases = try message.messages(.leases, of: Fields.LeaseStatus.self).map { $0.signed(.id) }
         try output.show(
             reply,
             simple: {
@@ -92,11 +93,15 @@ enum Lease {
         var patience = Connection.Patience.answer
         while true {
             let reply = try await connecting {
-                try await connection.call(.leaseKeepAlive, isRepeatable: true, patience) { $0.int64(1, lease) }
+                try await connection.call(.leaseKeepAlive, isRepeatable: true, patience) {
+                    $0.int64(Fields.LeaseKeepAliveRequest.id, lease)
+                }
             }
-            let seconds = try reply.message().signed(3)
+            let seconds = try reply.message(Fields.LeaseKeepAliveResponse.self).signed(.ttl)
             guard seconds > 0 else { break }
-            try showRenewal(reply, connection.output)
+            try show(reply, lease, seconds: seconds, connection.output) {
+                "lease \(text(lease)) keepalived with TTL(\(seconds))"
+            }
             if invocation[once] { return }
             // A third of its time leaves two more attempts, and after all of it there is nothing left to renew.
             patience = .within(.seconds(seconds))
@@ -112,33 +117,28 @@ enum Lease {
 
     // MARK: Forms
 
-    private static func showRenewal(_ reply: Reply, _ output: Output) throws {
-        let message = try reply.message()
-        try show(reply, output) { "lease \(identity(message)) keepalived with TTL(\(message.signed(3)))" }
-    }
-
     private static func show(
-        _ reply: Reply, _ output: Output, error: String? = nil, simple: () -> String
+        _ reply: Reply, _ lease: Int64, seconds: Int64, _ output: Output, error: String? = nil, simple: () -> String
     ) throws {
-        let message = try reply.message()
         try output.show(
             reply, simple: { StandardOutput.write(simple() + "\n") },
             fields: {
-                output.headerFields(try message.header)
-                idField(message.signed(2), output)
-                output.field("TTL", message.signed(3))
+                output.headerFields(try reply.header)
+                idField(lease, output)
+                output.field("TTL", seconds)
             },
             json: {
                 ClientJSON.object(
-                    try message.header,
-                    [("ID", "\(message.signed(2))"), ("TTL", "\(message.signed(3))")]
-                        + (error.map { [("Error", ClientJSON.text($0))] } ?? []))
+                    try reply.header,
+                    [("ID", "\(lease)"), ("TTL", "\(seconds)")] + (error.map { [("Error", ClientJSON.text($0))] } ?? [])
+                )
             })
     }
 
-    private static func showTime(_ message: Message, _ reply: Reply, _ output: Output, withKeys: Bool) throws {
-        let (lease, left, granted) = (message.signed(2), message.signed(3), message.signed(4))
-        let keys = message.all(5)
+    private static func showTime(_ reply: Reply, _ output: Output, withKeys: Bool) throws {
+        let message = try reply.message(Fields.LeaseTimeToLiveResponse.self)
+        let (lease, left, granted) = (message.signed(.id), message.signed(.ttl), message.signed(.grantedTTL))
+        let keys = message.all(.keys)
         try output.show(
             reply,
             simple: {
@@ -172,8 +172,6 @@ enum Lease {
         output.field("ID", output.isHex ? text(lease) : String(lease))
     }
 
-    private static func identity(_ message: Message) -> String { text(message.signed(2)) }
-
     /// A lease as commands take it.
     static func text(_ lease: Int64) -> String { NumberText.hex(UInt64(bitPattern: lease), padded: 16) }
 
@@ -188,8 +186,7 @@ enum Lease {
             return try await body()
         } catch {
             let failure = CommandFailure(error)
-            throw CommandFailure(
-                exitCode: failure.code, "\(what) (\(failure.description))", hint: failure.hint)
+            throw failure.reworded(exitCode: failure.code, "\(what) (\(failure.description))")
         }
     }
 
@@ -199,7 +196,7 @@ enum Lease {
             return try await body()
         } catch {
             let failure = CommandFailure(error)
-            throw CommandFailure(.badConnection, failure.description, hint: failure.hint)
+            throw failure.reworded(exitCode: CommandFailure.Code.badConnection.rawValue, failure.description)
         }
     }
 }

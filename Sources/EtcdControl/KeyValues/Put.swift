@@ -15,13 +15,13 @@ enum Put {
     static let command = Command(
         cluster: "put", "[options] <key> <value> (<value> can also be given from stdin)", "Writes a key", flags: flags
     ) { invocation in
-        let request = try request(FlagReader(invocation))
+        let request = try request(FlagReader(invocation), readsInput: !Shell.isRunning)
         let connection = try await Connection(invocation)
         let reply = try await connection.call(.put) { request.encode(into: &$0) }
         let output = connection.output
         try output.show(
-            reply, simple: { try show(try reply.message(), output) },
-            fields: { try fields(try reply.message(), output) })
+            reply, simple: { try show(try reply.message(Fields.PutResponse.self), output) },
+            fields: { try fields(try reply.message(Fields.PutResponse.self), output) })
     }.with {
         $0.details = """
             Writes a key. Without <value>, the value is read from standard input:
@@ -34,8 +34,8 @@ enum Put {
             """
     }
 
-    /// What the flags and arguments ask for.
-    static func request(_ line: FlagReader) throws(CommandFailure) -> PutRequest {
+    /// What the flags and arguments ask for. Without `readsInput`, standard input holds further commands and no value.
+    static func request(_ line: FlagReader, readsInput: Bool) throws(CommandFailure) -> PutRequest {
         let usage = CommandFailure(
             .badArguments, "put command needs 1 argument and input from stdin or 2 arguments")
         let arguments = line.arguments
@@ -49,7 +49,7 @@ enum Put {
         } else if arguments.count > 1 {
             request.value = RawText.bytes(arguments[1])
         } else {
-            request.value = StandardInput.rest()
+            if readsInput { request.value = try StandardInput.rest() }
             guard !request.value.isEmpty else { throw usage }
         }
         request.lease = try Numbers.hexadecimal(
@@ -59,14 +59,14 @@ enum Put {
         return request
     }
 
-    static func show(_ message: Message, _ output: Output) throws {
+    static func show(_ message: Message<Fields.PutResponse>, _ output: Output) throws {
         StandardOutput.write("OK\n")
-        for pair in try message.pairs(2) { output.pair(pair.key, pair.value) }
+        for pair in try message.pairs(.prevKV) { output.pair(pair.key, pair.value) }
     }
 
-    static func fields(_ message: Message, _ output: Output) throws {
+    static func fields(_ message: Message<Fields.PutResponse>, _ output: Output) throws {
         output.headerFields(try message.header)
-        for pair in try message.pairs(2) { output.pairFields(pair, prefix: "Prev") }
+        for pair in try message.pairs(.prevKV) { output.pairFields(pair, prefix: "Prev") }
     }
 }
 

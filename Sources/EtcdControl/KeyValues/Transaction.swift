@@ -27,8 +27,8 @@ enum Transaction {
         let reply = try await connection.call(.txn, .answer) { request.encode(into: &$0) }
         let output = connection.output
         try output.show(
-            reply, simple: { try show(try reply.message(), output) },
-            fields: { try fields(try reply.message(), output) })
+            reply, simple: { try show(try reply.message(Fields.TxnResponse.self), output) },
+            fields: { try fields(try reply.message(Fields.TxnResponse.self), output) })
     }.with {
         $0.details = """
             Does several things together, if all conditions hold, and others if not. Conditions and requests are read from
@@ -45,14 +45,23 @@ enum Transaction {
             """
     }
 
+    /// The most lines of one part, so that endless input is refused. Members take 128 unless `--max-txn-ops` says more.
+    private static let mostLines = 100_000
+
     /// The lines up to an empty one.
     private static func lines() throws(CommandFailure) -> [String] {
         var lines: [String] = []
+        var size = 0
         while true {
-            let (bytes, isEnded) = StandardInput.rawLine()
+            let (bytes, isEnded) = try StandardInput.textLine()
             guard isEnded else { throw CommandFailure(.invalidInput, "EOF") }
             let line = String(RawText.decode(bytes).trimmingSpace)
             if line.isEmpty { return lines }
+            size += bytes.count
+            guard size <= StandardInput.limit else { throw StandardInput.tooLong }
+            guard lines.count < mostLines else {
+                throw CommandFailure(.invalidInput, "a part of the transaction has more than \(mostLines) lines")
+            }
             lines.append(line)
         }
     }
@@ -80,31 +89,41 @@ enum Transaction {
             throw invalid
         }
         switch command.name {
-        case "put": return .put(try Put.request(reader))
+        case "put": return .put(try Put.request(reader, readsInput: false))
         case "get": return .range(try Get.request(reader))
         default: return .deleteRange(try await Delete.request(reader))
         }
     }
 
-    private static func show(_ message: Message, _ output: Output) throws {
-        StandardOutput.write(message.flag(2) ? "SUCCESS\n" : "FAILURE\n")
-        for response in try message.messages(3) {
+    private static func show(_ message: Message<Fields.TxnResponse>, _ output: Output) throws {
+        StandardOutput.write(message.flag(.succeeded) ? "SUCCESS\n" : "FAILURE\n")
+        for response in try message.messages(.responses, of: Fields.ResponseOp.self) {
             StandardOutput.write("\n")
-            for inner in try response.messages(1) {
-                for pair in try inner.pairs(2) { output.pair(pair.key, pair.value) }
+            for inner in try response.messages(.responseRange, of: Fields.RangeResponse.self) {
+                for pair in try inner.pairs(.kvs) { output.pair(pair.key, pair.value) }
             }
-            for inner in try response.messages(2) { try Put.show(inner, output) }
-            for inner in try response.messages(3) { try Delete.show(inner, output) }
+            for inner in try response.messages(.responsePut, of: Fields.PutResponse.self) {
+                try Put.show(inner, output)
+            }
+            for inner in try response.messages(.responseDeleteRange, of: Fields.DeleteRangeResponse.self) {
+                try Delete.show(inner, output)
+            }
         }
     }
 
-    private static func fields(_ message: Message, _ output: Output) throws {
+    private static func fields(_ message: Message<Fields.TxnResponse>, _ output: Output) throws {
         output.headerFields(try message.header)
-        output.field("Succeeded", message.flag(2))
-        for response in try message.messages(3) {
-            for inner in try response.messages(1) { try Get.fields(inner, output) }
-            for inner in try response.messages(2) { try Put.fields(inner, output) }
-            for inner in try response.messages(3) { try Delete.fields(inner, output) }
+        output.field("Succeeded", message.flag(.succeeded))
+        for response in try message.messages(.responses, of: Fields.ResponseOp.self) {
+            for inner in try response.messages(.responseRange, of: Fields.RangeResponse.self) {
+                try Get.fields(inner, output)
+            }
+            for inner in try response.messages(.responsePut, of: Fields.PutResponse.self) {
+                try Put.fields(inner, output)
+            }
+            for inner in try response.messages(.responseDeleteRange, of: Fields.DeleteRangeResponse.self) {
+                try Delete.fields(inner, output)
+            }
         }
     }
 }
@@ -115,18 +134,24 @@ enum Comparison {
         func malformed(_ more: String = "") -> CommandFailure {
             CommandFailure(.invalidInput, "malformed comparison: \(line)\(more)")
         }
-        guard let parenthesis = line.firstIndex(of: "(") else { throw malformed() }
-        let target = String(line[..<parenthesis])
-        var rest = line[line.index(after: parenthesis)...]
+        let parts = RawText.cut(line, at: "(")
+        let target = parts.before
+        guard var rest = parts.after.map({ RawText.bytes($0)[...].drop(while: Words.isSpace) }) else {
+            throw malformed()
+        }
         let key = QuotedText.read(&rest)
-        let isClosed = key != nil && rest.hasPrefix(") ")
-        if isClosed { rest = rest.dropFirst().trimmingSpace }
-        let sign = isClosed ? String(rest.prefix { $0 != " " }) : ""
-        rest = rest.dropFirst(sign.count).trimmingSpace
+        let isClosed =
+            key != nil && rest.first == UInt8(ascii: ")") && rest.dropFirst().first.map(Words.isSpace) == true
+        if isClosed { rest = rest.dropFirst().drop(while: Words.isSpace) }
+        let signBytes = isClosed ? rest.prefix { !Words.isSpace($0) } : []
+        let sign = RawText.decode(signBytes)
+        rest = rest.dropFirst(signBytes.count).drop(while: Words.isSpace)
         let value = isClosed ? QuotedText.read(&rest) : nil
         guard let key, let value else {
             throw malformed("; got \(target)(\"\(key ?? "")\") \(sign) \"\"")
         }
+        // The value was cut at a quote within it.
+        guard rest.first.map(Words.isSpace) ?? true else { throw malformed(" (text follows the closing quote)") }
         let operand = try operand(target, value, line)
         let results: [String: Compare.Result] = ["=": .equal, "!=": .notEqual, ">": .greater, "<": .less]
         guard let result = results[sign] else {
@@ -158,10 +183,10 @@ enum Comparison {
 
 extension StringProtocol {
     /// The text without white space at both ends.
-    var trimmingSpace: SubSequence {
-        var rest = self[...]
-        while rest.first?.isWhitespace == true { rest = rest.dropFirst() }
-        while rest.last?.isWhitespace == true { rest = rest.dropLast() }
-        return rest
+    var trimmingSpace: Substring {
+        // By scalars, because a space and a combining mark are one character.
+        var rest = String(self).unicodeScalars.drop(while: \.properties.isWhitespace)
+        while rest.last?.properties.isWhitespace == true { rest = rest.dropLast() }
+        return Substring(rest)
     }
 }

@@ -37,6 +37,7 @@ enum Watch {
         if invocation[interactive] { return try await readWatches(try await Connection(invocation), given) }
         let request = try Request(invocation.words, given: given)
         let connection = try await Connection(invocation)
+        try await connection.waitForMember()
         let watcher = Watcher(connection: connection, request: request)
         try await watcher.run()
         throw CommandFailure(.interrupted, "watch is canceled by the server")
@@ -44,9 +45,10 @@ enum Watch {
 
     /// Begins a watch for each line `watch …`, and asks for progress for each line `progress`.
     private static func readWatches(_ connection: Connection, _ given: [String]?) async throws {
+        try await connection.waitForMember()
         let watches = WatchList()
         while true {
-            let (bytes, isEnded) = StandardInput.rawLine()
+            let (bytes, isEnded) = try StandardInput.textLine()
             guard isEnded else {
                 throw CommandFailure(.invalidInput, "error reading watch request line: EOF")
             }
@@ -60,12 +62,20 @@ enum Watch {
                 let request = try Request(Array(words.dropFirst()), given: given)
                 let watcher = Watcher(connection: connection, request: request, list: watches)
                 // Requests are answered in their order, so the next one waits until this watch is there.
-                watches.add(try await watcher.begin())
+                do {
+                    watches.add(try await watcher.begin())
+                } catch {
+                    try watcher.showEnd(error)
+                    continue
+                }
                 Task {
                     do {
                         try await watcher.run()
                     } catch {
-                        complain("Error: \(CommandFailure(error).description)")
+                        // The command itself is waiting for a line.
+                        let failure = CommandFailure(error)
+                        failure.report()
+                        Tool.end(failure.code)
                     }
                 }
             case "progress"?: watches.askForProgress()
@@ -183,12 +193,21 @@ private final class Watcher: Sendable {
                 try show(batch.events, ResponseHeader(batch.header))
                 for event in batch.events { try await runProgram(event, revision: batch.header.revision) }
             }
-        } catch let error as Etcd.WatchCompactedError {
+        } catch {
+            try showEnd(error)
+        }
+    }
+
+    /// Says why the server has ended the watch. Other errors are thrown.
+    func showEnd(_ error: any Error) throws {
+        switch error {
+        case let error as Etcd.WatchCompactedError:
             complain("watch was canceled (\(EtcdMessages.EtcdError.compacted.message))")
             try show([], ResponseHeader(error.header), end: error.revision)
-        } catch let error as EtcdClient.EtcdError {
-            complain("watch was canceled (\(error.message))")
+        case let error as EtcdClient.EtcdError:
+            complain("watch was canceled (\(error.cancelReason))")
             try show([], ResponseHeader(), end: 0)
+        default: throw error
         }
     }
 
@@ -218,9 +237,9 @@ private final class Watcher: Sendable {
         case .protobuf:
             var writer = WireWriter()
             header.encodeField(into: &writer)
-            writer.bool(4, end != nil)
-            writer.int64(5, Int64(end ?? 0))
-            for event in events { writer.alwaysBytes(11, event.encoded) }
+            writer.bool(Fields.WatchResponse.canceled, end != nil)
+            writer.int64(Fields.WatchResponse.compactRevision, Int64(end ?? 0))
+            for event in events { writer.alwaysBytes(Fields.WatchResponse.events, event.encoded) }
             StandardOutput.write(writer.bytes)
         case .table: throw output.refusal
         }
@@ -256,12 +275,10 @@ extension Etcd.WatchEvent {
 
     fileprivate var encoded: [UInt8] {
         var writer = WireWriter()
-        writer.bool(1, kind == .deleted)
-        for (field, pair) in [(2, pair), (3, previous)] {
+        writer.bool(Fields.Event.type, kind == .deleted)
+        for (field, pair) in [(Fields.Event.kv, pair), (.prevKV, previous)] {
             guard let pair else { continue }
-            var inner = WireWriter()
-            KeyValue(pair).encode(into: &inner)
-            writer.alwaysBytes(field, inner.bytes)
+            writer.message(field) { KeyValue(pair).encode(into: &$0) }
         }
         return writer.bytes
     }

@@ -1,60 +1,110 @@
 import EtcdCommandLine
+import EtcdJSONMapping
 
-/// The words of a line that a command reads, quoted as etcd's `etcdctl` takes them.
+/// The words of a line that a command reads, quoted as etcd's `etcdctl` takes them. All of it works on bytes: among characters,
+/// a combining mark would join the quote or the space before it.
 enum Words {
-    private static func isSpace(_ character: Character) -> Bool {
-        character == " " || character == "\t" || character == "\r" || character == "\n" || character == "\u{0C}"
-    }
+    static func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 9 || byte == 10 || byte == 12 || byte == 13 }
+
+    private static let (single, double) = (UInt8(ascii: "'"), UInt8(ascii: "\""))
 
     /// Splits `line` at white space outside of quotes. What is in double quotes may have Go's escapes.
+    /// - Throws: for an unknown escape, and for quotes that do not enclose a whole word, where etcd's would cut the value.
     static func split(_ line: String) throws(CommandFailure) -> [String] {
         var words: [String] = []
-        var rest = Substring(line)
-        while let first = rest.first {
-            if isSpace(first) {
-                rest.removeFirst()
-            } else if first == "'", let end = rest.dropFirst().firstIndex(of: "'") {
-                words.append(String(rest[rest.index(after: rest.startIndex)..<end]))
-                rest = rest[rest.index(after: end)...]
-            } else if first == "\"", let word = QuotedText.read(&rest) {
-                words.append(word)
-            } else if first == "\"" || first == "'" {
-                // A quote without its counterpart stands for nothing.
-                rest.removeFirst()
-            } else {
-                let word = rest.prefix { !isSpace($0) }
-                words.append(String(word))
-                rest = rest[word.endIndex...]
-            }
+        var rest = RawText.bytes(line)[...].drop(while: isSpace)
+        while !rest.isEmpty {
+            words.append(try word(&rest))
+            rest = rest.drop(while: isSpace)
         }
         return words
     }
+
+    /// Splits a line that is still being typed. The last word may be empty or lack its closing quote; `typed` is how it stands there.
+    static func splitUnfinished(_ line: String) -> (words: [String], typed: String)? {
+        var words: [String] = []
+        var rest = RawText.bytes(line)[...].drop(while: isSpace)
+        while let first = rest.first {
+            let typed = rest
+            guard let next = try? word(&rest) else {
+                var closed = (Array(typed) + [first])[...]
+                guard let last = try? word(&closed), closed.isEmpty else { return nil }
+                return (words + [last], RawText.decode(typed))
+            }
+            words.append(next)
+            if rest.isEmpty { return (words, RawText.decode(typed)) }
+            rest = rest.drop(while: isSpace)
+        }
+        return (words + [""], "")
+    }
+
+    /// What has to be typed for `word`. Unless it `isWhole`, a closing quote is left out.
+    static func quoted(_ word: String, isWhole: Bool = true) -> String {
+        let bytes = RawText.bytes(word)
+        let quoted = GoQuote.quoted(bytes)
+        let isPlain = quoted.utf8.count == bytes.count + 2 && bytes.first != single && !bytes.contains(where: isSpace)
+        if isPlain, !bytes.isEmpty { return word }
+        return isWhole ? quoted : String(quoted.unicodeScalars.dropLast())
+    }
+
+    /// A name for one line of a listing: in quotes if it has anything that is not printed.
+    static func shown(_ name: String) -> String {
+        TerminalText.isPlain(name) ? name : GoQuote.quoted(RawText.bytes(name))
+    }
+
+    private static func word(_ rest: inout ArraySlice<UInt8>) throws(CommandFailure) -> String {
+        guard let quote = rest.first, quote == single || quote == double else {
+            let word = rest.prefix { !isSpace($0) }
+            rest = rest[word.endIndex...]
+            return RawText.decode(word)
+        }
+        var end = rest.startIndex + 1
+        while end < rest.endIndex, rest[end] != quote {
+            end += quote == double && rest[end] == UInt8(ascii: "\\") ? 2 : 1
+        }
+        let hint =
+            #"In double quotes, write \\ for a backslash and \" for a quote. In single quotes nothing is an escape."#
+        guard end < rest.endIndex, rest[(end + 1)...].first.map(isSpace) ?? true else {
+            throw CommandFailure(.invalidInput, "the quotes do not match", hint: hint)
+        }
+        var whole = rest[...end]
+        rest = rest[(end + 1)...]
+        if quote == single { return RawText.decode(whole.dropFirst().dropLast()) }
+        guard let word = QuotedText.read(&whole) else {
+            throw CommandFailure(.invalidInput, "invalid syntax", hint: hint)
+        }
+        return word
+    }
 }
 
-/// Text in double quotes as Go writes it.
+/// Text in double quotes or back quotes as Go writes it.
 enum QuotedText {
     /// Takes a quoted text from the front of `rest`. Returns nil, and takes nothing, if there is none.
-    static func read(_ rest: inout Substring) -> String? {
-        guard rest.first == "\"" else { return nil }
+    static func read(_ rest: inout ArraySlice<UInt8>) -> String? {
+        guard let quote = rest.first, quote == UInt8(ascii: "\"") || quote == UInt8(ascii: "`") else { return nil }
         var bytes: [UInt8] = []
-        var characters = rest.unicodeScalars.dropFirst()
-        while let character = characters.popFirst() {
-            if character == "\"" {
-                rest = Substring(characters)
+        var left = rest.dropFirst()
+        while let byte = left.popFirst() {
+            if byte == quote {
+                rest = left
                 return RawText.decode(bytes)
             }
-            guard character == "\\" else {
-                bytes += RawText.bytes(String(character))
+            guard byte == UInt8(ascii: "\\"), quote != UInt8(ascii: "`") else {
+                bytes.append(byte)
                 continue
             }
-            guard let escaped = escape(&characters) else { return nil }
+            guard let escaped = escape(&left) else { return nil }
             bytes += escaped
         }
         return nil
     }
 
-    private static func escape(_ rest: inout Substring.UnicodeScalarView.SubSequence) -> [UInt8]? {
-        guard let code = rest.popFirst() else { return nil }
+    private static func escape(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
+        guard let code = rest.first.map({ Unicode.Scalar($0) }) else { return nil }
+        if ("0"..."7").contains(code) {
+            return number(&rest, digits: 3, radix: 8).flatMap { UInt8(exactly: $0) }.map { [$0] }
+        }
+        rest = rest.dropFirst()
         switch code {
         case "a": return [7]
         case "b": return [8]
@@ -63,23 +113,20 @@ enum QuotedText {
         case "r": return [13]
         case "t": return [9]
         case "v": return [11]
-        case "\\", "\"": return [UInt8(truncatingIfNeeded: code.value)]
+        case "\\", "\"": return [UInt8(ascii: code)]
         case "x": return number(&rest, digits: 2, radix: 16).map { [UInt8(truncatingIfNeeded: $0)] }
         case "u", "U":
             let scalar = number(&rest, digits: code == "u" ? 4 : 8, radix: 16).flatMap { Unicode.Scalar($0) }
             return scalar.map { Array(String($0).utf8) }
-        case "0"..."7":
-            rest = ([code] + Array(rest)).reduce(into: Substring.UnicodeScalarView()) { $0.append($1) }[...]
-            return number(&rest, digits: 3, radix: 8).flatMap { UInt8(exactly: $0) }.map { [$0] }
         default: return nil
         }
     }
 
-    private static func number(
-        _ rest: inout Substring.UnicodeScalarView.SubSequence, digits: Int, radix: Int
-    ) -> UInt32? {
-        let text = String(String.UnicodeScalarView(rest.prefix(digits)))
+    private static func number(_ rest: inout ArraySlice<UInt8>, digits: Int, radix: Int) -> UInt32? {
+        let text = rest.prefix(digits)
         rest = rest.dropFirst(digits)
-        return text.count == digits ? UInt32(text, radix: radix) : nil
+        // The conversion would take a sign, too.
+        guard text.count == digits, text.first != UInt8(ascii: "+"), text.first != UInt8(ascii: "-") else { return nil }
+        return UInt32(String(decoding: text, as: UTF8.self), radix: radix)
     }
 }

@@ -48,11 +48,11 @@ enum Check {
         let prefix = invocation[performancePrefix]
         try await checkEmpty(prefix, connection)
         let load = Load(total: .max, callers: model.clients, rate: model.limit, duration: .seconds(60))
-        let report = try await untilInterrupted {
-            await write(load, prefix, keySize: 256, valueSize: 1_024, connection)
+        let report = try await untilInterrupted { _ in
+            try await write(load, prefix, keySize: 256, valueSize: 1_024, connection)
         }
         try await tidyUp(prefix, invocation, connection)
-        guard let report else { return }
+        guard let report else { throw CancellationError() }
         var isGood = report.failures.isEmpty
         if !isGood { StandardOutput.write("FAIL: too many errors\n") }
         for (message, count) in report.failures { StandardOutput.write("FAIL: ERROR(\(message)) -> \(count)\n") }
@@ -93,10 +93,12 @@ enum Check {
                 + "\(model.clients) concurrent clients].\n")
         StandardOutput.flush()
         let load = Load(total: model.limit, callers: model.clients)
-        let report = try await untilInterrupted { await write(load, prefix, keySize: 512, valueSize: 512, connection) }
+        let report = try await untilInterrupted { _ in
+            try await write(load, prefix, keySize: 512, valueSize: 512, connection)
+        }
         let after = report == nil ? before : try await memory(connection, when: "after")
         try await tidyUp(prefix, invocation, connection)
-        guard let report else { return }
+        guard let report else { throw CancellationError() }
         guard report.failures.isEmpty else {
             StandardOutput.write("FAIL: too many errors\n")
             for (message, count) in report.failures { StandardOutput.write("FAIL: ERROR(\(message)) -> \(count)\n") }
@@ -125,6 +127,7 @@ enum Check {
     // MARK: Both
 
     private static func checkEmpty(_ prefix: String, _ connection: Connection) async throws {
+        try await connection.reach(within: try connection.commandTimeout)
         guard try await connection.etcd.list(.prefix(prefix), limit: 1).isEmpty else {
             throw CommandFailure(
                 .invalidInput, "prefix \"\(prefix)\" has keys. Delete with 'etcdctl del --prefix \(prefix)' first.")
@@ -133,13 +136,15 @@ enum Check {
 
     private static func write(
         _ load: Load, _ prefix: String, keySize: Int, valueSize: Int, _ connection: Connection
-    ) async -> LoadReport {
+    ) async throws -> LoadReport {
         let etcd = connection.etcd.timingOut(after: nil)
         let value = [UInt8](repeating: 0, count: valueSize)
         let prefix = RawText.bytes(prefix)
-        return await load.run { _, _ in
+        let report = await load.run { _, _ in
             try await etcd.put(prefix + KeyNames.key(.random(in: 0..<Int64.max), size: keySize), value)
         }
+        try Task.checkCancellation()
+        return report
     }
 
     private static func tidyUp(_ prefix: String, _ invocation: Invocation, _ connection: Connection) async throws {

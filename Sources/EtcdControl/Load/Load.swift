@@ -29,7 +29,9 @@ struct Load: Sendable {
                     var report = LoadReport()
                     while true {
                         let number = progress.next.wrappingAdd(1, ordering: .relaxed).oldValue
-                        guard number < total, await wait(for: number, since: began) else { return report }
+                        guard number < total, await wait(for: number, since: began), !Task.isCancelled else {
+                            return report
+                        }
                         let start = ContinuousClock.now
                         do {
                             try await call(caller, number)

@@ -17,6 +17,7 @@ enum Endpoints {
         var endpoint: String
         var took = ""
         var error = ""
+        var failure: CommandFailure?
         var isHealthy: Bool { error.isEmpty }
     }
 
@@ -24,14 +25,15 @@ enum Endpoints {
         cluster: "health", "", "Says whether members can carry out requests"
     ) { invocation in
         let connection = try await Connection(invocation)
-        let endpoints = try await connection.eachEndpoint(ofCluster: invocation[cluster])
+        let endpoints = try await connection.eachEndpoint(ofCluster: connection.invocation[cluster])
         let results = try await withThrowingTaskGroup(of: Health.self) { group in
             for endpoint in endpoints {
-                let member = try connection.only(endpoint)
+                let member = try connection.only(endpoint, isConcurrent: endpoints.count > 1)
                 group.addTask { await check(member, endpoint) }
             }
             return try await group.reduce(into: []) { $0.append($1) }
         }
+        for failure in results.compactMap(\.failure) { failure.reworded(exitCode: 1, "").report() }
         try show(results, connection.output)
         if results.contains(where: { !$0.isHealthy }) { throw CommandFailure(.error, "unhealthy cluster") }
     }
@@ -50,13 +52,14 @@ enum Endpoints {
             health.took = GoDurationText.of(ContinuousClock.now - began)
         } catch {
             health.took = GoDurationText.of(ContinuousClock.now - began)
+            health.failure = CommandFailure(error)
             health.error = CommandFailure(error).description
             return health
         }
         do {
-            let alarms = try await member.call(.alarm, isRepeatable: true).message().messages(2)
+            let alarms = try Maintenance.alarms(in: try await member.call(.alarm, isRepeatable: true))
             guard !alarms.isEmpty else { return health }
-            let names = alarms.map { $0.number(2) == 1 ? "NOSPACE " : $0.number(2) == 2 ? "CORRUPT " : "UNKNOWN " }
+            let names = alarms.map { (AlarmKind(rawValue: $0.number(.alarm))?.name ?? "UNKNOWN") + " " }
             health.error = "Active Alarm(s): " + names.joined()
         } catch {
             health.error = "Unable to fetch the alarm list"
@@ -125,42 +128,46 @@ enum Endpoints {
     ) { invocation in
         try await each(
             invocation, "HashKV", "Failed to get the hash of endpoint", ["endpoint", "hash", "hash_revision"],
-            row: { endpoint, message in [endpoint, "\(message.number(2))", "\(message.signed(4))"] },
+            row: { (endpoint, message: Message<Fields.HashKVResponse>) in
+                [endpoint, "\(message.number(.hash))", "\(message.signed(.hashRevision))"]
+            },
             fields: { endpoint, message, output in
                 output.quotedField("Endpoint", endpoint)
-                output.field("Hash", message.number(2))
-                output.field("HashRevision", message.signed(4))
+                output.field("Hash", message.number(.hash))
+                output.field("HashRevision", message.signed(.hashRevision))
             }
         ) { member in
-            try await member.call(.hashKV, isRepeatable: true) { $0.int64(1, Int64(invocation[revision])) }
+            try await member.call(.hashKV, isRepeatable: true) {
+                $0.int64(Fields.HashKVRequest.revision, Int64(invocation[revision]))
+            }
         }
     }
 
-    private static func each(
+    private static func each<Field>(
         _ invocation: Invocation, _ name: String, _ complaint: String, _ headings: [String],
-        row: (String, Message) throws -> [String], fields: (String, Message, Output) throws -> Void,
+        row: (String, Message<Field>) throws -> [String], fields: (String, Message<Field>, Output) throws -> Void,
         ask: (Connection) async throws -> Reply
     ) async throws {
         let connection = try await Connection(invocation)
         var replies: [(endpoint: String, reply: Reply)] = []
         var failure: CommandFailure?
-        for endpoint in try await connection.eachEndpoint(ofCluster: invocation[cluster]) {
+        for endpoint in try await connection.eachEndpoint(ofCluster: connection.invocation[cluster]) {
             do {
                 replies.append((endpoint, try await ask(try connection.only(endpoint))))
             } catch {
                 let reason = CommandFailure(error)
-                complain("\(complaint) \(endpoint) (\(reason.description))")
-                failure = CommandFailure(exitCode: 1, name == "HashKV" ? reason.description : "", hint: reason.hint)
+                reason.report(as: "\(complaint) \(endpoint) (\(reason.description))")
+                failure = CommandFailure(exitCode: reason.code, name == "HashKV" ? reason.description : "")
             }
         }
         let output = connection.output
-        let rows = try replies.map { try row($0.endpoint, try $0.reply.message()) }
+        let rows = try replies.map { try row($0.endpoint, try $0.reply.message(Field.self)) }
         switch output.form {
         case .simple: for line in Table(headings, rows).lines { StandardOutput.write(line + "\n") }
         case .table: StandardOutput.write(Table(headings, rows).drawn)
         case .fields:
             for (endpoint, reply) in replies {
-                let message = try reply.message()
+                let message = try reply.message(Field.self)
                 output.headerFields(try message.header)
                 try fields(endpoint, message, output)
                 StandardOutput.write("\n")
@@ -176,35 +183,39 @@ enum Endpoints {
         if let failure { throw failure }
     }
 
-    private static func statusRow(_ endpoint: String, _ message: Message) throws -> [String] {
-        let (size, inUse) = (message.signed(3), message.signed(9))
+    private static func statusRow(_ endpoint: String, _ message: Message<Fields.StatusResponse>) throws -> [String] {
+        let (size, inUse) = (message.signed(.dbSize), message.signed(.dbSizeInUse))
         let header = try message.header
-        let downgrade = try message.messages(13).first
+        let downgrade = try message.messages(.downgradeInfo, of: Fields.DowngradeInfo.self).first
         return [
-            endpoint, NumberText.hex(header.memberID), message.text(2), message.text(11),
+            endpoint, NumberText.hex(header.memberID), message.text(.version), message.text(.storageVersion),
             NumberText.size(Int(size)), NumberText.size(Int(inUse)),
-            "\(size > 0 ? 100 - inUse * 100 / size : 0)%", NumberText.size(Int(message.signed(12))),
-            "\(message.number(4) == header.memberID)", "\(message.flag(10))", "\(message.number(6))",
-            "\(message.number(5))", "\(message.number(7))", message.texts(8).joined(separator: ", "),
-            downgrade?.text(2) ?? "", "\(downgrade?.flag(1) ?? false)",
+            "\(size > 0 ? 100 - inUse * 100 / size : 0)%", NumberText.size(Int(message.signed(.dbSizeQuota))),
+            "\(message.number(.leader) == header.memberID)", "\(message.flag(.isLearner))",
+            "\(message.number(.raftTerm))",
+            "\(message.number(.raftIndex))", "\(message.number(.raftAppliedIndex))",
+            message.texts(.errors).joined(separator: ", "),
+            downgrade?.text(.targetVersion) ?? "", "\(downgrade?.flag(.enabled) ?? false)",
         ]
     }
 
-    private static func statusFields(_ endpoint: String, _ message: Message, _ output: Output) throws {
-        let downgrade = try message.messages(13).first
-        output.quotedField("Version", message.bytes(2))
-        output.quotedField("StorageVersion", message.bytes(11))
-        output.field("DBSize", message.signed(3))
-        output.field("DBSizeInUse", message.signed(9))
-        output.field("DBSizeQuota", message.signed(12))
-        output.field("Leader", message.number(4))
-        output.field("IsLearner", message.flag(10))
-        output.field("RaftIndex", message.number(5))
-        output.field("RaftTerm", message.number(6))
-        output.field("RaftAppliedIndex", message.number(7))
-        output.field("Errors", "[\(message.texts(8).joined(separator: " "))]")
+    private static func statusFields(_ endpoint: String, _ message: Message<Fields.StatusResponse>, _ output: Output)
+        throws
+    {
+        let downgrade = try message.messages(.downgradeInfo, of: Fields.DowngradeInfo.self).first
+        output.quotedField("Version", message.bytes(.version))
+        output.quotedField("StorageVersion", message.bytes(.storageVersion))
+        output.field("DBSize", message.signed(.dbSize))
+        output.field("DBSizeInUse", message.signed(.dbSizeInUse))
+        output.field("DBSizeQuota", message.signed(.dbSizeQuota))
+        output.field("Leader", message.number(.leader))
+        output.field("IsLearner", message.flag(.isLearner))
+        output.field("RaftIndex", message.number(.raftIndex))
+        output.field("RaftTerm", message.number(.raftTerm))
+        output.field("RaftAppliedIndex", message.number(.raftAppliedIndex))
+        output.field("Errors", "[\(message.texts(.errors).joined(separator: " "))]")
         output.quotedField("Endpoint", endpoint)
-        output.quotedField("DowngradeTargetVersion", downgrade?.bytes(2) ?? [])
-        output.field("DowngradeEnabled", downgrade?.flag(1) ?? false)
+        output.quotedField("DowngradeTargetVersion", downgrade?.bytes(.targetVersion) ?? [])
+        output.field("DowngradeEnabled", downgrade?.flag(.enabled) ?? false)
     }
 }

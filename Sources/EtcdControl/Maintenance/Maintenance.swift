@@ -26,25 +26,32 @@ enum Maintenance {
         }
         let connection = try await Connection(invocation)
         var disarmed = WireWriter()
-        for alarm in try await connection.call(.alarm, isRepeatable: true).message().messages(2) {
+        for alarm in try alarms(in: try await connection.call(.alarm, isRepeatable: true)) {
             let reply = try await connection.call(.alarm, isRepeatable: true) {
-                $0.varint(1, 2)
-                $0.varint(2, alarm.number(1))
-                $0.varint(3, alarm.number(2))
+                $0.varint(Fields.AlarmRequest.action, AlarmAction.deactivate.rawValue)
+                $0.varint(Fields.AlarmRequest.memberID, alarm.number(.memberID))
+                $0.varint(Fields.AlarmRequest.alarm, alarm.number(.alarm))
             }
-            for alarm in try reply.message().all(2) { disarmed.alwaysBytes(2, alarm) }
+            for alarm in try reply.message(Fields.AlarmResponse.self).all(.alarms) {
+                disarmed.alwaysBytes(Fields.AlarmResponse.alarms, alarm)
+            }
         }
         try show(Reply(method: .alarm, bytes: disarmed.bytes), connection.output)
     }
 
+    static func alarms(in reply: Reply) throws -> [Message<Fields.AlarmMember>] {
+        try reply.message(Fields.AlarmResponse.self).messages(.alarms, of: Fields.AlarmMember.self)
+    }
+
     private static func show(_ reply: Reply, _ output: Output) throws {
-        let message = try reply.message()
-        let alarms = try message.messages(2).map { (member: $0.number(1), kind: name(of: $0.number(2))) }
+        let alarms = try Self.alarms(in: reply).map {
+            (member: $0.number(.memberID), kind: name(of: $0.number(.alarm)))
+        }
         try output.show(
             reply,
             simple: { for alarm in alarms { StandardOutput.write("memberID:\(alarm.member) alarm:\(alarm.kind)\n") } },
             fields: {
-                output.headerFields(try message.header)
+                output.headerFields(try reply.header)
                 for alarm in alarms {
                     output.idField("MemberID", alarm.member)
                     output.field("AlarmType", alarm.kind)
@@ -53,14 +60,7 @@ enum Maintenance {
             })
     }
 
-    private static func name(of kind: UInt64) -> String {
-        switch kind {
-        case 0: "NONE"
-        case 1: "NOSPACE"
-        case 2: "CORRUPT"
-        default: "\(kind)"
-        }
-    }
+    private static func name(of kind: UInt64) -> String { AlarmKind(rawValue: kind)?.name ?? "\(kind)" }
 
     // MARK: Defragmentation
 
@@ -72,30 +72,30 @@ enum Maintenance {
         flags: [Endpoints.cluster.definition, stoppedMember.definition]
     ) { invocation in
         guard invocation[stoppedMember].isEmpty else {
-            throw OfflineCommands.leave(to: ["defrag"], ["--data-dir", invocation[stoppedMember]])
+            return try await OfflineCommands.leave(to: ["defrag"], ["--data-dir", invocation[stoppedMember]])
         }
         let connection = try await Connection(invocation)
-        var hasFailed = false
+        var failure: CommandFailure?
         for endpoint in try await connection.eachEndpoint(ofCluster: invocation[Endpoints.cluster]) {
             let member = try connection.only(endpoint)
             let began = ContinuousClock.now
             let clock = ProgressClock("defragmenting \(endpoint)")
             do {
-                let isBounded = invocation.has(GlobalFlags.commandTimeout)
+                // Only a defragmentation that has begun may take as long as it needs.
+                let isBounded = connection.invocation.has(GlobalFlags.commandTimeout)
+                if !isBounded { try await member.reach(within: try member.commandTimeout) }
                 _ = try await member.call(.defragment, isBounded ? .command : .endless)
                 await clock.stop()
                 StandardOutput.write(
                     "Finished defragmenting etcd member[\(endpoint)]. took \(GoDurationText.of(.now - began))\n")
             } catch {
                 await clock.stop()
-                let reason = CommandFailure(error).description
-                complain(
-                    "Failed to defragment etcd member[\(endpoint)]. took \(GoDurationText.of(.now - began)). (\(reason))"
-                )
-                hasFailed = true
+                let (reason, took) = (CommandFailure(error), GoDurationText.of(.now - began))
+                reason.report(as: "Failed to defragment etcd member[\(endpoint)]. took \(took). (\(reason))")
+                failure = CommandFailure(exitCode: reason.code)
             }
         }
-        if hasFailed { throw CommandFailure(exitCode: 1) }
+        if let failure { throw failure }
     }
 
     // MARK: Leader
@@ -111,10 +111,10 @@ enum Maintenance {
         let endpoints = try await connection.eachEndpoint(ofCluster: false)
         for endpoint in endpoints {
             let member = try connection.only(endpoint)
-            let status = try await member.call(.status, isRepeatable: true).message()
-            let leader = status.number(4)
+            let status = try await member.call(.status, isRepeatable: true).message(Fields.StatusResponse.self)
+            let leader = status.number(.leader)
             guard leader != 0, try status.header.memberID == leader else { continue }
-            let reply = try await member.call(.moveLeader) { $0.varint(1, target) }
+            let reply = try await member.call(.moveLeader) { $0.varint(Fields.MoveLeaderRequest.targetID, target) }
             return try connection.output.show(
                 reply,
                 simple: {
@@ -132,13 +132,13 @@ enum Maintenance {
     private static let downgrade = Command(
         "downgrade", "Takes the cluster back to the version before",
         commands: [
-            step("validate", "Says whether the cluster can go back to a version", action: 0),
-            step("enable", "Begins to go back to a version", action: 1),
-            step("cancel", "Ends the way back", action: 2),
+            step("validate", "Says whether the cluster can go back to a version", action: .validate),
+            step("enable", "Begins to go back to a version", action: .enable),
+            step("cancel", "Ends the way back", action: .cancel),
         ])
 
-    private static func step(_ name: String, _ summary: String, action: UInt64) -> Command {
-        let needsVersion = action != 2
+    private static func step(_ name: String, _ summary: String, action: DowngradeAction) -> Command {
+        let needsVersion = action != .cancel
         return Command(cluster: name, needsVersion ? "<TARGET_VERSION>" : "", summary) { invocation in
             let arguments = invocation.arguments
             if needsVersion {
@@ -150,15 +150,12 @@ enum Maintenance {
             }
             let connection = try await Connection(invocation)
             let reply = try await connection.call(.downgrade) {
-                $0.varint(1, action)
-                if needsVersion { $0.string(2, arguments[0]) }
+                $0.varint(Fields.DowngradeRequest.action, action.rawValue)
+                if needsVersion { $0.string(Fields.DowngradeRequest.version, arguments[0]) }
             }
+            let version = try reply.message(Fields.DowngradeResponse.self).text(.version)
             try connection.output.show(
-                reply,
-                simple: {
-                    StandardOutput.write(
-                        "Downgrade \(name) success, cluster version \(try reply.message().text(2))\n")
-                })
+                reply, simple: { StandardOutput.write("Downgrade \(name) success, cluster version \(version)\n") })
         }
     }
 
@@ -182,7 +179,8 @@ enum Maintenance {
                 "snapshot must be requested to one selected node, not multiple [\(endpoints.joined(separator: " "))]")
         }
         do {
-            let limit = invocation.has(GlobalFlags.commandTimeout) ? invocation[GlobalFlags.commandTimeout] : nil
+            let limit = connection.invocation.has(GlobalFlags.commandTimeout) ? try connection.commandTimeout : nil
+            try await connection.reach(within: try connection.commandTimeout)
             let saved = try await within(limit) {
                 var progress = ProgressLine { NumberText.size($0) }
                 defer { progress.finish() }
@@ -194,7 +192,7 @@ enum Maintenance {
             if !saved.version.isEmpty { StandardOutput.write("Server version \(saved.version)\n") }
         } catch {
             let failure = CommandFailure(error)
-            throw CommandFailure(.interrupted, failure.description, hint: failure.hint)
+            throw failure.reworded(exitCode: CommandFailure.Code.interrupted.rawValue, failure.description)
         }
     }.with {
         $0.examples = """

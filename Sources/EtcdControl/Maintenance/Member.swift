@@ -24,16 +24,17 @@ enum Member {
         let urls = try urls(invocation)
         let connection = try await Connection(invocation)
         let reply = try await connection.call(.memberAdd) {
-            for url in urls { $0.alwaysBytes(1, Array(url.utf8)) }
-            $0.bool(2, invocation[learner])
+            for url in urls { $0.alwaysBytes(Fields.MemberAddRequest.peerURLs, Array(url.utf8)) }
+            $0.bool(Fields.MemberAddRequest.isLearner, invocation[learner])
         }
-        try show(reply, connection.output, hasMember: true) { message in
-            let member = try message.messages(2).first
-            let id = member?.number(1) ?? 0
-            let role = member?.flag(5) == true ? " as learner " : " "
+        try show(reply, connection.output, hasMember: true) {
+            let message = try reply.message(Fields.MemberAddResponse.self)
+            let member = try message.messages(.member, of: Fields.Member.self).first
+            let id = member?.number(.id) ?? 0
+            let role = member?.flag(.isLearner) == true ? " as learner " : " "
             StandardOutput.write("Member \(id.padded) added\(role)to cluster \(try message.header.clusterID.padded)\n")
-            let cluster = try message.messages(3).flatMap { one in
-                one.texts(3).map { "\(one.number(1) == id ? name : one.text(2))=\($0)" }
+            let cluster = try message.messages(.members, of: Fields.Member.self).flatMap { one in
+                one.texts(.peerURLs).map { "\(one.number(.id) == id ? name : one.text(.name))=\($0)" }
             }
             StandardOutput.write(
                 """
@@ -47,15 +48,19 @@ enum Member {
         }
     }
 
-    private static let remove = changing("remove", "<memberID>", "Removes a member", .memberRemove, "removed from")
+    private static let remove = changing(
+        "remove", "<memberID>", "Removes a member", .memberRemove, Fields.MemberRemoveRequest.id, "removed from")
     private static let promote = changing(
-        "promote", "<memberID>", "Gives a learner a vote", .memberPromote, "promoted in")
+        "promote", "<memberID>", "Gives a learner a vote", .memberPromote, Fields.MemberPromoteRequest.id, "promoted in"
+    )
     private static let update = changing(
-        "update", "<memberID> [options]", "Says where a member is reached by the others", .memberUpdate, "updated in",
+        "update", "<memberID> [options]", "Says where a member is reached by the others", .memberUpdate,
+        Fields.MemberUpdateRequest.id, "updated in",
         flags: [peerURLs.definition], takesURLs: true)
 
     private static func changing(
-        _ name: String, _ parameters: String, _ summary: String, _ method: EtcdMethod, _ done: String,
+        _ name: String, _ parameters: String, _ summary: String, _ method: EtcdMethod, _ idField: some MessageField,
+        _ done: String,
         flags: [AnyFlag] = [], takesURLs: Bool = false
     ) -> Command {
         Command(cluster: name, parameters, summary, flags: flags) { invocation in
@@ -67,12 +72,12 @@ enum Member {
             let urls = takesURLs ? try urls(invocation) : []
             let connection = try await Connection(invocation)
             let reply = try await connection.call(method) {
-                $0.varint(1, id)
-                for url in urls { $0.alwaysBytes(2, Array(url.utf8)) }
+                $0.varint(idField, id)
+                for url in urls { $0.alwaysBytes(Fields.MemberUpdateRequest.peerURLs, Array(url.utf8)) }
             }
-            try show(reply, connection.output) { message in
+            try show(reply, connection.output) {
                 StandardOutput.write(
-                    "Member \(id.padded) \(done) cluster \(try message.header.clusterID.padded)\n")
+                    "Member \(id.padded) \(done) cluster \(try reply.header.clusterID.padded)\n")
             }
         }
     }
@@ -82,17 +87,20 @@ enum Member {
     ) { invocation in
         let isSerializable = try Consistency.isSerializable(invocation[Get.consistency])
         let connection = try await Connection(invocation)
-        let reply = try await connection.call(.memberList, isRepeatable: true) { $0.bool(1, !isSerializable) }
+        let reply = try await connection.call(.memberList, isRepeatable: true) {
+            $0.bool(Fields.MemberListRequest.linearizable, !isSerializable)
+        }
         let output = connection.output
-        let message = try reply.message()
-        let members = try message.messages(2)
+        let message = try reply.message(Fields.MemberListResponse.self)
+        let members = try message.messages(.members, of: Fields.Member.self)
         let table = Table(
             ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"],
             members.map { member in
                 [
-                    NumberText.hex(member.number(1)), member.text(2).isEmpty ? "unstarted" : "started", member.text(2),
-                    member.texts(3).joined(separator: ","), member.texts(4).joined(separator: ","),
-                    "\(member.flag(5))",
+                    NumberText.hex(member.number(.id)), member.text(.name).isEmpty ? "unstarted" : "started",
+                    member.text(.name),
+                    member.texts(.peerURLs).joined(separator: ","), member.texts(.clientURLs).joined(separator: ","),
+                    "\(member.flag(.isLearner))",
                 ]
             })
         try output.show(
@@ -108,12 +116,12 @@ enum Member {
             """
     }
 
-    private static func fields(_ member: Message, _ output: Output) {
-        output.idField("ID", member.number(1))
-        output.quotedField("Name", member.bytes(2))
-        for url in member.all(3) { output.quotedField("PeerURL", url) }
-        for url in member.all(4) { output.quotedField("ClientURL", url) }
-        output.field("IsLearner", member.flag(5))
+    private static func fields(_ member: Message<Fields.Member>, _ output: Output) {
+        output.idField("ID", member.number(.id))
+        output.quotedField("Name", member.bytes(.name))
+        for url in member.all(.peerURLs) { output.quotedField("PeerURL", url) }
+        for url in member.all(.clientURLs) { output.quotedField("ClientURL", url) }
+        output.field("IsLearner", member.flag(.isLearner))
         StandardOutput.write("\n")
     }
 
@@ -124,29 +132,35 @@ enum Member {
     }
 
     private static func show(
-        _ reply: Reply, _ output: Output, hasMember: Bool = false, simple: (Message) throws -> Void
+        _ reply: Reply, _ output: Output, hasMember: Bool = false, simple: () throws -> Void
     ) throws {
         try output.show(
-            reply, simple: { try simple(try reply.message()) }, json: { try json(reply, output, hasMember: hasMember) })
+            reply, simple: simple, json: { try json(reply, output, hasMember: hasMember) })
     }
 
     /// With `--hex`, ids are texts in hexadecimal.
     private static func json(_ reply: Reply, _ output: Output, hasMember: Bool = false) throws -> String {
         guard output.isHex else { return try output.plainJSON(reply) }
-        let message = try reply.message()
-        var fields = ["\"header\":\(ClientJSON.hexHeader(try message.header))"]
-        if hasMember, let member = try message.messages(2).first { fields.append("\"member\":\(hexJSON(member))") }
-        let members = try message.messages(hasMember ? 3 : 2).map { hexJSON($0) }
-        fields.append("\"members\":[\(members.joined(separator: ","))]")
+        var fields = ["\"header\":\(ClientJSON.hexHeader(try reply.header))"]
+        let members: [Message<Fields.Member>]
+        if hasMember {
+            let message = try reply.message(Fields.MemberAddResponse.self)
+            fields += try message.messages(.member, of: Fields.Member.self).map { "\"member\":\(hexJSON($0))" }
+            members = try message.messages(.members, of: Fields.Member.self)
+        } else {
+            // The replies to the other changes have the fields of a list.
+            members = try reply.message(Fields.MemberListResponse.self).messages(.members, of: Fields.Member.self)
+        }
+        fields.append("\"members\":[\(members.map { hexJSON($0) }.joined(separator: ","))]")
         return "{\(fields.joined(separator: ","))}"
     }
 
-    private static func hexJSON(_ member: Message) -> String {
-        var fields = ["\"ID\":\"\(NumberText.hex(member.number(1)))\""]
-        if !member.text(2).isEmpty { fields.append("\"name\":\(ClientJSON.text(member.text(2)))") }
-        if member.has(3) { fields.append("\"peerURLs\":\(ClientJSON.texts(member.texts(3)))") }
-        if member.has(4) { fields.append("\"clientURLs\":\(ClientJSON.texts(member.texts(4)))") }
-        if member.flag(5) { fields.append("\"isLearner\":true") }
+    private static func hexJSON(_ member: Message<Fields.Member>) -> String {
+        var fields = ["\"ID\":\"\(NumberText.hex(member.number(.id)))\""]
+        if !member.text(.name).isEmpty { fields.append("\"name\":\(ClientJSON.text(member.text(.name)))") }
+        if member.has(.peerURLs) { fields.append("\"peerURLs\":\(ClientJSON.texts(member.texts(.peerURLs)))") }
+        if member.has(.clientURLs) { fields.append("\"clientURLs\":\(ClientJSON.texts(member.texts(.clientURLs)))") }
+        if member.flag(.isLearner) { fields.append("\"isLearner\":true") }
         return "{\(fields.joined(separator: ","))}"
     }
 }

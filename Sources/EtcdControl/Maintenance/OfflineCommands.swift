@@ -10,19 +10,29 @@ enum OfflineCommands {
 
     private static func command(_ name: String, _ parameters: String, _ summary: String) -> Command {
         Command(name, parameters, summary) { invocation in
-            throw leave(to: ["snapshot", name], withoutClusterFlags(invocation.words))
+            // Only the shell sets a flag that is not among the words.
+            let form = invocation.has(GlobalFlags.form) ? ["--write-out=\(invocation[GlobalFlags.form])"] : []
+            try await leave(to: ["snapshot", name], form + withoutClusterFlags(invocation.words))
         }.with {
             $0.takesAnyFlag = true
             $0.isAddition = true
         }
     }
 
-    /// `etcdutl` takes this process over. Returns why it cannot.
-    static func leave(to command: [String], _ words: [String]) -> any Error {
+    /// `etcdutl` takes this process over, unless that is a shell, which goes on afterwards.
+    static func leave(to command: [String], _ words: [String]) async throws(CommandFailure) {
         complain("Deprecated: Use `etcdutl \(command.joined(separator: " "))` instead.\n")
         // The two are installed together.
         let beside = ProcessEnvironment.directoryOfProgram.map { "\($0)/etcdutl" }
-        return Program.replace([beside, "etcdutl"].compactMap(\.self), command + words)
+        let programs = [beside, "etcdutl"].compactMap(\.self)
+        guard Shell.isRunning else { throw Program.replace(programs, command + words) }
+        for program in programs {
+            guard let status = try? await Program.run([program] + command + words, variables: []) else { continue }
+            guard status != .exited(0) else { return }
+            guard case .exited(let code) = status else { throw CommandFailure(.error, "\(status)") }
+            throw CommandFailure(exitCode: code)
+        }
+        throw CommandFailure(.error, "etcdutl is not installed, and only it can do this")
     }
 
     /// The words without the flags that are about a cluster, which scripts give to all commands alike.

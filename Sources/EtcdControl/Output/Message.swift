@@ -1,3 +1,4 @@
+import EtcdCommandLine
 import EtcdMessages
 import EtcdWireFormat
 
@@ -7,11 +8,15 @@ struct Reply: Sendable {
     let bytes: [UInt8]
 
     /// The reply's fields.
-    func message() throws -> Message { try Message(bytes) }
+    func message<Field>(_ type: Field.Type) throws -> Message<Field> { try Message(bytes) }
+
+    var header: ResponseHeader {
+        get throws { try message(Fields.RangeResponse.self).header }
+    }
 }
 
-/// An encoded message, whose fields are asked for by their numbers. A field that is not there is zero or empty.
-struct Message {
+/// An encoded message, whose fields are asked for by name. A field that is not there is zero or empty.
+struct Message<Field: MessageField> {
     private enum Value {
         case number(UInt64)
         case bytes([UInt8])
@@ -34,40 +39,61 @@ struct Message {
         }
     }
 
-    func number(_ field: Int) -> UInt64 {
-        for case (field, .number(let number)) in fields.reversed() { return number }
+    func number(_ field: Field) -> UInt64 {
+        for case (field.rawValue, .number(let number)) in fields.reversed() { return number }
         return 0
     }
 
-    func signed(_ field: Int) -> Int64 { Int64(bitPattern: number(field)) }
-    func flag(_ field: Int) -> Bool { number(field) != 0 }
-    func has(_ field: Int) -> Bool { fields.contains { $0.number == field } }
+    func signed(_ field: Field) -> Int64 { Int64(bitPattern: number(field)) }
+    func flag(_ field: Field) -> Bool { number(field) != 0 }
+    func has(_ field: Field) -> Bool { fields.contains { $0.number == field.rawValue } }
 
     /// All values of a field that holds bytes, texts or messages.
-    func all(_ field: Int) -> [[UInt8]] {
+    func all(_ field: Field) -> [[UInt8]] { all(numbered: field.rawValue) }
+
+    private func all(numbered field: Int) -> [[UInt8]] {
         fields.compactMap { number, value in
             if number == field, case .bytes(let bytes) = value { bytes } else { nil }
         }
     }
 
-    func bytes(_ field: Int) -> [UInt8] { all(field).last ?? [] }
-    func texts(_ field: Int) -> [String] { all(field).map { String(decoding: $0, as: UTF8.self) } }
-    func text(_ field: Int) -> String { texts(field).last ?? "" }
-    func messages(_ field: Int) throws -> [Message] {
-        try all(field).map { bytes in try Message(bytes) }
+    func bytes(_ field: Field) -> [UInt8] { all(field).last ?? [] }
+    func texts(_ field: Field) -> [String] { all(field).map { String(decoding: $0, as: UTF8.self) } }
+    func text(_ field: Field) -> String { texts(field).last ?? "" }
+    func messages<Inner>(_ field: Field, of type: Inner.Type) throws -> [Message<Inner>] {
+        try all(field).map { bytes in try Message<Inner>(bytes) }
     }
 
     /// The keys with their values in a field.
-    func pairs(_ field: Int) throws -> [KeyValue] {
+    func pairs(_ field: Field) throws -> [KeyValue] {
         try all(field).map { bytes in
             try bytes.withUnsafeBytes { bytes in try KeyValue(decoding: bytes) }
         }
     }
 
-    /// The header, which is the first field of every reply.
+    /// The header of a reply, which all of them have in the same field.
     var header: ResponseHeader {
         get throws {
-            try bytes(1).withUnsafeBytes { bytes in try ResponseHeader(decoding: bytes) }
+            let bytes = all(numbered: Fields.RangeResponse.header.rawValue).last ?? []
+            return try bytes.withUnsafeBytes { bytes in try ResponseHeader(decoding: bytes) }
         }
+    }
+}
+
+extension WireWriter {
+    mutating func varint(_ field: some MessageField, _ value: UInt64) { varint(field.rawValue, value) }
+    mutating func int64(_ field: some MessageField, _ value: Int64) { int64(field.rawValue, value) }
+    mutating func bool(_ field: some MessageField, _ value: Bool) { bool(field.rawValue, value) }
+    mutating func bytes(_ field: some MessageField, _ value: [UInt8]) { bytes(field.rawValue, value) }
+    mutating func alwaysBytes(_ field: some MessageField, _ value: [UInt8]) { alwaysBytes(field.rawValue, value) }
+
+    /// Writes an argument with the bytes that were typed.
+    mutating func string(_ field: some MessageField, _ value: String) { bytes(field, RawText.bytes(value)) }
+
+    /// Writes a message, even an empty one.
+    mutating func message(_ field: some MessageField, _ write: (inout WireWriter) -> Void) {
+        var inner = WireWriter()
+        write(&inner)
+        alwaysBytes(field, inner.bytes)
     }
 }

@@ -82,7 +82,7 @@ struct Output: Sendable {
     }
 
     /// Shows the header alone as fields.
-    func headerOnly(_ reply: Reply) -> () throws -> Void { { headerFields(try reply.message().header) } }
+    func headerOnly(_ reply: Reply) -> () throws -> Void { { headerFields(try reply.header) } }
 
     // MARK: Keys and values
 

@@ -11,6 +11,11 @@ enum Version2 {
     private static let form = Flag("output", "o", "simple", "form of the output: simple, extended or json")
     private static let endpoints = Flag(
         "endpoints", nil, ["http://127.0.0.1:2379", "http://127.0.0.1:4001"], "members to talk to")
+    private static let endpoint = Flag("endpoint", nil, [String](), "an older name of --endpoints")
+    private static let peers = Flag("peers", "C", [String](), "an older name of --endpoints")
+    private static let domain = Flag("discovery-srv", "D", "", "domain whose SRV records name the endpoints")
+    private static let insecureDiscovery = Flag(
+        "insecure-discovery", nil, false, "take endpoints without TLS from the DNS, too")
     private static let certificate = Flag("cert-file", nil, "", "file with the certificate that this client presents")
     private static let key = Flag("key-file", nil, "", "file with the key of the certificate")
     private static let trusted = Flag(
@@ -22,20 +27,44 @@ enum Version2 {
 
     private static let flags: [AnyFlag] = [
         noSync.definition, form.definition, endpoints.definition, certificate.definition, key.definition,
-        trusted.definition, user.definition, timeout.definition, totalTimeout.definition,
+        trusted.definition, user.definition, timeout.definition, totalTimeout.definition, endpoint.definition,
+        peers.definition, domain.definition, insecureDiscovery.definition,
     ]
 
-    static let tool = Tool(
-        Command(
-            "etcdctl", "Talks to the version-2 API of an etcd cluster.",
-            commands: [
-                ls, get, write("set", "Writes a key", [swapValue, swapIndex]), write("mk", "Makes a key", [inOrder]),
-                write("update", "Writes a key that exists"), folder("mkdir", "Makes a folder", exists: "false"),
-                folder("setdir", "Makes a folder, or changes how long it lasts"),
-                folder("updatedir", "Changes how long a folder lasts", exists: "true"), remove, removeFolder, watch,
-                members, clusterHealth,
-            ]
-        ).with { $0.sharedFlags = flags })
+    static let tool = Tool(root)
+
+    private static let root = Command(
+        "etcdctl", "Talks to the version-2 API of an etcd cluster.",
+        commands: [
+            ls, get, write("set", "Writes a key", [swapValue, swapIndex]), write("mk", "Makes a key", [inOrder]),
+            write("update", "Writes a key that exists"), folder("mkdir", "Makes a folder", exists: "false"),
+            folder("setdir", "Makes a folder, or changes how long it lasts"),
+            folder("updatedir", "Changes how long a folder lasts", exists: "true"), remove, removeFolder, watch,
+            members, clusterHealth, version,
+        ]
+    ).with { $0.sharedFlags = flags }
+
+    private static let version = Command("version", "", "Shows the version of this tool") { _ in
+        StandardOutput.write("etcdctl version: \(Control.version)\nAPI version: 2\n")
+    }
+
+    /// The words as the other commands have them. The version-2 tool also takes a long flag with one dash, and `--version`.
+    static func usualForm(of words: [String]) -> [String] {
+        if let first = words.first, ["--version", "-version", "-v"].contains(first) { return [version.name] }
+        let all = flags + root.commands.flatMap(\.flags)
+        var result: [String] = []
+        var rest = words[...]
+        while let word = rest.popFirst() {
+            guard word != "--" else { return result + [word] + rest }
+            let (name, value) = RawText.cut(word, at: "=")
+            let flag = all.first { flag in
+                name == "-\(flag.name)" || name == "--\(flag.name)" || flag.letter.map { name == "-\($0)" } ?? false
+            }
+            result.append(flag.map { name == "-\($0.name)" } == true ? "-" + word : word)
+            if flag?.isSwitch == false, value == nil, let next = rest.popFirst() { result.append(next) }
+        }
+        return result
+    }
 
     private static func command(
         _ name: String, _ parameters: String, _ summary: String, flags: [AnyFlag] = [],
@@ -43,7 +72,7 @@ enum Version2 {
     ) -> Command {
         Command(name, parameters, summary, flags: flags) { invocation in
             do {
-                try await action(invocation, try client(invocation))
+                try await action(invocation, try await client(invocation))
             } catch let failure as Version2Failure {
                 StandardOutput.flush()
                 complain("Error:  \(failure.description)")
@@ -52,15 +81,27 @@ enum Version2 {
         }
     }
 
-    private static func client(_ invocation: Invocation) throws -> Version2Client {
-        let invocation = try invocation.reading(flags) { "ETCDCTL_" + $0.uppercased().replacing("-", with: "_") }
+    private static func addresses(_ invocation: Invocation) async throws -> [Etcd.Endpoint] {
+        guard invocation[domain].isEmpty else {
+            let found = try await Etcd.Endpoint.discover(domain: invocation[domain], name: nil)
+            return found.filter { invocation[insecureDiscovery] || $0.isSecure == true }
+        }
+        let names = [endpoints, endpoint, peers]
+        let given = names.first { invocation.isTyped($0) } ?? names.first { invocation.has($0) } ?? endpoints
+        return try Etcd.Endpoint.list(invocation[given].joined(separator: ",")).map {
+            $0.isSecure == nil ? try Etcd.Endpoint("http://\($0)") : $0
+        }
+    }
+
+    private static func client(_ invocation: Invocation) async throws -> Version2Client {
+        let invocation = try invocation.reading(flags, prefersTyped: true, from: GlobalFlags.variable)
         func file(_ flag: Flag<String>) -> Etcd.TLS.Material? {
             invocation[flag].isEmpty ? nil : .file(invocation[flag])
         }
         let tls = Etcd.TLS(trusting: file(trusted), certificate: file(certificate), key: file(key))
         let hasTLS = tls.trusted != nil || tls.certificate != nil
         return Version2Client(
-            endpoints: try invocation[endpoints].map { try Etcd.Endpoint($0.contains("://") ? $0 : "http://\($0)") },
+            endpoints: try await addresses(invocation),
             tls: hasTLS ? tls : nil,
             credentials: try Invocation.credentials(invocation[user], "", prompt: "Password: "),
             timeout: invocation[totalTimeout])
@@ -71,9 +112,9 @@ enum Version2 {
         return key
     }
 
-    private static func value(_ invocation: Invocation) throws(Version2Failure) -> String {
+    private static func value(_ invocation: Invocation) throws -> String {
         if invocation.arguments.count > 1 { return invocation.arguments[1] }
-        let value = StandardInput.rest()
+        let value = try StandardInput.rest()
         guard !value.isEmpty else { throw Version2Failure(.badArguments, "value required") }
         return RawText.decode(value)
     }

@@ -64,6 +64,8 @@ struct Version2Client: Sendable {
 
     /// Sends a request to the first endpoint that answers.
     func send(_ request: Request) async throws(Version2Failure) -> PlainRequest.Reply {
+        let late = Version2Failure(.serverError, EtcdError.deadlineExceeded.message)
+        guard request.isEndless || timeout > .zero else { throw late }
         var reasons: [String] = []
         for endpoint in endpoints {
             let query = Self.encoded(request.query)
@@ -83,6 +85,9 @@ struct Version2Client: Sendable {
             }
             do {
                 return try await plain.send(tls: tls)
+            } catch EtcdError.deadlineExceeded where request.method != .GET {
+                // The write may still be carried out, so no other member is asked.
+                throw late
             } catch {
                 reasons.append("error #\(reasons.count): \(error)")
             }

@@ -160,9 +160,9 @@ class Running:
         self._process.wait(timeout)
         return self._finish(self._process.returncode)
 
-    def interrupt(self) -> None:
-        """Ctrl-C; the command ends in its own time."""
-        self._process.send_signal(signal.SIGINT)
+    def interrupt(self, number: int = signal.SIGINT) -> None:
+        """Ctrl-C, or another signal; the command ends in its own time."""
+        self._process.send_signal(number)
 
     def stop(self) -> Command:
         """Ends the command as Ctrl-C does and keeps it in the transcript."""
