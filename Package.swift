@@ -210,7 +210,6 @@ let package = Package(
                 "EtcdWireFormat",
                 log, .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "UnixSignals", package: "swift-service-lifecycle"),
             ]),
         library(
             "EtcdUtility",

@@ -11,7 +11,7 @@ protocol LastingStreamUser: AnyObject {
     var patience: TimeAmount? { get }
     /// A new stream is there, on which nothing has been asked yet.
     func opened()
-    /// The server sent `message`.
+    /// The server sent `message`. It calls ``LastingStream/answered()`` if that was awaited.
     func received(_ message: [UInt8])
     /// The stream is gone; another one will come.
     func lost()
@@ -29,6 +29,8 @@ final class LastingStream: CallObserver {
     private static let setbacksAllowed = 10
     /// How much more patience a stream gets at most after those before it have had no answer. The cluster may only be slow.
     private static let mostLeniency = 16.0
+    /// How many times its patience a stream has that brings other things, behind which the answer may be.
+    private static let busyLeniency = 4.0
 
     private let method: EtcdMethod
     /// What the stream's head has besides the connection's fields.
@@ -45,6 +47,8 @@ final class LastingStream: CallObserver {
     private var setbacks = 0
     /// Since when an answer is awaited and none has come.
     private var quietSince: NIODeadline?
+    /// Whether other messages have come since.
+    private var isBusy = false
     private var watchdog: ScheduledWork?
     private var leniency = 1.0
     private var isClosed = false
@@ -98,14 +102,17 @@ final class LastingStream: CallObserver {
             return
         }
         let now = engine.surroundings.now
+        if quietSince == nil { isBusy = false }
         let since = quietSince ?? now
         quietSince = since
         guard watchdog == nil else { return }
         // What a link has learned of its distance counts for streams, too.
-        let end = since + max(patience, stream.way.link.patience - Link.leastPatience).scaled(by: leniency)
+        let wasBusy = isBusy
+        let factor = isBusy ? leniency * Self.busyLeniency : leniency
+        let end = since + max(patience, stream.way.link.patience - Link.leastPatience).scaled(by: factor)
         watchdog = engine.after(max(end - now, .zero)) { [self] in
             watchdog = nil
-            guard quietSince == since, user?.patience != nil else { return awaitAnswer() }
+            guard quietSince == since, isBusy == wasBusy, user?.patience != nil else { return awaitAnswer() }
             leniency = min(leniency * 1.5, Self.mostLeniency)
             stream.way.link.isSlow(on: stream.way.connection)
             drop()
@@ -158,9 +165,14 @@ final class LastingStream: CallObserver {
     func received(_ message: [UInt8]) {
         guard let stream else { return }
         stream.way.link.served(on: stream.way.connection)
+        isBusy = true
+        user?.received(message)
+    }
+
+    /// A request has its answer.
+    func answered() {
         quietSince = nil
         leniency = 1
-        user?.received(message)
     }
 
     func finished(_ outcome: CallOutcome) {

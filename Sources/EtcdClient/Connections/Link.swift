@@ -49,6 +49,8 @@ final class Link {
     private var probeTimer: ScheduledWork?
     private var probeBackoff = Backoff(longest: longestPause)
     private var lastProbe = NIODeadline.distantPast
+    /// Whether a long patience has been confirmed by a second probe.
+    private var isPatienceSure = false
     /// Whether the present connection has answered a call.
     private var hasServed = false
     private var isRetired = false
@@ -113,6 +115,7 @@ final class Link {
         let old = connection as? Connection
         connection = new
         hasServed = false
+        isPatienceSure = false
         endProbe()
         new.setMetadata(engine.login.metadata)
         engine.configuration.logger.debug("connected", metadata: ["endpoint": "\(endpoint)"])
@@ -178,6 +181,11 @@ final class Link {
         failure = reason
         isPromising = false
         if let present = connection as? Connection {
+            // One late answer may have been an outage, and must not make the link slow to notice the next.
+            if new == .good, patience > Self.leastPatience, !isPatienceSure {
+                isPatienceSure = true
+                probeTimer = surroundings.schedule(in: Self.doubtPause, sendProbe)
+            }
             present.isForsaken = false
             if new > .slow { for one in open { one.isForsaken = true } }
             // The connection that was to replace it is not needed.
@@ -198,6 +206,7 @@ final class Link {
         if sender !== connection { sender.checkLife(within: patience) }
         guard connection?.isUsable == true, standing == .good, surroundings.now - lastProbe >= patience else { return }
         standing = .slow
+        isPatienceSure = false
         sendProbe()
     }
 
@@ -226,7 +235,8 @@ final class Link {
         let heard = connection.lastHeard
         probeTimer = surroundings.schedule(in: time) { [self] in
             patience = min(patience * 2, Self.mostPatience)
-            if connection.lastHeard > heard, standing == .slow { return sendProbe() }
+            isPatienceSure = false
+            if connection.lastHeard > heard, standing <= .slow { return sendProbe() }
             awaitProbe(on: connection, patience)
             guard standing != .silent else { return }
             connectLater()

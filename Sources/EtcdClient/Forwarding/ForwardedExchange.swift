@@ -55,6 +55,7 @@ package final class ForwardedExchange: LastingStreamUser {
 
     func received(_ message: [UInt8]) {
         unanswered -= 1
+        stream.answered()
         user.received(message)
         if unanswered > 0 { stream.flush() }
     }

@@ -99,6 +99,7 @@ final class LeaseHub: LastingStreamUser {
     }
 
     func received(_ message: [UInt8]) {
+        stream.answered()
         do {
             perform(try session.received(message, now: now))
         } catch {

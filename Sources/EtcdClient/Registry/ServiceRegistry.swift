@@ -217,8 +217,10 @@ extension Etcd {
                 }
             case .leastLoaded:
                 let least = healthy.lazy.map(\.load).min() ?? 0
-                return Self.pick(healthy, by: healthy.map { $0.load <= least ? 1 : 0 }, at: etcd.engine.surroundings.jitter(0...1))
-            case .weighted: return Self.pick(healthy, by: healthy.map(\.weight), at: etcd.engine.surroundings.jitter(0...1))
+                return Self.pick(
+                    healthy, by: healthy.map { $0.load <= least ? 1 : 0 }, at: etcd.engine.surroundings.jitter(0...1))
+            case .weighted:
+                return Self.pick(healthy, by: healthy.map(\.weight), at: etcd.engine.surroundings.jitter(0...1))
             }
         }
 

@@ -166,7 +166,10 @@ final class WatchHub: LastingStreamUser {
 
     func received(_ message: [UInt8]) {
         do {
-            perform(try session.received(message))
+            let before = session.answers
+            let actions = try session.received(message)
+            if session.answers != before { stream.answered() }
+            perform(actions)
         } catch {
             perform(session.refuse(EtcdError(.internal, "a watch's response makes no sense: \(error)")))
             stream.replace()

@@ -74,7 +74,7 @@ extension Etcd.TLS {
         let paths = files.compactMap { file -> String? in if case .file(let path)? = file { path } else { nil } }
         guard !paths.isEmpty else { return }
         do {
-            _ = try tls.handler(host: nil)
+            _ = try tls.dialling(host: nil)
         } catch {
             throw CommandFailure(.badArguments, "cannot use \(name) in \(paths.joined(separator: " and ")): \(error)")
         }

@@ -202,7 +202,8 @@ private final class Watcher: Sendable {
     func showEnd(_ error: any Error) throws {
         switch error {
         case let error as Etcd.WatchCompactedError:
-            complain("watch was canceled (\(EtcdMessages.EtcdError.compacted.message))")
+            let reason = error.wasRestored ? error.description : EtcdMessages.EtcdError.compacted.message
+            complain("watch was canceled (\(reason))")
             try show([], ResponseHeader(error.header), end: error.revision)
         case let error as EtcdClient.EtcdError:
             complain("watch was canceled (\(error.cancelReason))")

@@ -80,7 +80,8 @@ extension ClientProgram {
             recorder.note(.watchEvents, -number, UInt64(batch.revision), UInt64(batch.events.count))
             recorder.check(
                 position.take(batch),
-                "c\(number)'s watch has \(batch.events.map(\.revision)) up to \(batch.revision) after \(position.revision)")
+                "c\(number)'s watch has \(batch.events.map(\.revision)) up to \(batch.revision) after \(position.revision)"
+            )
             left -= 1
             guard left > 0 else { return }
             if random.one(in: 20) { watch.requestProgress() }

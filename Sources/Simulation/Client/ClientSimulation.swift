@@ -110,6 +110,7 @@ package final class ClientSimulation {
     }
 
     private func heal() {
+        guard recorder.violation == nil else { return }
         if random.one(in: 4) {
             for member in cluster.members { member.suffer(.killed) }
             cluster.restore()

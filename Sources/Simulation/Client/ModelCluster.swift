@@ -60,7 +60,9 @@ final class ModelCluster {
     func apply(_ operation: RequestOp) throws -> [UInt8] {
         let before = store.changes.count
         defer {
-            for change in store.changes[before...] where !change.isDeletion { writes[change.pair.value, default: 0] += 1 }
+            for change in store.changes[before...] where !change.isDeletion {
+                writes[change.pair.value, default: 0] += 1
+            }
             if store.changes.count > before { changed() }
         }
         return try store.apply(operation)

@@ -177,7 +177,8 @@ final class ModelMember {
             return call.finish(error)
         }
         simulator.after(cluster.random.within(5_000...80_000)) { [self] in
-            when(hasLeader: true) { [cluster] in call.answer(cluster.store.reply { $0.string(2, cluster.issueToken()) }) }
+            when(hasLeader: true) { [cluster] in call.answer(cluster.store.reply { $0.string(2, cluster.issueToken()) })
+            }
         }
     }
 

@@ -52,12 +52,14 @@ final class ModelWatches {
             send(number) { $0.created = true }
             watchers.append(
                 Watcher(
-                    number: number, key: key, end: request[bytes: 2] ?? [], next: start > 0 ? start : member.applied + 1,
+                    number: number, key: key, end: request[bytes: 2] ?? [],
+                    next: start > 0 ? start : member.applied + 1,
                     filters: request[numbers: 5]))
             sendEvents()
         }
         guard isProxy else { return begin() }
-        cluster.simulator.after(cluster.random.delay(around: 2_000)) { [member] in member.when(hasLeader: false, begin) }
+        cluster.simulator.after(cluster.random.delay(around: 2_000)) { [member] in member.when(hasLeader: false, begin)
+        }
     }
 
     /// Sends each watcher what the member has applied since.

@@ -38,7 +38,8 @@ final class SimulatedSurroundings: Surroundings, TaskExecutor, @unchecked Sendab
         if deeds.second != second { deeds = (second, Deed.allCases.map { _ in 0 }) }
         deeds.counts[deed.rawValue] += 1
         simulator.recorder.check(
-            deeds.counts[deed.rawValue] <= deed.allowance, "c\(number) spins: \(deed) \(deed.allowance) times in a second")
+            deeds.counts[deed.rawValue] <= deed.allowance,
+            "c\(number) spins: \(deed) \(deed.allowance) times in a second")
     }
 
     var now: NIODeadline { .uptimeNanoseconds(UInt64(simulator.now + Self.uptime) * 1_000) }
@@ -56,7 +57,8 @@ final class SimulatedSurroundings: Surroundings, TaskExecutor, @unchecked Sendab
     func enqueue(_ job: consuming ExecutorJob) {
         let job = UnownedJob(job)
         // Tasks and the engine overtake each other.
-        step(at: simulator.now + Int64(random.below(50))) { [self] in job.runSynchronously(on: asUnownedTaskExecutor()) }
+        step(at: simulator.now + Int64(random.below(50))) { [self] in job.runSynchronously(on: asUnownedTaskExecutor())
+        }
     }
 
     func schedule(at time: NIODeadline, _ body: @escaping () -> Void) -> ScheduledWork {
