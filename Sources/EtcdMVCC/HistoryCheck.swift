@@ -9,6 +9,10 @@ struct HistoryCheck {
     /// The largest revision that a file may hold. It leaves room for more transactions than will ever run.
     static let largestRevision = Int64.max - (1 << 40)
 
+    private static let advice =
+        " (if a tool has written or edited this store, compact it under etcd first, or restore it with "
+        + "`--bump-revision 1 --mark-compacted`)"
+
     private let compacted: Int64
     /// The change before; at first, what would come before the first one.
     private var previous: Revision
@@ -48,27 +52,30 @@ struct HistoryCheck {
         let follows =
             key.sub == 0
             ? key.main == max(previous.main, compacted) + 1 : previous == Revision(main: key.main, sub: key.sub - 1)
-        guard follows || key.main <= compacted || key.main <= migrated else {
-            throw .corrupt(revision: revision, what: "the change before it is missing")
-        }
+        // A store that is compacted has gaps of `migrate` only at its beginning, so little else is excused there.
+        guard follows || key.main <= compacted || (Self.isMigrated(key, fields) && (compacted == 1 || key.main <= migrated))
+        else { throw .corrupt(revision: revision, what: "the change before it is missing\(Self.advice)") }
         return fields
     }
 
     /// The error unless the changes so far reach the revision.
-    mutating func gap(upTo main: Int64) -> StoreError? {
-        guard max(previous.main, compacted) < main, migrated < main else { return nil }
+    func gap(upTo main: Int64) -> StoreError? {
+        guard max(previous.main, compacted) < main else { return nil }
         return .corrupt(revision: Revision(main: main, sub: 0), what: "it is missing")
     }
 
-    /// The last revision that `etcdctl migrate` may have written; 0 if none. That tool begins a store with each version-2 key at
-    /// its index, which leaves gaps: one key a revision, at version 1, without a lease, and none as early as an ordinary first write.
+    /// Whether `etcdctl migrate` may have written the change. That tool stores each version-2 key at its index, which leaves gaps.
+    private static func isMigrated(_ key: RevisionKey, _ fields: KeyValueFields) -> Bool {
+        key.sub == 0 && !key.isTombstone && fields.version == 1 && fields.lease == 0
+            && fields.key.first == UInt8(ascii: "/")
+    }
+
+    /// The last revision of such changes at the beginning of the store; 0 if there is none.
     private static func lastMigrated(in view: BackendView) -> Int64 {
         var last: Int64 = 0
         // What cannot be read is not excused.
         try? view.forEach(fromMain: 0) { key, value in
-            guard key.main > 2, key.sub == 0, !key.isTombstone, let fields = try? StoredKeyValue.fields(value),
-                fields.modRevision == key.main, fields.version == 1, fields.lease == 0
-            else { return false }
+            guard key.main > 2, let fields = try? StoredKeyValue.fields(value), isMigrated(key, fields) else { return false }
             last = key.main
             return true
         }

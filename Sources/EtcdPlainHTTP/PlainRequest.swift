@@ -75,7 +75,7 @@ package struct PlainRequest: Sendable {
     private func securing(_ tls: Etcd.TLS?) async throws -> @Sendable () throws -> [any ChannelHandler] {
         guard endpoint.isSecure ?? (tls != nil) else { return { [] } }
         return try await NIOThreadPool.singleton.runIfActive {
-            try (tls ?? Etcd.TLS()).dialling(host: endpoint.host, protocols: ["http/1.1"])
+            try (tls ?? Etcd.TLS()).dialling(host: endpoint.serverName, protocols: ["http/1.1"])
         }
     }
 

@@ -3,6 +3,7 @@
 import os
 import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -72,6 +73,19 @@ def test_a_lost_lock_fails(ctl):
     assert (ended.code, ended.errors) == (1, "Error: session expired")
 
 
+def test_a_waiter_outlasts_an_outage_that_is_longer_than_its_session(ctl):
+    holder = ctl.start("lock", "--ttl=60", "x").wait_lines(2)
+    waiter = ctl.start("--debug", "lock", "--ttl=2", "x", "touch", "ran")
+    wait_until(lambda: len(keys(ctl)) == 2, "the second one to queue")
+    first = set(keys(ctl))
+    ctl.member.stop()
+    wait_until(lambda: "".join(waiter.errors).count("no connection") > 8, "pauses that add up to more than the session")
+    ctl.member.start(f"--advertise-client-urls=http://{ctl.member.endpoint}")
+    wait_until(lambda: set(keys(ctl)) - first, "the second one to queue again")
+    holder.interrupt(signal.SIGTERM)
+    assert waiter.wait_exit().code == 0 and (ctl.directory / "ran").exists()
+
+
 def test_programs(ctl):
     """They end the command with etcd's codes, and get neither its input nor its sockets."""
     for program, code, reason in (
@@ -132,6 +146,12 @@ def test_mistakes_in_tls_are_named(directory):
         assert done.returncode == 128 and flags[-1] in done.stderr, done.stderr
 
 
+def test_a_ca_from_a_pipe_is_read_once(directory):
+    text = Path(Authority(directory).cert_file).read_text()
+    done = run(f"--endpoints=https://127.0.0.1:{free_port()}", "--cacert=/dev/stdin", "--command-timeout=1s", "get", "a", input=text)
+    assert "refused" in done.stderr and "PEM" not in done.stderr, done.stderr
+
+
 def test_a_mirror_waits_for_its_destination(ctl, member_with):
     target = member_with(name="target").start()
     copy = Session(target)
@@ -152,6 +172,8 @@ def test_input_that_is_refused_writes_nothing(ctl):
     for command, text, code in (
         ("txn", '\nput a 1\nput b "C:\\data\\new folder"\n\n\n', 3),
         ("txn", '\nput a "b c\n\n\n', 3),
+        ("txn", "\nput a b c\n\n\n", 3),
+        ("shell", 'put a {"b": 1}\n', 3),
         ("txn", "\nput a\n\n\nmore\n", 128),
         ("import", many + "nonsense\n", 3),
         ("shell", "put a\nput b 1\n", 128),

@@ -18,7 +18,7 @@ from harness.load import Load
 from harness.member import clean_environment
 from harness.ports import free_port
 from harness.secure import SecureClient, SecureMember, context
-from harness.waiting import wait_until
+from harness.waiting import halt, wait_until
 
 KINDS = (OURS, GO, "3.5")
 
@@ -286,7 +286,7 @@ def test_leased_keys_are_read_without_the_cluster(cluster_with, proxy_to):
     assert second.call("KV.Range", key=b"k").count == 0
     assert second.call("KV.Put", key=b"k", value=b"6").header.revision > 0
     assert first.call("KV.Range", key=b"k").kvs[0].value == b"6"
-    member.process.send_signal(signal.SIGSTOP)
+    halt(member.process.pid)
     try:
         assert first.call("KV.Range", key=b"k", timeout=5).kvs[0].value == b"6"
         assert isinstance(first.call("KV.Range", key=b"other", timeout=1), Failure)

@@ -37,7 +37,7 @@ import Testing
         #expect(session.patience == nil)
         #expect(session.tick(3.5) == [renewal])
         #expect(session.tick(5.4) == [])
-        #expect(session.tick(5.5) == [.ended(lease)])
+        #expect(session.tick(5.5) == [.ended(lease, isUnanswered: true)])
         #expect(session.isEmpty)
     }
 

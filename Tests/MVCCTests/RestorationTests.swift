@@ -48,11 +48,11 @@ struct RestorationTests {
     @Test("the gaps that `etcdctl migrate` leaves are no damage", arguments: [nil, 6] as [Int64?])
     func migrated(compacted: Int64?) throws {
         let migrated = [
-            put("b", at: 5, create: 5, version: 1), put("c", at: 7, create: 7, version: 1),
-            put("a", at: 11, create: 4, version: 1), put("b", at: 12, create: 5, version: 2),
+            put("/b", at: 5, create: 5, version: 1), put("/c", at: 7, create: 7, version: 1),
+            put("/a", at: 11, create: 4, version: 1), put("/b", at: 12, create: 5, version: 2),
         ]
         let (store, _) = try open(migrated, scheduled: compacted, finished: compacted)
-        #expect(try keys(store) == ["a@11v1", "b@12v2", "c@7v1"])
+        #expect(try keys(store) == ["/a@11v1", "/b@12v2", "/c@7v1"])
         for revision in 6...12 as ClosedRange<Int64> {
             var count = 0
             try store.view().changes(of: revision, from: 0) { _ in
@@ -61,9 +61,13 @@ struct RestorationTests {
             }
             #expect(count == ([7, 11, 12].contains(revision) ? 1 : 0))
         }
-        // Behind them, and in a store that began with an ordinary write, a gap is damage.
-        #expect(throws: StoreError.self) { try open(migrated + [put("d", at: 14, create: 14, version: 1)]) }
-        #expect(throws: StoreError.self) { try open([put("z", at: 2, create: 2, version: 1)] + migrated) }
+        // Version 3 may have been tried before.
+        _ = try open([put("z", at: 2, create: 2, version: 1), tombstone("z", at: 3)] + migrated)
+        // Before any other change a gap is damage, and in a compacted store also behind its beginning.
+        #expect(throws: StoreError.self) { try open(migrated + [put("/b", at: 14, create: 5, version: 3)]) }
+        #expect(throws: StoreError.self) {
+            try open(migrated + [put("/d", at: 14, create: 14, version: 1)], scheduled: 6, finished: 6)
+        }
     }
 
     @Test("an empty file is at revision 1 and was never compacted")

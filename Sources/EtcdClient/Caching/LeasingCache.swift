@@ -8,6 +8,7 @@ extension Etcd {
     /// Whoever reads a key takes it into possession, by a key below `prefix` that is bound to a session. From then on, reads need no
     /// member, and are as good as linearizable ones. Who wants to write a key that another one possesses asks for it back first. So all
     /// programs that write such keys must do it through a leasing cache with the same prefix; that of etcd's own client is one, too.
+    /// It possesses up to 20,000 keys.
     public final class LeasingCache: Sendable {
         private struct Possession {
             /// The session that it is bound to, which has a claim on its mark.
@@ -31,6 +32,9 @@ extension Etcd {
 
         /// What another program writes into the key of a possession that it asks for.
         private static let request: Bytes = "REVOKE"
+
+        /// Each possession costs a key, a watch and a task, some 5 kB here. Further keys are read from the cluster.
+        private static let mostPossessions = 20_000
 
         private let etcd: Etcd
         private let prefix: [UInt8]
@@ -63,6 +67,7 @@ extension Etcd {
                 return possession.isSure ? (possession.pair, possession.header) : try await refresh(key, possession)
             }
             try Task.checkCancellation()
+            guard state.withLock({ $0.possessions.count < Self.mostPossessions }) else { return try await read(key) }
             let (holder, own) = (try await session().keys, mark(key))
             guard holder.claims.tryClaim(own) else { return try await read(key) }
             let result: TransactionResult
@@ -217,7 +222,12 @@ extension Etcd {
 
         /// Lets go of what this cache possesses of `keys`.
         private func giveBack(_ keys: [KeyRange]) async throws {
-            let own = state.withLock { $0.possessions.filter { key, _ in keys.contains { $0.contains(key) } } }
+            let own = state.withLock { state in
+                guard keys.allSatisfy(\.end.isEmpty) else {
+                    return state.possessions.filter { key, _ in keys.contains { $0.contains(key) } }
+                }
+                return keys.reduce(into: [:]) { $0[$1.start] = state.possessions[$1.start] }
+            }
             for (key, possession) in own.sorted(by: { $0.key < $1.key }) {
                 let (mark, revision) = (mark(key), possession.revision)
                 forget(key, revision: revision)

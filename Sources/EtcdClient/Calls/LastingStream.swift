@@ -30,7 +30,7 @@ final class LastingStream: CallObserver {
     /// How much more patience a stream gets at most after those before it have had no answer. The cluster may only be slow.
     private static let mostLeniency = 16.0
     /// How many times its patience a stream has that brings other things, behind which the answer may be.
-    private static let busyLeniency = 4.0
+    private static let busyLeniency = 3.0
 
     private let method: EtcdMethod
     /// What the stream's head has besides the connection's fields.
@@ -131,9 +131,10 @@ final class LastingStream: CallObserver {
 
     /// Ends the stream and opens another, perhaps with a new token.
     func replace(renewingToken: Bool = false) {
-        guard let (_, way, began) = stream else { return }
+        guard let began = stream?.began else { return }
         drop()
-        if renewingToken { engine.login.expire(way.token) }
+        // Also one that is newer than the stream: it may be about to expire.
+        if renewingToken { engine.login.expire(engine.login.generation) }
         reopen(afterOneFrom: began)
     }
 

@@ -83,6 +83,12 @@ extension Etcd {
         /// The host, if it is no socket in the file system.
         package var host: String? { if case .host(let host, _) = address { host } else { nil } }
 
+        /// What the server's certificate must name. Of a socket, etcd's client takes the file's name, up to a colon.
+        package var serverName: String? {
+            guard case .socket(let path) = address else { return host }
+            return path.split(separator: "/").last.map { String($0.prefix { $0 != ":" }) }
+        }
+
         /// Host and port as requests carry them.
         package var authority: String {
             switch address {

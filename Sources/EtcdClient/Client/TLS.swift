@@ -33,7 +33,7 @@ extension Etcd {
             self.key = key
         }
 
-        /// Prepares an attempt to connect to `host`, which is nil for a Unix domain socket. It may read files, so it is not for an
+        /// Prepares an attempt to connect to `host`, or to `localhost` if that is nil. It may read files, so it is not for an
         /// event loop.
         /// - Returns: what makes, on the event loop, the first handlers of each socket's pipeline.
         package func dialling(

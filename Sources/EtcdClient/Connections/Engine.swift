@@ -91,6 +91,8 @@ final class Engine: @unchecked Sendable {
     /// How many endpoints calls go to in turn.
     var endpointCount: Int { balancer.links.isEmpty ? configuration.endpoints.count : balancer.links.count }
 
+    var hasBriskLink: Bool { balancer.links.contains(where: \.isBrisk) }
+
     /// From now on, calls go to `endpoints`. Links to those that stay are kept.
     func use(_ endpoints: [Endpoint]) {
         guard !isClosed, !endpoints.isEmpty else { return }

@@ -22,6 +22,8 @@ final class Link {
     private static let longestPause = TimeAmount.seconds(5)
     /// How long a member nearby may take to answer: far more than it needs, and far less than a lease lasts.
     static let leastPatience = TimeAmount.milliseconds(500)
+    /// The most that it gets while another member serves briskly.
+    private static let patienceWithChoice = TimeAmount.milliseconds(750)
     /// More than any network takes.
     private static let mostPatience = TimeAmount.seconds(8)
     /// How long a doubted member is left alone before the first probe.
@@ -34,8 +36,8 @@ final class Link {
     private(set) var isPromising = true
     /// What was last wrong with it.
     private(set) var failure: EtcdMessages.EtcdError?
-    /// After how long a missing answer means something.
-    private(set) var patience = leastPatience
+    /// How long its answers have lately taken, with a margin.
+    private var learnedPatience = leastPatience
 
     private let engine: Engine
     private var keepalive: Connection.Keepalive
@@ -66,6 +68,13 @@ final class Link {
             isForIdle: settings.keepsIdleConnectionsAlive)
     }
 
+    /// After how long a missing answer means something.
+    var patience: TimeAmount {
+        learnedPatience > Self.patienceWithChoice && engine.hasBriskLink ? Self.patienceWithChoice : learnedPatience
+    }
+
+    /// Whether it is good, and answers as a member nearby does.
+    var isBrisk: Bool { standing == .good && isUsable && learnedPatience <= Self.patienceWithChoice }
     /// Whether calls can go this way, if there is no better one.
     var isUsable: Bool { standing <= .doubted && connection?.isUsable == true }
     /// Whether nothing is left of a link that is retired.
@@ -100,7 +109,7 @@ final class Link {
                 new.tell = heard
                 open.append(new)
                 // A member far away takes long for everything.
-                patience = min(max(patience, (surroundings.now - new.began) * 2), Self.mostPatience)
+                learnedPatience = min(max(learnedPatience, (surroundings.now - new.began) * 2), Self.mostPatience)
                 adopt(new)
             case .failure(let error): failed(error)
             }
@@ -182,7 +191,7 @@ final class Link {
         isPromising = false
         if let present = connection as? Connection {
             // One late answer may have been an outage, and must not make the link slow to notice the next.
-            if new == .good, patience > Self.leastPatience, !isPatienceSure {
+            if new == .good, learnedPatience > Self.leastPatience, !isPatienceSure {
                 isPatienceSure = true
                 probeTimer = surroundings.schedule(in: Self.doubtPause, sendProbe)
             }
@@ -222,7 +231,7 @@ final class Link {
         let asked = surroundings.now
         lastProbe = asked
         let probe = Probe(over: connection) { [self] objection in
-            patience = min(max(Self.leastPatience, (surroundings.now - asked) * 4), Self.mostPatience)
+            learnedPatience = min(max(Self.leastPatience, (surroundings.now - asked) * 4), Self.mostPatience)
             probed(objection)
         }
         self.probe = probe
@@ -234,7 +243,7 @@ final class Link {
     private func awaitProbe(on connection: Connection, _ time: TimeAmount) {
         let heard = connection.lastHeard
         probeTimer = surroundings.schedule(in: time) { [self] in
-            patience = min(patience * 2, Self.mostPatience)
+            learnedPatience = min(learnedPatience * 2, Self.mostPatience)
             isPatienceSure = false
             if connection.lastHeard > heard, standing <= .slow { return sendProbe() }
             awaitProbe(on: connection, patience)

@@ -119,6 +119,14 @@ extension Etcd {
     @discardableResult
     public func commit(_ transaction: Transaction) async throws -> TransactionResult {
         guard transaction.isReadOnly else { return try await commit(transaction, isRepeatable: false) }
+        if transaction.operations.isEmpty, transaction.alternatives.isEmpty, let keys = transaction.conditions.first?.keys {
+            // etcd takes a transaction without operations for serializable, and a member that lags may say that a lost lock is held.
+            var read = Read(.key(keys.start))
+            read.content = .count
+            var result = try await commit(Transaction(if: transaction.conditions, then: [.read(read)]))
+            result.results = []
+            return result
+        }
         // One that only reads can be asked again, like any read.
         return try await inOrder(\.header) { try await commit(transaction, isRepeatable: true) }
     }

@@ -57,10 +57,15 @@ extension Etcd {
     /// The lease is gone, and with it all keys that were attached: it was revoked, or nobody could renew it in time.
     public struct LeaseLostError: Error, Hashable, Sendable, CustomStringConvertible {
         public var lease: LeaseID
+        /// Whether no member has answered in time, as opposed to one saying that the lease is gone.
+        package var wasUnreachable = false
 
         public init(lease: LeaseID) {
             self.lease = lease
         }
+
+        public static func == (one: Self, other: Self) -> Bool { one.lease == other.lease }
+        public func hash(into hasher: inout Hasher) { hasher.combine(lease) }
 
         public var description: String { "lease \(lease) is gone" }
     }

@@ -63,10 +63,10 @@ final class LeaseHub: LastingStreamUser {
             case .send(let request): stream.send(request)
             case .renewed(let lease, let seconds):
                 for feed in feeds[lease] ?? [] { feed.replace(seconds) }
-            case .ended(let lease):
-                for feed in feeds.removeValue(forKey: lease) ?? [] {
-                    feed.finish(.failure(LeaseLostError(lease: lease)))
-                }
+            case .ended(let lease, let isUnanswered):
+                var error = LeaseLostError(lease: lease)
+                error.wasUnreachable = isUnanswered
+                for feed in feeds.removeValue(forKey: lease) ?? [] { feed.finish(.failure(error)) }
             }
         }
         if session.isEmpty { stream.drop() }

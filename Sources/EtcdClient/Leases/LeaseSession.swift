@@ -11,8 +11,8 @@ struct LeaseSession {
         case send([UInt8])
         /// The lease lives for this many seconds more.
         case renewed(LeaseID, seconds: Int)
-        /// The lease is gone.
-        case ended(LeaseID)
+        /// The lease is gone, or its time is up without a word from the cluster.
+        case ended(LeaseID, isUnanswered: Bool = false)
     }
 
     /// Times are rounded down to this, so that many leases are looked at together.
@@ -87,16 +87,16 @@ struct LeaseSession {
             ($0.entry.isRefused ? 1 : 0, $0.entry.end, $0.lease.rawValue)
                 < ($1.entry.isRefused ? 1 : 0, $1.entry.end, $1.lease.rawValue)
         }
-        return due.map { $0.entry.end <= now ? end($0.lease) : ask($0.lease, now) }
+        return due.map { $0.entry.end <= now ? end($0.lease, isUnanswered: true) : ask($0.lease, now) }
     }
 
     private static func rounded(_ time: Double) -> Double { (time / step).rounded(.down) * step }
 
     private mutating func plan(_ time: Double) { nextTick = min(nextTick ?? time, time) }
 
-    private mutating func end(_ lease: LeaseID) -> Action {
+    private mutating func end(_ lease: LeaseID, isUnanswered: Bool = false) -> Action {
         entries[lease] = nil
-        return .ended(lease)
+        return .ended(lease, isUnanswered: isUnanswered)
     }
 
     private mutating func ask(_ lease: LeaseID, _ now: Double) -> Action {

@@ -47,7 +47,7 @@ final class Network: Surroundings {
         let found = NIOLoopBound(found, eventLoop: loop)
         let work: @Sendable () -> Void = { [loop] in
             let result = Result<[SocketRoute], any Error> {
-                let handlers = try tls?.dialling(host: endpoint.host)
+                let handlers = try tls?.dialling(host: endpoint.serverName)
                 return try Self.addresses(of: endpoint).map { SocketRoute(address: $0, tls: handlers, loop: loop) }
             }
             loop.execute { found.value(result.map { $0 }.mapError { EtcdError(.unavailable, SocketWire.reason($0)) }) }

@@ -15,8 +15,8 @@ extension Feed: WatchReceiver where Element == WatchBatch {}
 
 /// Carries out what ``WatchSession`` decides: all watches of a client share one stream. Belongs to the engine's owner.
 final class WatchHub: LastingStreamUser {
-    /// A member creates a watch from what it has in memory, or after an election.
-    private static let creationPatience = TimeAmount.seconds(2)
+    /// A member creates a watch from what it has in memory.
+    private static let creationPatience = TimeAmount.seconds(1)
     /// How long the question after the cluster's revision may take before the watches move.
     private static let verificationPatience = Duration.seconds(5)
 

@@ -131,6 +131,8 @@ struct Connection: Sendable {
 
     /// Returns when a member has answered anything, and the user is logged in. It goes before calls without a timeout.
     func reach(within limit: Duration) async throws {
+        // etcd's `etcdctl` logs in while it dials.
+        let limit = configuration.credentials == nil ? limit : max(limit, invocation[GlobalFlags.dialTimeout])
         do {
             _ = try await etcd.call(.memberList, timeout: .some(limit))
         } catch let error as EtcdClient.EtcdError {

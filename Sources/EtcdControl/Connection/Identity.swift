@@ -65,18 +65,15 @@ extension Etcd.TLS {
         guard (certificate == nil) == (key == nil) else {
             throw CommandFailure(.badArguments, "KeyFile and CertFile must both be present")
         }
-        try Self.check(Self(trusting: trusted), "the CA certificate", [trusted])
-        // With the same CAs, so that the system's are not read for nothing.
-        try Self.check(self, "the certificate and its key", [certificate, key])
-    }
-
-    private static func check(_ tls: Self, _ name: String, _ files: [Material?]) throws(CommandFailure) {
-        let paths = files.compactMap { file -> String? in if case .file(let path)? = file { path } else { nil } }
+        let paths = [trusted, certificate, key].compactMap { file -> String? in
+            if case .file(let path)? = file { path } else { nil }
+        }
         guard !paths.isEmpty else { return }
         do {
-            _ = try tls.dialling(host: nil)
+            // With this very value, which keeps what it has read: a pipe can be read only once.
+            _ = try dialling(host: nil)
         } catch {
-            throw CommandFailure(.badArguments, "cannot use \(name) in \(paths.joined(separator: " and ")): \(error)")
+            throw CommandFailure(.badArguments, "cannot use the TLS files \(paths.joined(separator: ", ")): \(error)")
         }
     }
 }

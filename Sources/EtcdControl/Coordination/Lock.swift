@@ -25,7 +25,9 @@ enum Lock {
         var failure: (any Error)?
         do {
             try await holder.untilInterrupted { interruption in
-                try await holder.etcd.withLock(name, session: duration) { lock in
+                try await holder.inSession(duration) { session in
+                    let lock = try await session.lock(name)
+                    holder.hasHeld.store(true, ordering: .releasing)
                     guard !program.isEmpty else { return try await holder.stay(lock.key) }
                     // The lock is kept until the program has ended, which gets Ctrl-C by itself.
                     try interruption.ignore()
@@ -70,8 +72,10 @@ enum Elect {
         let holder = Holder(connection, session: Etcd.Session.defaultDuration)
         do {
             try await holder.untilInterrupted { _ in
-                try await holder.etcd.withLeadership(arguments[0], value: RawText.bytes(arguments[1])) {
-                    try await holder.stay($0.key)
+                try await holder.inSession(Etcd.Session.defaultDuration) { session in
+                    let leadership = try await session.campaign(arguments[0], value: RawText.bytes(arguments[1]))
+                    holder.hasHeld.store(true, ordering: .releasing)
+                    try await holder.stay(leadership.key)
                 }
             }
         } catch is Etcd.LeaseLostError {
@@ -101,7 +105,9 @@ enum Elect {
 
 /// This process as one that waits for a lock or a leadership, and then has it.
 private final class Holder: Sendable {
-    let etcd: Etcd
+    private let etcd: Etcd
+    /// Whether the wait is over.
+    let hasHeld = Atomic(false)
     /// How the program under the lock has ended.
     let status = Mutex<Program.Status?>(nil)
     private let connection: Connection
@@ -111,6 +117,22 @@ private final class Holder: Sendable {
         self.connection = connection
         // No call is of use once the session is over; without a timeout, cleaning up would wait for ever for a lost cluster.
         etcd = connection.etcd.timingOut(after: max(session, connection.answerTimeout))
+    }
+
+    /// Does `body` in a session. Who only waits has nothing to lose, and begins again after an outage of any length.
+    func inSession(_ duration: Duration, _ body: @Sendable (Etcd.Session) async throws -> Void) async throws {
+        while true {
+            do {
+                return try await etcd.withSession(duration) { try await body($0) }
+            } catch {
+                let code = (error as? EtcdClient.EtcdError)?.code
+                var isOutage = code == .unavailable || code == .deadlineExceeded
+                // A lease that the cluster has ended is lost for good, as with etcd's `etcdctl`.
+                if let lost = error as? Etcd.LeaseLostError { isOutage = lost.wasUnreachable }
+                guard isOutage, !hasHeld.load(ordering: .acquiring) else { throw error }
+            }
+            try await Task.sleep(for: .milliseconds(100))
+        }
     }
 
     /// Does `body`. An interruption is the usual end of ``stay(_:)``, and a failure at any time before.

@@ -46,6 +46,9 @@ enum Put {
             guard arguments.count == 1 else {
                 throw CommandFailure(.badArguments, "put command needs only 1 argument when 'ignore-value' is set")
             }
+        } else if arguments.count > 2, !readsInput {
+            throw CommandFailure(
+                .invalidInput, "put has more than a key and a value", hint: "Put a value with spaces in quotes.")
         } else if arguments.count > 1 {
             request.value = RawText.bytes(arguments[1])
         } else {

@@ -73,7 +73,9 @@ enum Transaction {
     }
 
     static func operation(_ line: String) async throws -> RequestOp {
-        let words = try Words.split(line)
+        // etcd's drops a semicolon behind the last quote, and published scripts have one.
+        let isPunctuated = line.utf8.reversed().starts(with: ";\"".utf8)
+        let words = try Words.split(isPunctuated ? String(line.unicodeScalars.dropLast()) : line)
         guard words.count >= 2 else {
             throw CommandFailure(.invalidInput, "invalid txn compare request: \(line)")
         }

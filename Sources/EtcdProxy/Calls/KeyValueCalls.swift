@@ -65,7 +65,8 @@ final class KeyValueCalls: @unchecked Sendable {
         if isCached, let reply = reads.answer(to: message) { return call.respond(reply) }
         answering(call) {
             let request = try message.withUnsafeBytes { bytes throws(WireError) in try RangeRequest(decoding: bytes) }
-            if caller.token == nil, let leased, leased.answer(call, request) { return }
+            // Until the proxy knows that users are off, writes with a token go past the possessions.
+            if caller.token == nil, !needsLogin, let leased, leased.answer(call, request) { return }
             let asked =
                 keyspace.map { keyspace in Self.encoded { keyspace.full(request).encode(into: &$0) } } ?? message
             guard request.serializable, request.revision <= 0, isCached || floor != nil else {
