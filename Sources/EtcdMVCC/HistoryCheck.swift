@@ -53,7 +53,9 @@ struct HistoryCheck {
             key.sub == 0
             ? key.main == max(previous.main, compacted) + 1 : previous == Revision(main: key.main, sub: key.sub - 1)
         // A store that is compacted has gaps of `migrate` only at its beginning, so little else is excused there.
-        guard follows || key.main <= compacted || (Self.isMigrated(key, fields) && (compacted == 1 || key.main <= migrated))
+        guard
+            follows || key.main <= compacted
+                || (Self.isMigrated(key, fields) && (compacted == 1 || key.main <= migrated))
         else { throw .corrupt(revision: revision, what: "the change before it is missing\(Self.advice)") }
         return fields
     }
@@ -75,7 +77,9 @@ struct HistoryCheck {
         var last: Int64 = 0
         // What cannot be read is not excused.
         try? view.forEach(fromMain: 0) { key, value in
-            guard key.main > 2, let fields = try? StoredKeyValue.fields(value), isMigrated(key, fields) else { return false }
+            guard key.main > 2, let fields = try? StoredKeyValue.fields(value), isMigrated(key, fields) else {
+                return false
+            }
             last = key.main
             return true
         }

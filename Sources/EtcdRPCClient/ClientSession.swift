@@ -109,7 +109,7 @@ package final class ClientSession {
     private func begin(_ call: RemoteCall, _ path: String, _ extra: [(String, String)]) {
         var head: ByteBuffer
         do {
-            head = try heads.encode(path: path, extra: extra)
+            head = try heads.encode(path: path, extra: extra, withMetadata: call.carriesMetadata)
         } catch {
             return finish(call, .failed(error), .status)
         }

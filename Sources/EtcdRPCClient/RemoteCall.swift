@@ -34,6 +34,10 @@ package final class RemoteCall {
     package let observer: any CallObserver
     /// Known when the observer hears of the end.
     package internal(set) var ending = Ending.status
+    /// Whether the connection's metadata go with it. It is the same for all calls of a method.
+    package let carriesMetadata: Bool
+    /// How many bytes of replies have come, also of one that is not whole yet.
+    package internal(set) var receivedBytes = 0
     /// Whether the observer has heard all that it will.
     var isOver = false
     /// Whether it waits until the server takes more calls.
@@ -65,8 +69,9 @@ package final class RemoteCall {
     var outcome: CallOutcome?
 
     /// A call that tells `observer` what comes.
-    package init(observer: any CallObserver) {
+    package init(observer: any CallObserver, carriesMetadata: Bool = true) {
         self.observer = observer
+        self.carriesMetadata = carriesMetadata
     }
 
     /// Whether the call has begun and is not over.

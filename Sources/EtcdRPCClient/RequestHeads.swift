@@ -41,11 +41,12 @@ struct RequestHeads {
     }
 
     /// The head of a request for `path`, with fields for this request alone in `extra`.
-    mutating func encode(path: String, extra: [(String, String)]) throws(EtcdError) -> ByteBuffer {
+    mutating func encode(path: String, extra: [(String, String)], withMetadata: Bool) throws(EtcdError) -> ByteBuffer {
         if extra.isEmpty, let head = known[path] { return head }
+        let metadata = withMetadata ? metadata : []
         try check([(":path", path)] + common + metadata + extra)
         do {
-            return try encodeChecked(path: path, extra: extra)
+            return try encodeChecked(path, metadata, extra)
         } catch {
             throw EtcdError(.internal, "the request's headers cannot be encoded: \(error)")
         }
@@ -63,7 +64,9 @@ struct RequestHeads {
         }
     }
 
-    private mutating func encodeChecked(path: String, extra: [(String, String)]) throws -> ByteBuffer {
+    private mutating func encodeChecked(_ path: String, _ metadata: [(String, String)], _ extra: [(String, String)])
+        throws -> ByteBuffer
+    {
         try encoder.beginEncoding(allocator: Self.allocator)
         // Pseudo-header fields come first.
         for (name, value) in common[..<3] { try encoder.append(header: name, value: value) }

@@ -28,6 +28,7 @@ extension ClientSession {
         guard let content = content(head, payload), let call = calls[head.stream] else { return }
         guard call.head != nil else { return fail(call, .protocolError, "data before the headers") }
         call.credit -= payload.count
+        call.receivedBytes += payload.count
         guard call.credit >= 0 else { return fail(call, .flowControlError, "more data than the window allows") }
         note(taken: payload.count - content.count, on: call)
         if call.isPaused {
@@ -161,6 +162,8 @@ extension ClientSession {
             }
         let error = EtcdError(code, "stream terminated by RST_STREAM with error code: \(ErrorCode.name(number))")
         close(call)
-        finish(call, code == .unavailable && call.head == nil ? .unprocessed(error) : .failed(error), .broken)
+        // Against 8.7, haproxy also refuses a request that it has passed on, when its backend dies.
+        let isUnprocessed = code == .unavailable && call.head == nil && !call.hasEnded
+        finish(call, isUnprocessed ? .unprocessed(error) : .failed(error), .broken)
     }
 }

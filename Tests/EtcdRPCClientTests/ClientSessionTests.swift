@@ -58,7 +58,8 @@ import Testing
     @Test func refusalsSayWhetherTheServerBegan() throws {
         var server = Frames()
         server.add(.settings)
-        let calls = (0..<5).map { _ in call().1 }
+        // The second request is longer than its window, so it cannot have been carried out.
+        let calls = (0..<5).map { call($0 == 1 ? Array(repeating: 1, count: 100_000) : [1]).1 }
         try server.addReply([], stream: 1, status: "8")
         server.add(.resetStream, stream: 3, [0, 0, 0, 7])
         server.add(.resetStream, stream: 5, [0, 0, 0, 8])

@@ -127,7 +127,10 @@ import Testing
         ("8.1 DATA before HEADERS", [reply], "RST_STREAM PROTOCOL_ERROR failed: internal"),
         ("8.1 trailers that do not end the stream", [head, head], "RST_STREAM PROTOCOL_ERROR failed: internal"),
         ("8.3.2 no status", [frame(.headers, 4, 1, Array(grpc[1...]))], "RST_STREAM PROTOCOL_ERROR failed: internal"),
-        ("8.7 REFUSED_STREAM", [frame(.resetStream, 0, 1, [0, 0, 0, 7])], "unprocessed"),
+        (
+            "8.7 REFUSED_STREAM after the whole request, which haproxy may have passed on",
+            [frame(.resetStream, 0, 1, [0, 0, 0, 7])], "failed: unavailable"
+        ),
         (
             "8.7 REFUSED_STREAM after an answer", [head, frame(.resetStream, 0, 1, [0, 0, 0, 7])], "failed: unavailable"
         ),
@@ -164,7 +167,7 @@ import Testing
 
     private func session(_ observers: [Observer]) -> (ClientSession, [RemoteCall]) {
         let session = ClientSession(scheme: "http", authority: "one:2379", userAgent: "test")
-        let calls = observers.map(RemoteCall.init)
+        let calls = observers.map { RemoteCall(observer: $0) }
         for call in calls {
             session.open(call, path: "/etcdserverpb.KV/Put")
             session.send([1, 2], on: call, isLast: true)

@@ -13,7 +13,7 @@ final class Call: CallObserver, @unchecked Sendable {
 
     /// When it fails. A call that is answered by a stream only has to be sent by then.
     let deadline: NIODeadline
-    /// Whether it waits until the client is logged in.
+    /// Whether it carries the token, and so waits for one. A login does not: etcd 3.4 would refuse it for an expired one.
     var needsToken = true
     /// Gets each reply of a call that is answered by a stream. From the first one on, the call is not made again.
     var streaming: (([UInt8]) -> Void)?
@@ -74,7 +74,7 @@ final class Call: CallObserver, @unchecked Sendable {
             return
         }
         waitingSince = nil
-        let remote = RemoteCall(observer: self)
+        let remote = RemoteCall(observer: self, carriesMetadata: needsToken)
         attempt = (remote, way, now)
         way.connection.open(remote, path: path, extra: fields)
         way.connection.send(request, on: remote, isLast: true)
@@ -162,7 +162,11 @@ final class Call: CallObserver, @unchecked Sendable {
 
     /// The time is up.
     func expire() {
-        guard attempt == nil else { return fail(.deadlineExceeded) }
+        if let token = attempt?.way.token {
+            fail(.deadlineExceeded)
+            if needsToken { engine.login.suspect(token) }
+            return
+        }
         fail(.unreached(engine.obstacles ?? failure?.message ?? "no endpoint answered"))
     }
 

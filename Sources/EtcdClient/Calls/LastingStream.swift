@@ -11,7 +11,7 @@ protocol LastingStreamUser: AnyObject {
     var patience: TimeAmount? { get }
     /// A new stream is there, on which nothing has been asked yet.
     func opened()
-    /// The server sent `message`. It calls ``LastingStream/answered()`` if that was awaited.
+    /// The server sent `message`.
     func received(_ message: [UInt8])
     /// The stream is gone; another one will come.
     func lost()
@@ -21,16 +21,25 @@ protocol LastingStreamUser: AnyObject {
     func refused(_ error: any Error)
 }
 
+/// A user for which the answer of a stream that was too slow still counts.
+protocol LateAnswerUser: LastingStreamUser {
+    /// Another stream will take the place of the present one, which goes by this name from now on. It comes in place of `lost()`.
+    func superseded(_ stream: ObjectIdentifier)
+    func received(_ message: [UInt8], late stream: ObjectIdentifier)
+    /// Nothing more comes on `stream`.
+    func forget(_ stream: ObjectIdentifier)
+}
+
 /// A stream of requests and replies that is opened anew, on the next member, whenever it is lost or its member does not answer.
-final class LastingStream: CallObserver {
+final class LastingStream {
     /// The longest pause before the next stream, as in etcd's client: a lease does not wait.
     private static let longestPause = TimeAmount.milliseconds(500)
     /// So many streams in a row may fail at once, for a reason that does not speak of an outage, before the user is told.
     private static let setbacksAllowed = 10
     /// How much more patience a stream gets at most after those before it have had no answer. The cluster may only be slow.
     private static let mostLeniency = 16.0
-    /// How many times its patience a stream has that brings other things, behind which the answer may be.
-    private static let busyLeniency = 3.0
+    /// So many streams stay open for a late answer. Their patience adds up to more than most leases last.
+    private static let mostFormer = 5
 
     private let method: EtcdMethod
     /// What the stream's head has besides the connection's fields.
@@ -38,6 +47,7 @@ final class LastingStream: CallObserver {
     private unowned let engine: Engine
     private weak var user: (any LastingStreamUser)?
     private var stream: (call: RemoteCall, way: Way, began: NIODeadline)?
+    private var former: [(call: RemoteCall, way: Way)] = []
     /// The link of the last stream.
     private weak var lastLink: Link?
     private var backoff = Backoff(longest: longestPause)
@@ -47,8 +57,6 @@ final class LastingStream: CallObserver {
     private var setbacks = 0
     /// Since when an answer is awaited and none has come.
     private var quietSince: NIODeadline?
-    /// Whether other messages have come since.
-    private var isBusy = false
     private var watchdog: ScheduledWork?
     private var leniency = 1.0
     private var isClosed = false
@@ -69,7 +77,9 @@ final class LastingStream: CallObserver {
         isWaiting = user.needsStream
         guard isWaiting, let way = engine.nextWay(avoiding: lastLink) else { return }
         isWaiting = false
-        let call = RemoteCall(observer: self)
+        let observer = Observer(owner: self)
+        let call = RemoteCall(observer: observer)
+        observer.call = call
         stream = (call, way, engine.surroundings.now)
         lastLink = way.link
         way.connection.open(call, path: method.path, extra: fields)
@@ -78,7 +88,7 @@ final class LastingStream: CallObserver {
 
     /// The links have changed. With `canMove`, one of them is good.
     func goOn(canMove: Bool) {
-        if canMove, stream?.way.isForsaken == true { drop() } else if !isWaiting { return }
+        if canMove, stream?.way.isForsaken == true { supersede() } else if !isWaiting { return }
         open()
     }
 
@@ -102,28 +112,54 @@ final class LastingStream: CallObserver {
             return
         }
         let now = engine.surroundings.now
-        if quietSince == nil { isBusy = false }
         let since = quietSince ?? now
         quietSince = since
         guard watchdog == nil else { return }
         // What a link has learned of its distance counts for streams, too.
-        let wasBusy = isBusy
-        let factor = isBusy ? leniency * Self.busyLeniency : leniency
-        let end = since + max(patience, stream.way.link.patience - Link.leastPatience).scaled(by: factor)
+        let end = since + max(patience, stream.way.link.patience - Link.leastPatience).scaled(by: leniency)
+        let bytes = stream.call.receivedBytes
         watchdog = engine.after(max(end - now, .zero)) { [self] in
             watchdog = nil
-            guard quietSince == since, isBusy == wasBusy, user?.patience != nil else { return awaitAnswer() }
-            leniency = min(leniency * 1.5, Self.mostLeniency)
+            // The answer may be behind a long message that is still coming.
+            if quietSince == since, stream.call.receivedBytes > bytes { quietSince = nil }
+            guard quietSince == since, user?.patience != nil else { return awaitAnswer() }
             stream.way.link.isSlow(on: stream.way.connection)
-            drop()
+            engine.login.suspect(stream.way.token)
+            quietSince = nil
+            guard engine.hasUsableLink else { return awaitAnswer() }
+            leniency = min(leniency * 1.5, Self.mostLeniency)
+            supersede()
             open()
         }
+    }
+
+    /// Makes room for another stream. This one stays open beside it, if late answers are of use.
+    private func supersede() {
+        guard let user = user as? any LateAnswerUser, let (call, way, _) = stream.take() else { return drop() }
+        watchdog.take()?.cancel()
+        quietSince = nil
+        former.append((call, way))
+        user.superseded(ObjectIdentifier(call))
+        if former.count > Self.mostFormer { closeFormer(former[0].call) }
+    }
+
+    private func closeFormer(_ call: RemoteCall) {
+        guard let place = former.firstIndex(where: { $0.call === call }) else { return }
+        let way = former.remove(at: place).way
+        way.connection.cancel(call)
+        way.connection.flush()
+        (user as? any LateAnswerUser)?.forget(ObjectIdentifier(call))
     }
 
     // MARK: Its end
 
     /// Ends the stream, on the server, too.
     func drop() {
+        for one in former { closeFormer(one.call) }
+        dropPresent()
+    }
+
+    private func dropPresent() {
         guard let (call, way, _) = forget() else { return }
         way.connection.cancel(call)
         way.connection.flush()
@@ -132,7 +168,7 @@ final class LastingStream: CallObserver {
     /// Ends the stream and opens another, perhaps with a new token.
     func replace(renewingToken: Bool = false) {
         guard let began = stream?.began else { return }
-        drop()
+        dropPresent()
         // Also one that is newer than the stream: it may be about to expire.
         if renewingToken { engine.login.expire(engine.login.generation) }
         reopen(afterOneFrom: began)
@@ -163,21 +199,23 @@ final class LastingStream: CallObserver {
         }
     }
 
-    func received(_ message: [UInt8]) {
-        guard let stream else { return }
+    private func received(_ message: [UInt8], on call: RemoteCall) {
+        guard let stream, stream.call === call else {
+            return (user as? any LateAnswerUser)?.received(message, late: ObjectIdentifier(call)) ?? ()
+        }
         stream.way.link.served(on: stream.way.connection)
-        isBusy = true
+        if let since = quietSince.take(), let patience = user?.patience {
+            // Where moving throws the answer away, the next one gets twice the time that this one has taken.
+            let taken = Double((engine.surroundings.now - since).nanoseconds) / Double(patience.nanoseconds)
+            leniency = user is any LateAnswerUser ? 1 : min(max(2 * taken, 1), Self.mostLeniency)
+        }
         user?.received(message)
+        if !former.isEmpty, user?.patience == nil { for one in former { closeFormer(one.call) } }
     }
 
-    /// A request has its answer.
-    func answered() {
-        quietSince = nil
-        leniency = 1
-    }
-
-    func finished(_ outcome: CallOutcome) {
-        guard let (call, way, began) = forget() else { return }
+    private func finished(_ outcome: CallOutcome, on call: RemoteCall) {
+        guard stream?.call === call else { return closeFormer(call) }
+        guard let (_, way, began) = forget() else { return }
         if engine.surroundings.now - began >= Backoff.lasting { setbacks = 0 }
         switch outcome {
         case .succeeded: break
@@ -230,5 +268,16 @@ final class LastingStream: CallObserver {
         drop()
         pause.take()?.cancel()
         engine.remove(self)
+    }
+
+    /// Tells which stream something has come on.
+    private final class Observer: CallObserver {
+        private let owner: LastingStream
+        weak var call: RemoteCall?
+
+        init(owner: LastingStream) { self.owner = owner }
+
+        func received(_ message: [UInt8]) { if let call { owner.received(message, on: call) } }
+        func finished(_ outcome: CallOutcome) { if let call { owner.finished(outcome, on: call) } }
     }
 }

@@ -91,6 +91,7 @@ final class Engine: @unchecked Sendable {
     /// How many endpoints calls go to in turn.
     var endpointCount: Int { balancer.links.isEmpty ? configuration.endpoints.count : balancer.links.count }
 
+    var hasUsableLink: Bool { balancer.links.contains(where: \.isUsable) }
     var hasBriskLink: Bool { balancer.links.contains(where: \.isBrisk) }
 
     /// From now on, calls go to `endpoints`. Links to those that stay are kept.
@@ -159,7 +160,7 @@ final class Engine: @unchecked Sendable {
 
     private func publishState() {
         let links = balancer.links
-        if links.contains(where: \.isUsable) { return states.set(.ready) }
+        if hasUsableLink { return states.set(.ready) }
         states.set(links.allSatisfy { $0.failure != nil } ? .transientFailure(reason: obstacles ?? "") : .connecting)
     }
 

@@ -3,7 +3,7 @@ internal import EtcdWireFormat
 internal import NIOCore
 
 /// The token that a client's calls carry, and how the next one is had.
-final class Login: @unchecked Sendable {
+final class Login {
     private enum State: Equatable {
         case missing
         case underWay
@@ -19,6 +19,7 @@ final class Login: @unchecked Sendable {
     private unowned let engine: Engine
     private var state: State
     private var backoff = Backoff(longest: longestPause)
+    private var lastFetch = NIODeadline.distantPast
     /// Counts the tokens, so that a late refusal of an old one costs no login.
     private(set) var generation = 0
     /// Why the last attempt failed, if another one may succeed.
@@ -30,7 +31,7 @@ final class Login: @unchecked Sendable {
         state = settings.token.map { .known($0) } ?? (settings.canRenewToken ? .missing : .known(""))
     }
 
-    /// What goes with every call. A login carries no token: etcd 3.4 would refuse it for an expired one.
+    /// What goes with every call.
     var metadata: [(String, String)] {
         if case .known(let token) = state, !token.isEmpty { [("token", token)] } else { [] }
     }
@@ -38,7 +39,9 @@ final class Login: @unchecked Sendable {
     /// Whether calls can begin. If not, it begins to log in.
     func isDone() -> Bool {
         if case .known = state { return true }
-        if state == .missing { begin() }
+        guard state == .missing else { return false }
+        state = .underWay
+        fetch(ended)
         return false
     }
 
@@ -46,18 +49,30 @@ final class Login: @unchecked Sendable {
     func expire(_ generation: Int) {
         guard generation == self.generation, case .known = state, engine.configuration.canRenewToken else { return }
         state = .missing
-        engine.tokenChanged()
     }
 
-    private func begin() {
-        state = .underWay
+    /// Something with the token of `generation` has had no answer. After a restore, etcd waits for ever with a token that is ahead of
+    /// its log, so another one is fetched while this one stays in use.
+    func suspect(_ generation: Int) {
+        guard generation == self.generation, !metadata.isEmpty, engine.configuration.canRenewToken,
+            engine.surroundings.now - lastFetch >= TimeAmount(Self.patience)
+        else { return }
+        fetch { [self] result in
+            if case .success(let token) = result, generation == self.generation, case .known = state { use(token) }
+        }
+    }
+
+    private func fetch(_ done: @escaping (Result<String, any Error>) -> Void) {
+        lastFetch = engine.surroundings.now
         let settings = engine.configuration
         let limit = max(settings.timeout ?? .zero, Self.patience)
         if let source = settings.tokenSource {
+            // It is called by the engine's owner again.
+            nonisolated(unsafe) let done = done
             engine.spawn { [engine] in
                 let result: Result<String, any Error>
                 do { result = .success(try await engine.within(limit, source)) } catch { result = .failure(error) }
-                engine.post(.run { self.ended(result) })
+                engine.post(.run { done(result) })
             }
         } else if let credentials = settings.credentials {
             var request = WireWriter()
@@ -66,7 +81,7 @@ final class Login: @unchecked Sendable {
             let plan = RetryPlan(isRepeatable: true, canRenewToken: false)
             let call = Call(.authenticate, request.bytes, plan: plan, deadline: engine.deadline(limit), engine: engine)
             call.needsToken = false
-            call.start { [self] result in ended(result.flatMap { reply in Result { try Self.token(in: reply) } }) }
+            call.start { result in done(result.flatMap { reply in Result { try Self.token(in: reply) } }) }
         }
     }
 
@@ -76,7 +91,7 @@ final class Login: @unchecked Sendable {
         case .success(let token): use(token)
         // The user is only needed once users are turned on.
         case .failure(EtcdError.authenticationNotEnabled): use("")
-        case .failure(let error as EtcdError) where error.code == .unavailable || error.code == .deadlineExceeded:
+        case .failure(let error as EtcdError) where Etcd.isWorthRetrying(error):
             // Whoever waits has a timeout of their own.
             failure = error
             engine.after(backoff.next(engine.surroundings)) { [self] in

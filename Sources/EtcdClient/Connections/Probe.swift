@@ -20,7 +20,7 @@ final class Probe: CallObserver {
     }
 
     func send() {
-        let remote = RemoteCall(observer: self)
+        let remote = RemoteCall(observer: self, carriesMetadata: false)
         self.remote = remote
         connection.open(remote, path: Self.path, extra: leaderRequirement)
         connection.send([], on: remote, isLast: true)

@@ -55,7 +55,6 @@ package final class ForwardedExchange: LastingStreamUser {
 
     func received(_ message: [UInt8]) {
         unanswered -= 1
-        stream.answered()
         user.received(message)
         if unanswered > 0 { stream.flush() }
     }

@@ -119,7 +119,9 @@ extension Etcd {
     @discardableResult
     public func commit(_ transaction: Transaction) async throws -> TransactionResult {
         guard transaction.isReadOnly else { return try await commit(transaction, isRepeatable: false) }
-        if transaction.operations.isEmpty, transaction.alternatives.isEmpty, let keys = transaction.conditions.first?.keys {
+        if transaction.operations.isEmpty, transaction.alternatives.isEmpty,
+            let keys = transaction.conditions.first?.keys
+        {
             // etcd takes a transaction without operations for serializable, and a member that lags may say that a lost lock is held.
             var read = Read(.key(keys.start))
             read.content = .count

@@ -3,7 +3,7 @@ internal import Logging
 internal import NIOCore
 
 /// Carries out what ``LeaseSession`` decides: all leases of a client are renewed on one stream. Belongs to the engine's owner.
-final class LeaseHub: LastingStreamUser {
+final class LeaseHub: LateAnswerUser {
     /// How long a lease of unknown length is believed in before its first renewal, as in etcd's client.
     private static let firstRenewalSeconds = 5
     /// Timers are set no further ahead, however long a lease is.
@@ -91,6 +91,13 @@ final class LeaseHub: LastingStreamUser {
     var patience: TimeAmount? { session.patience.map { .microseconds(Int64($0 * 1e6)) } }
     func opened() { perform(session.opened(now)) }
     func lost() { session.lost() }
+    func superseded(_ stream: ObjectIdentifier) { session.superseded(as: stream) }
+    func forget(_ stream: ObjectIdentifier) { session.forget(stream) }
+
+    func received(_ message: [UInt8], late stream: ObjectIdentifier) {
+        perform((try? session.received(message, late: stream, now: now)) ?? [])
+    }
+
     func failed(_ error: EtcdMessages.EtcdError) { if error.is(.permissionDenied) { session.refused() } }
 
     /// A lease lasts for its time, whatever the servers say until then.
@@ -99,7 +106,6 @@ final class LeaseHub: LastingStreamUser {
     }
 
     func received(_ message: [UInt8]) {
-        stream.answered()
         do {
             perform(try session.received(message, now: now))
         } catch {

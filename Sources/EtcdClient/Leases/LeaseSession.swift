@@ -27,11 +27,15 @@ struct LeaseSession {
         var renewal: Double
         /// Whether a member has ended the stream at its renewal. It then goes last, so that it cannot starve the others.
         var isRefused = false
+        /// Whether `end` is a member's word, and not an assumption.
+        var isRenewed = false
     }
 
     private var entries: [LeaseID: Entry] = [:]
     /// The renewals on the stream that have no answer, one of each lease at most: when, and as the how-manieth, they were sent.
     private var asked: [LeaseID: (time: Double, order: Int)] = [:]
+    /// The same for streams that were too slow, and may still answer.
+    private var askedBefore: [ObjectIdentifier: [LeaseID: (time: Double, order: Int)]] = [:]
     private var sent = 0
     /// The first lease that the last stream left unanswered.
     private var stuck: LeaseID?
@@ -71,6 +75,14 @@ struct LeaseSession {
         asked = [:]
     }
 
+    /// Another stream will take the place of the present one, whose answers still count.
+    mutating func superseded(as stream: ObjectIdentifier) {
+        askedBefore[stream] = asked
+        lost()
+    }
+
+    mutating func forget(_ stream: ObjectIdentifier) { askedBefore[stream] = nil }
+
     /// The last stream was ended by a refusal. Members renew in order, so it was meant for the first lease without an answer.
     mutating func refused() { if let stuck { entries[stuck]?.isRefused = true } }
 
@@ -107,18 +119,23 @@ struct LeaseSession {
         return .send(request.bytes)
     }
 
-    /// The server sent `message`.
-    mutating func received(_ message: [UInt8], now: Double) throws -> [Action] {
+    /// The server sent `message`, on the present stream or a `former` one.
+    mutating func received(_ message: [UInt8], late former: ObjectIdentifier? = nil, now: Double) throws -> [Action] {
         let renewed = try message.read(Lease.init(decoding:))
         let (lease, seconds) = (renewed.id, Int(renewed.duration.components.seconds))
-        guard let time = asked.removeValue(forKey: lease)?.time, entries[lease] != nil else { return [] }
+        let question =
+            if let former { askedBefore[former]?.removeValue(forKey: lease) } else { asked.removeValue(forKey: lease) }
+        guard let time = question?.time, let old = entries[lease] else { return [] }
         guard seconds > 0 else { return [end(lease)] }
         let life = Double(seconds)
         shortest = min(shortest, life)
         // A third of the time leaves two more attempts.
         let entry = Entry(end: Self.rounded(time + life), renewal: Self.rounded(max(now + Self.step, time + life / 3)))
-        entries[lease] = entry
-        plan(min(entry.renewal, entry.end))
+        // An answer may be overtaken by that to a later renewal.
+        let newest = old.isRenewed && old.end > entry.end ? old : entry
+        entries[lease] = newest
+        entries[lease]?.isRenewed = true
+        plan(min(newest.renewal, newest.end))
         return [.renewed(lease, seconds: seconds)]
     }
 }

@@ -166,10 +166,7 @@ final class WatchHub: LastingStreamUser {
 
     func received(_ message: [UInt8]) {
         do {
-            let before = session.answers
-            let actions = try session.received(message)
-            if session.answers != before { stream.answered() }
-            perform(actions)
+            perform(try session.received(message))
         } catch {
             perform(session.refuse(EtcdError(.internal, "a watch's response makes no sense: \(error)")))
             stream.replace()

@@ -100,8 +100,6 @@ struct WatchSession {
     private var isReopening = false
     /// How many tokens have been refused since one was taken.
     private var refusedTokens = 0
-    /// How many creations have been answered.
-    private(set) var answers = 0
     private var progress = (isWanted: false, isAsked: false)
 
     init(canRenewToken: Bool) { self.canRenewToken = canRenewToken }
@@ -248,7 +246,6 @@ struct WatchSession {
             number = oldest
         }
         guard let id = stream?.asked[number] else { return [] }
-        answers += 1
         let isWanted = entries[id]?.place == .asked(number)
         if response.isCanceled {
             if let actions = retry(response, id) { return actions }

@@ -24,7 +24,7 @@ final class InProcessConnection: CallConnection, @unchecked Sendable {
     func open(_ remote: RemoteCall, path: String, extra: [(String, String)]) {
         isAsking = true
         var fields = Metadata()
-        for (name, value) in metadata + extra { fields.add(name, value) }
+        for (name, value) in (remote.carriesMetadata ? metadata : []) + extra { fields.add(name, value) }
         let call = Call(remote, self)
         guard isUsable,
             let local = server.makeCall(

@@ -95,10 +95,12 @@ final class ClientProgram: @unchecked Sendable {
     // MARK: Calls
 
     private func write() async throws {
-        let (value, began, place) = ("\(number) \(now)", now, ledger.writes.count)
+        // Now and then one that takes seconds on a narrow way.
+        let value = "\(number) \(now)" + String(repeating: " ", count: random.one(in: 150) ? 12_000 : 0)
+        let (began, place) = (now, ledger.writes.count)
         let client = random.one(in: 3) ? etcd.requiringLeader() : etcd
         ledger.writes.append((value, 0...1))
-        recorder.note(.invoked, -number, 0, 0, 0, "write \(value)")
+        recorder.note(.invoked, -number, 0, 0, 0, "write \(value.prefix(12))")
         do {
             if random.one(in: 3) {
                 try await client.transaction(
@@ -157,7 +159,12 @@ final class ClientProgram: @unchecked Sendable {
             if let end = cluster.leaseEnds[session.lease.rawValue], !ledger.isRestored {
                 recorder.check(now - end < 1_000, "c\(number) has believed in lease \(session.lease) after its end")
             }
-            failed("lease", since: max(began, now - seconds * 1_000_000), error)
+            let since = max(began, now - seconds * 1_000_000)
+            failed("lease", since: since, error)
+            // A token of two seconds does not outlast two slow round trips.
+            recorder.check(
+                cluster.tokenLife == 2_000_000 || !cluster.isSteady(since: since, members: 3, despiteLatency: true),
+                "c\(number) has lost a lease to a network that is only slow")
         }
         try await session.close()
     }

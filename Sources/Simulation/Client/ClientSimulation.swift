@@ -1,7 +1,7 @@
 /// Programs that use the client library against a cluster in trouble; see `docs/simulation.md`. All follows from the seed.
 package final class ClientSimulation {
     private enum Fault: CaseIterable {
-        case member, cut, cutOfNewConnection, forgottenConnection, goAway, election, permissions, compaction
+        case member, cut, cutOfNewConnection, forgottenConnection, goAway, election, permissions, compaction, latency
     }
 
     /// In microseconds: how long there is trouble, and then none.
@@ -29,7 +29,9 @@ package final class ClientSimulation {
         var random = simulator.makeRandom()
         let isMild = random.one(in: 2)
         victim = isMild ? random.pick(cluster.members) : nil
-        kinds = [.member] + Fault.allCases.filter { random.below(3) > 0 && !(isMild && $0 == .election) }
+        kinds =
+            [random.one(in: 8) ? .latency : .member]
+            + Fault.allCases.filter { random.below(3) > 0 && !(isMild && $0 == .election) }
         self.random = random
     }
 
@@ -40,6 +42,7 @@ package final class ClientSimulation {
                 .joined(separator: ", "))
         for number in 1...3 {
             let surroundings = SimulatedSurroundings(number, cluster)
+            surroundings.isNarrow = number == 3 && random.one(in: 3)
             surroundings.dialled = { [unowned self] connection, member in
                 guard cutsNext.remove(member.number) != nil else { return }
                 member.disturb()
@@ -101,6 +104,10 @@ package final class ClientSimulation {
             member.disturb(for: 15_000_000)
             for connection in connections { connection.isForgotten = true }
         case .goAway: for connection in connections { connection.goAway() }
+        case .latency:
+            guard cluster.latency == 0, random.one(in: 3) else { return }
+            cluster.setLatency(random.within(100_000...700_000))
+            simulator.after(random.within(2_000_000...12_000_000)) { [cluster] in cluster.setLatency(0) }
         case .election: cluster.elect()
         case .permissions: cluster.changePermissions()
         case .compaction: cluster.store.compacted = random.within(cluster.store.compacted...cluster.store.revision)

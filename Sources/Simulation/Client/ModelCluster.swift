@@ -33,6 +33,11 @@ final class ModelCluster {
     private(set) var calmSince = Int64.min / 2
     /// Until then nothing is written.
     private(set) var readOnlyUntil: Int64 = 0
+    /// What every byte takes longer than usual, and since when that has been nothing.
+    private(set) var latency: Int64 = 0
+    private var fastSince = Int64.min / 2
+    /// The tokens before this one are ahead of the log, since a restore.
+    private var firstKnownToken = 0
     var lastLease: Int64 = 0
 
     var now: Int64 { simulator.now }
@@ -89,8 +94,11 @@ final class ModelCluster {
         readOnlyUntil = now + 15_000_000
         calmSince = readOnlyUntil
         committedAt = [:]
+        if !tokensAge { firstKnownToken = tokens.count }
         for member in members { member.applied = store.revision }
     }
+
+    func setLatency(_ new: Int64) { (latency, fastSince) = (new, new > 0 ? .max : now) }
 
     // MARK: The leader
 
@@ -110,10 +118,11 @@ final class ModelCluster {
     }
 
     /// Whether a quorum has had a leader since `time`, and the clients have had time before that to connect to it.
-    func isSteady(since time: Int64, members count: Int = 2) -> Bool {
+    func isSteady(since time: Int64, members count: Int = 2, despiteLatency: Bool = false) -> Bool {
         // The longest pause of a link, or its connect timeout, and the pause between probes.
         let settled = time - 7_000_000
-        return hasLeader && calmSince <= settled && members.count { !$0.isLearner && $0.soundSince <= settled } >= count
+        return hasLeader && calmSince <= settled && (despiteLatency || fastSince <= settled)
+            && members.count { !$0.isLearner && $0.soundSince <= settled } >= count
     }
 
     // MARK: Users
@@ -122,6 +131,9 @@ final class ModelCluster {
         tokens.append((now + (tokenLife ?? 0), authRevision))
         return String(tokens.count - 1)
     }
+
+    /// Whether a member waits for ever with `token`, as etcd does.
+    func isAhead(_ token: String?) -> Bool { token.flatMap { Int($0) }.map { $0 < firstKnownToken } ?? false }
 
     func changePermissions() {
         authRevision += 1

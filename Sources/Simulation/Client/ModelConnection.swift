@@ -7,36 +7,51 @@ import NIOHPACK
 /// One direction of a TCP connection. Bytes come late and in any pieces, wait while the way is blocked, and may end anywhere.
 final class SimulatedPipe {
     var isBlocked: () -> Bool = { false }
+    /// How many bytes pass in 50 ms, if the way is narrow.
+    var width = Int.max
     /// Gets the bytes, and nil at the end.
     var deliver: (([UInt8]?) -> Void)?
     private unowned let cluster: ModelCluster
     private var bytes: [UInt8] = []
+    /// How many writes are still far away, and when the last one will be near.
+    private var distant = (count: 0, until: Int64(0))
     private var isEnded = false
+    private var isCut = false
     private var isPlanned = false
 
     init(_ cluster: ModelCluster) { self.cluster = cluster }
 
     func write(_ more: some Sequence<UInt8>) {
         guard !isEnded else { return }
-        bytes += more
-        flow()
+        guard cluster.latency > 0 || distant.count > 0 else {
+            bytes += more
+            return flow()
+        }
+        let more = Array(more)
+        distant = (distant.count + 1, max(distant.until, cluster.now + cluster.latency))
+        cluster.simulator.at(distant.until) { [self] in
+            distant.count -= 1
+            if !isCut { bytes += more }
+            flow()
+        }
     }
 
     /// With `cutting`, only some of what is on its way arrives.
     func end(cutting: Bool) {
         if cutting { bytes.removeLast(cluster.random.pick([0, bytes.count, cluster.random.below(bytes.count + 1)])) }
-        isEnded = true
+        (isEnded, isCut) = (true, isCut || cutting)
         flow()
     }
 
     func flow() {
-        guard !isPlanned, deliver != nil, isEnded || !bytes.isEmpty else { return }
+        guard !isPlanned, deliver != nil, (isEnded && distant.count == 0) || !bytes.isEmpty else { return }
         isPlanned = true
-        cluster.simulator.after(cluster.random.delay(around: 500)) { [self] in
+        cluster.simulator.after(width < .max ? 50_000 : cluster.random.delay(around: 500)) { [self] in
             isPlanned = false
             guard !isBlocked() else { return }
-            guard !bytes.isEmpty else { return deliver.take()?(nil) ?? () }
-            let piece = Array(bytes.prefix(cluster.random.one(in: 5) ? 1 + cluster.random.below(bytes.count) : .max))
+            guard !bytes.isEmpty else { return distant.count == 0 ? deliver.take()?(nil) ?? () : () }
+            let piece = Array(
+                bytes.prefix(cluster.random.one(in: 5) ? 1 + cluster.random.below(bytes.count) : .max).prefix(width))
             bytes.removeFirst(piece.count)
             deliver?(piece)
             flow()
@@ -105,8 +120,13 @@ final class ModelConnection: Wire {
         let isStill = { [weak self] in
             self.map { $0.isForgotten || (member.trouble == .frozen && !$0.hasProxy) } ?? false
         }
-        up.isBlocked = { isStill() || member.trouble == .deaf }
-        down.isBlocked = { isStill() || member.trouble == .mute }
+        // Without acknowledgements, TCP soon stops in the other direction, too.
+        let isStalled = {
+            [.deaf, .mute].contains(member.trouble) && member.cluster.now - member.troubleSince > 700_000
+        }
+        up.isBlocked = { isStill() || isStalled() || member.trouble == .deaf }
+        down.isBlocked = { isStill() || isStalled() || member.trouble == .mute }
+        if surroundings.isNarrow { down.width = 250 }
         connect()
     }
 
@@ -156,7 +176,11 @@ final class ModelConnection: Wire {
 
     func memberDied() {
         guard hasProxy else { return end(cutting: true) }
-        for call in calls { if call.hasHead { reset(call, 2) } else { badGateway(call) } }
+        // haproxy says that it has refused what it had passed on.
+        let isHAProxy = member.number % 2 == 0
+        for call in calls {
+            if call.hasHead || isHAProxy { reset(call, call.hasHead ? 2 : 7) } else { badGateway(call) }
+        }
     }
 
     /// Lets the calls that it has go on, and ignores later ones.
@@ -226,14 +250,14 @@ final class ModelConnection: Wire {
         calls.append(call)
         if let most = member.callsOfProxy, call.stream / 2 + 1 >= most { goAway() }
         guard member.trouble != .killed else { return badGateway(call) }
-        guard !cluster.random.one(in: 300) else { return reset(call, 7) }
+        guard !(call.method == .range || call.isStream) || !cluster.random.one(in: 100) else { return reset(call, 7) }
         pass(call) { [member] in member.begin(call) }
     }
 
     /// Hands something of a call on to the member, which may be frozen behind its proxy.
     private func pass(_ call: ModelCall, _ body: @escaping () throws -> Void) {
         member.when(hasLeader: false) { [cluster] in
-            guard call.connection != nil else { return }
+            guard call.connection != nil, !cluster.isAhead(call.token) else { return }
             do { try body() } catch { cluster.simulator.recorder.violate("a request makes no sense: \(error)") }
         }
     }

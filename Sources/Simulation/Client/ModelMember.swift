@@ -31,6 +31,7 @@ final class ModelMember {
     let wrongAddressRefuses: Bool?
     unowned let cluster: ModelCluster
     private(set) var trouble: Trouble?
+    private(set) var troubleSince: Int64 = 0
     private(set) var soundSince = Int64.min / 2
     private(set) var connections: [ModelConnection] = []
     /// The revision that it has applied.
@@ -56,6 +57,7 @@ final class ModelMember {
 
     func suffer(_ new: Trouble?) {
         trouble = new
+        troubleSince = cluster.now
         soundSince = new == nil ? cluster.now : .max
         if new == .killed {
             // What it had passed on may still be committed.

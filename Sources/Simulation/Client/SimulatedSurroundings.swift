@@ -22,6 +22,8 @@ final class SimulatedSurroundings: Surroundings, TaskExecutor, @unchecked Sendab
     let cluster: ModelCluster
     private var random: SimulationRandom
     private var deeds = (second: Int64(0), counts: Deed.allCases.map { _ in 0 })
+    /// Whether only 5 kB a second reach the client.
+    var isNarrow = false
     /// Called for each connection that is made.
     var dialled: ((ModelConnection, ModelMember) -> Void)?
 
