@@ -53,7 +53,8 @@ final class StoreV2Client: SimulatedClient {
         default: break
         }
         // No two keys expire at the same time, so that their order is known.
-        let timeToLive = random.one(in: 2) ? random.within(1...2) * 1_000_000_000 + Int64(number) : nil
+        let nanoseconds = Int64(count % 1_000) * 100 + Int64(number)
+        let timeToLive = random.one(in: 2) ? random.within(1...2) * 1_000_000_000 + nanoseconds : nil
         propose(request, timeToLive: request.method == .put ? timeToLive : nil)
     }
 

@@ -91,10 +91,11 @@ final class Call: CallObserver, @unchecked Sendable {
     }
 
     func finished(_ outcome: CallOutcome) {
-        guard let (remote, way, _) = attempt.take() else { return }
+        guard let (remote, way, began) = attempt.take() else { return }
         switch outcome {
         case .succeeded:
             way.link.served(on: way.connection)
+            way.link.succeeded(since: began)
             if let reply = streaming == nil ? reply : [] { return end(.success(reply)) }
             plan.abandoned()
             return fail(EtcdError(.internal, "the call ended without a reply"))

@@ -209,6 +209,12 @@ final class Link {
     /// A call has been answered on `sender`.
     func served(on sender: any CallConnection) { if sender === connection { hasServed = true } }
 
+    /// A call that began at `time` has succeeded. A link that was slow may be fast again.
+    func succeeded(since time: NIODeadline) {
+        guard learnedPatience > Self.leastPatience else { return }
+        learnedPatience = min(learnedPatience, max(Self.leastPatience, (surroundings.now - time) * 4))
+    }
+
     /// A call on `sender` has waited for longer than it should.
     func isSlow(on sender: any CallConnection) {
         guard let sender = sender as? Connection else { return }
