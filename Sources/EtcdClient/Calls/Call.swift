@@ -104,7 +104,9 @@ final class Call: CallObserver, @unchecked Sendable {
             reply = nil
             let step = plan.next(after: outcome, remote.ending, endpoints: engine.endpointCount)
             way.note(error, remote.ending)
-            guard !hasStreamed, case .again(let pause, let isRenewing) = step else { return fail(EtcdError(error)) }
+            guard !hasStreamed, case .again(let pause, let isRenewing) = step else {
+                return fail(EtcdError(error.withKnownCode))
+            }
             engine.configuration.logger.debug(
                 "asking again", metadata: ["method": "\(path)", "reason": "\(error.message)"])
             if isRenewing { engine.login.expire(way.token) }

@@ -15,6 +15,8 @@ extension Etcd {
         switch error.code {
         case .unavailable, .deadlineExceeded: return true
         case .cancelled: return error.message != EtcdError.closed.message
+        // Only a learner can be reached for the moment.
+        case .failedPrecondition: return error.message == EtcdMessages.EtcdError.notSupportedForLearner.message
         case .resourceExhausted: return error.message == EtcdMessages.EtcdError.tooManyRequests.message
         // etcd passes these on from Go and Raft without a code.
         case .unknown:

@@ -45,8 +45,10 @@ package final class ClientSimulation {
             surroundings.isNarrow = number == 3 && random.one(in: 3)
             surroundings.dialled = { [unowned self] connection, member in
                 guard cutsNext.remove(member.number) != nil else { return }
-                member.disturb()
-                simulator.after(random.within(0...4_000), connection.cut)
+                connection.isMute = random.one(in: 2)
+                let delay = random.within(0...(connection.isMute ? 2_000_000 : 4_000))
+                member.disturb(for: delay)
+                simulator.after(delay, connection.cut)
             }
             programs.append(try ClientProgram(surroundings, ledger))
             programs[number - 1].begin(onlyWatches: number == 3)

@@ -36,6 +36,8 @@ final class SimulatedPipe {
         }
     }
 
+    func dropAll() { bytes = [] }
+
     /// With `cutting`, only some of what is on its way arrives.
     func end(cutting: Bool) {
         if cutting { bytes.removeLast(cluster.random.pick([0, bytes.count, cluster.random.below(bytes.count + 1)])) }
@@ -97,6 +99,8 @@ final class ModelConnection: Wire {
     private(set) var isOver = false
     /// Whether a firewall has forgotten it.
     var isForgotten = false
+    /// Whether nothing of the server's arrives, though it listens.
+    var isMute = false
 
     private let member: ModelMember
     private let surroundings: SimulatedSurroundings
@@ -125,7 +129,7 @@ final class ModelConnection: Wire {
             [.deaf, .mute].contains(member.trouble) && member.cluster.now - member.troubleSince > 700_000
         }
         up.isBlocked = { isStill() || isStalled() || member.trouble == .deaf }
-        down.isBlocked = { isStill() || isStalled() || member.trouble == .mute }
+        down.isBlocked = { [weak self] in isStill() || isStalled() || member.trouble == .mute || self?.isMute == true }
         if surroundings.isNarrow { down.width = 250 }
         connect()
     }
@@ -170,6 +174,8 @@ final class ModelConnection: Wire {
 
     /// What the client has sent may still be carried out.
     func cut() {
+        if isMute { down.dropAll() }
+        isMute = false
         up.end(cutting: true)
         down.end(cutting: true)
     }
