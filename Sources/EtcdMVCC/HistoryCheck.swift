@@ -10,19 +10,14 @@ struct HistoryCheck {
     static let largestRevision = Int64.max - (1 << 40)
 
     private static let advice =
-        " (if a tool has written or edited this store, compact it under etcd first, or restore it with "
-        + "`--bump-revision 1 --mark-compacted`)"
+        " (if a tool has written or edited this store, restore it with `--bump-revision 1 --mark-compacted`)"
 
     private let compacted: Int64
     /// The change before; at first, what would come before the first one.
     private var previous: Revision
-    private let view: BackendView
-    /// Looked for at the first gap.
-    private lazy var migrated = Self.lastMigrated(in: view)
 
-    /// For the changes in `view` from `start` on, of a store that is compacted at `compacted`.
-    init(_ view: BackendView, from start: Revision = Revision(main: 0, sub: 0), compacted: Int64) {
-        self.view = view
+    /// For the changes from `start` on, of a store that is compacted at `compacted`.
+    init(from start: Revision = Revision(main: 0, sub: 0), compacted: Int64) {
         // An empty store is at revision 1.
         self.compacted = max(compacted, 1)
         previous =
@@ -52,11 +47,9 @@ struct HistoryCheck {
         let follows =
             key.sub == 0
             ? key.main == max(previous.main, compacted) + 1 : previous == Revision(main: key.main, sub: key.sub - 1)
-        // A store that is compacted has gaps of `migrate` only at its beginning, so little else is excused there.
-        guard
-            follows || key.main <= compacted
-                || (Self.isMigrated(key, fields) && (compacted == 1 || key.main <= migrated))
-        else { throw .corrupt(revision: revision, what: "the change before it is missing\(Self.advice)") }
+        guard follows || key.main <= compacted || Self.isMigrated(key, fields) else {
+            throw .corrupt(revision: revision, what: "the change before it is missing\(Self.advice)")
+        }
         return fields
     }
 
@@ -70,20 +63,6 @@ struct HistoryCheck {
     private static func isMigrated(_ key: RevisionKey, _ fields: KeyValueFields) -> Bool {
         key.sub == 0 && !key.isTombstone && fields.version == 1 && fields.lease == 0
             && fields.key.first == UInt8(ascii: "/")
-    }
-
-    /// The last revision of such changes at the beginning of the store; 0 if there is none.
-    private static func lastMigrated(in view: BackendView) -> Int64 {
-        var last: Int64 = 0
-        // What cannot be read is not excused.
-        try? view.forEach(fromMain: 0) { key, value in
-            guard key.main > 2, let fields = try? StoredKeyValue.fields(value), isMigrated(key, fields) else {
-                return false
-            }
-            last = key.main
-            return true
-        }
-        return last
     }
 }
 

@@ -38,9 +38,8 @@ struct Restoration {
         do throws(BackendError) {
             marks.finished = try mark(backend, MetaKey.finishedCompactRevision) ?? -1
             marks.compacted = max(marks.finished, try mark(backend, MetaKey.scheduledCompactRevision) ?? -1)
-            let view = backend.view()
-            var history = HistoryCheck(view, compacted: marks.compacted)
-            try view.forEach(fromMain: 0) { key, value in
+            var history = HistoryCheck(compacted: marks.compacted)
+            try backend.view().forEach(fromMain: 0) { key, value in
                 do throws(StoreError) { take(key, try history.take(key, value), value.count) } catch { failure = error }
                 return failure == nil
             }

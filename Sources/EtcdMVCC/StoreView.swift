@@ -151,7 +151,7 @@ public final class StoreView: Sendable {
         from start: Revision, through last: Int64,
         _ body: (RevisionKey, KeyValueFields, UnsafeRawBufferPointer) -> Bool
     ) throws(StoreError) {
-        var history = HistoryCheck(backend, from: start, compacted: compactedRevision)
+        var history = HistoryCheck(from: start, compacted: compactedRevision)
         var goesOn = true
         var failure: StoreError?
         do throws(BackendError) {

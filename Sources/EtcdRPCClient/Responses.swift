@@ -25,7 +25,8 @@ extension ClientSession {
             writeWindowUpdate(stream: 0, taken)
             taken = 0
         }
-        guard let content = content(head, payload), let call = calls[head.stream] else { return }
+        guard let content = content(head, payload) else { return }
+        guard let call = calls[head.stream] else { return backlogBytes += payload.count }
         guard call.head != nil else { return fail(call, .protocolError, "data before the headers") }
         call.credit -= payload.count
         call.receivedBytes += payload.count

@@ -6,6 +6,8 @@ extension ClientSession {
     /// Takes bytes from the server.
     package func receive(_ bytes: ByteBuffer) {
         var bytes = bytes
+        let count = bytes.readableBytes
+        defer { if partial.readableBytes > 0 { backlogBytes += count } }
         // A frame that came in pieces is put together; all others are read where they are.
         while partial.readableBytes > 0, bytes.readableBytes > 0, !isOver {
             var needed = FrameHead.length

@@ -148,7 +148,8 @@ def test_mistakes_in_tls_are_named(directory):
 
 def test_a_ca_from_a_pipe_is_read_once(directory):
     text = Path(Authority(directory).cert_file).read_text()
-    done = run(f"--endpoints=https://127.0.0.1:{free_port()}", "--cacert=/dev/stdin", "--command-timeout=1s", "get", "a", input=text)
+    endpoint = f"--endpoints=https://127.0.0.1:{free_port()}"
+    done = run(endpoint, "--cacert=/dev/stdin", "--command-timeout=1s", "get", "a", input=text)
     assert "refused" in done.stderr and "PEM" not in done.stderr, done.stderr
 
 

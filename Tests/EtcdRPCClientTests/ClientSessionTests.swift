@@ -135,6 +135,23 @@ import Testing
         #expect(sent() == ["headers 1 56", "data 1 7 end"])
     }
 
+    @Test func piecesOfFramesAndRepliesToCancelledCallsShowABacklog() throws {
+        var server = Frames()
+        server.add(.settings)
+        let cancelled = call().0
+        _ = call()
+        session.cancel(cancelled)
+        try server.addReply([1], stream: 3)
+        session.receive(server.take())
+        #expect(session.backlogBytes == 0)
+        server.add(.data, stream: 1, [1, 2, 3])
+        var frame = server.take()
+        session.receive(frame.readSlice(length: 10)!)
+        #expect(session.backlogBytes == 10)
+        session.receive(frame)
+        #expect(session.backlogBytes == 13)
+    }
+
     @Test func paddingIsGivenBackToTheWindow() throws {
         var server = Frames()
         server.add(.settings)

@@ -61,13 +61,11 @@ struct RestorationTests {
             }
             #expect(count == ([7, 11, 12].contains(revision) ? 1 : 0))
         }
-        // Version 3 may have been tried before.
-        _ = try open([put("z", at: 2, create: 2, version: 1), tombstone("z", at: 3)] + migrated)
-        // Before any other change a gap is damage, and in a compacted store also behind its beginning.
+        // Version 3 may have been used before.
+        let before = [put("z", at: 2, create: 2, version: 1), tombstone("z", at: 3)]
+        _ = try open(before + migrated, scheduled: compacted, finished: compacted)
+        // Before any other change a gap is damage.
         #expect(throws: StoreError.self) { try open(migrated + [put("/b", at: 14, create: 5, version: 3)]) }
-        #expect(throws: StoreError.self) {
-            try open(migrated + [put("/d", at: 14, create: 14, version: 1)], scheduled: 6, finished: 6)
-        }
     }
 
     @Test("an empty file is at revision 1 and was never compacted")

@@ -57,6 +57,7 @@ final class LastingStream {
     private var setbacks = 0
     /// Since when an answer is awaited and none has come.
     private var quietSince: NIODeadline?
+    private var progressBefore = 0
     private var watchdog: ScheduledWork?
     private var leniency = 1.0
     private var isClosed = false
@@ -106,22 +107,27 @@ final class LastingStream {
 
     // MARK: A member that does not answer
 
+    /// Grows while bytes come that an answer may have to wait for.
+    private var progress: Int {
+        stream.map { $0.call.receivedBytes + (($0.way.connection as? Connection)?.backlogBytes ?? 0) } ?? 0
+    }
+
     private func awaitAnswer() {
         guard let stream, let patience = user?.patience else {
             quietSince = nil
             return
         }
         let now = engine.surroundings.now
+        if quietSince == nil { progressBefore = progress }
         let since = quietSince ?? now
         quietSince = since
         guard watchdog == nil else { return }
         // What a link has learned of its distance counts for streams, too.
         let end = since + max(patience, stream.way.link.patience - Link.leastPatience).scaled(by: leniency)
-        let bytes = stream.call.receivedBytes
         watchdog = engine.after(max(end - now, .zero)) { [self] in
             watchdog = nil
-            // The answer may be behind a long message that is still coming.
-            if quietSince == since, stream.call.receivedBytes > bytes { quietSince = nil }
+            // The answer may be behind a long message that is still coming, also one of a stream before this.
+            if quietSince == since, progress > progressBefore { quietSince = nil }
             guard quietSince == since, user?.patience != nil else { return awaitAnswer() }
             stream.way.link.isSlow(on: stream.way.connection)
             engine.login.suspect(stream.way.token)

@@ -66,6 +66,7 @@ final class Connection: CallConnection, WireUser {
     }
 
     var isUsable: Bool { session.isReady && session.refusal == nil }
+    var backlogBytes: Int { session.backlogBytes }
     var hasPingedTooOften: Bool { session.hasPingedTooOften }
 
     // MARK: Calls

@@ -10,7 +10,7 @@ extension Etcd {
     static let longestPause = TimeAmount.seconds(2)
 
     /// Whether a call that failed with `error` may succeed later by itself, as after an election or a reconnect.
-    static func isWorthRetrying(_ error: any Error) -> Bool {
+    package static func isWorthRetrying(_ error: any Error) -> Bool {
         guard let error = error as? EtcdError else { return false }
         switch error.code {
         case .unavailable, .deadlineExceeded: return true

@@ -125,8 +125,7 @@ private final class Holder: Sendable {
             do {
                 return try await etcd.withSession(duration) { try await body($0) }
             } catch {
-                let code = (error as? EtcdClient.EtcdError)?.code
-                var isOutage = code == .unavailable || code == .deadlineExceeded
+                var isOutage = Etcd.isWorthRetrying(error)
                 // A lease that the cluster has ended is lost for good, as with etcd's `etcdctl`.
                 if let lost = error as? Etcd.LeaseLostError { isOutage = lost.wasUnreachable }
                 guard isOutage, !hasHeld.load(ordering: .acquiring) else { throw error }

@@ -2,6 +2,7 @@ import EtcdClient
 import EtcdMessages
 import EtcdRPC
 import EtcdWireFormat
+import NIOCore
 
 /// `etcdserverpb.KV`, and the other calls that speak of keys or decide who may read them.
 final class KeyValueCalls: @unchecked Sendable {
@@ -12,6 +13,9 @@ final class KeyValueCalls: @unchecked Sendable {
     private var leased: LeasedKeys?
     /// Whether users were on when a member was last asked.
     private var needsLogin = false
+    /// Until every proxy knows that users are off, writes with a token go past the possessions. Each asks once a second.
+    private static let possessionDelay = TimeAmount.seconds(10)
+    private var possessesFrom = NIODeadline.distantPast
     /// What serializable reads must not be behind; nil if that is not asked for.
     private var floor: Int?
 
@@ -31,6 +35,8 @@ final class KeyValueCalls: @unchecked Sendable {
 
     /// What was read without a token is shown to nobody once users are on.
     private func note(needsLogin: Bool) {
+        if self.needsLogin { possessesFrom = .now() + Self.possessionDelay }
+        if needsLogin { possessesFrom = .distantFuture }
         self.needsLogin = needsLogin
         guard needsLogin else { return }
         reads.clear()
@@ -65,8 +71,7 @@ final class KeyValueCalls: @unchecked Sendable {
         if isCached, let reply = reads.answer(to: message) { return call.respond(reply) }
         answering(call) {
             let request = try message.withUnsafeBytes { bytes throws(WireError) in try RangeRequest(decoding: bytes) }
-            // Until the proxy knows that users are off, writes with a token go past the possessions.
-            if caller.token == nil, !needsLogin, let leased, leased.answer(call, request) { return }
+            if caller.token == nil, let leased, .now() >= possessesFrom, leased.answer(call, request) { return }
             let asked =
                 keyspace.map { keyspace in Self.encoded { keyspace.full(request).encode(into: &$0) } } ?? message
             guard request.serializable, request.revision <= 0, isCached || floor != nil else {

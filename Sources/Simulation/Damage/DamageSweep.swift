@@ -114,6 +114,9 @@ package struct DamageSweep {
         guard let map = DatabaseMap(sound.files[DirectoryImage.database] ?? []) else {
             throw SweepViolation(description: "the database is malformed")
         }
+        try life.require(
+            map.places.contains { $0.kind == DatabaseMap.listed } == (life.member.leavesFreeList && stop == .orderly),
+            "the list of free pages is not where it is meant to be")
         // Its own snapshots would hide from a new member what the damage has done to the log.
         let style = SweepMember.Style(isLarge: self.style.isLarge)
         func possible(from index: UInt64) -> [ExpectedStore] {

@@ -100,8 +100,9 @@ final class SweepMember {
                 for case .committed(let job, _) in process.events { process.loop.take(.committed(job, nil)) }
                 if let message = process.loop.lastAppend() { try write([.append(message)], process.opened) }
                 try process.opened.log.close()
-                if leavesFreeList { try process.loop.core.applier.backend.database.storeFreeList() }
                 try process.loop.leaveForNextStart()
+                // Last, since any later commit takes the list away again.
+                if leavesFreeList { try process.loop.core.applier.backend.database.storeFreeList() }
             } catch {
                 refusal = "\(error)"
             }
