@@ -51,7 +51,7 @@ package final class ClientSession {
     package internal(set) var isReady = false
     /// How many acknowledgements of pings and settings have been written.
     package internal(set) var acknowledgements = 0
-    /// Grows with the bytes that show a narrow link at work: pieces of frames, and replies to calls that are over.
+    /// Grows with the replies to calls that are over, which later ones have to wait behind.
     package internal(set) var backlogBytes = 0
     /// Whether the server has said that it gets too many pings.
     package internal(set) var hasPingedTooOften = false

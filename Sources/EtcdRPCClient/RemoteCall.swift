@@ -36,7 +36,7 @@ package final class RemoteCall {
     package internal(set) var ending = Ending.status
     /// Whether the connection's metadata go with it. It is the same for all calls of a method.
     package let carriesMetadata: Bool
-    /// How many bytes of replies have come, also of one that is not whole yet.
+    /// Grows with the bytes of replies, also of one that is not whole yet.
     package internal(set) var receivedBytes = 0
     /// Whether the observer has heard all that it will.
     var isOver = false

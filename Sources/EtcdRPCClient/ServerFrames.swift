@@ -7,7 +7,7 @@ extension ClientSession {
     package func receive(_ bytes: ByteBuffer) {
         var bytes = bytes
         let count = bytes.readableBytes
-        defer { if partial.readableBytes > 0 { backlogBytes += count } }
+        defer { notePiece(count) }
         // A frame that came in pieces is put together; all others are read where they are.
         while partial.readableBytes > 0, bytes.readableBytes > 0, !isOver {
             var needed = FrameHead.length
@@ -22,6 +22,14 @@ extension ClientSession {
         guard !isOver, bytes.readableBytes > 0 else { return }
         bytes.moveReaderIndex(forwardBy: bytes.withUnsafeReadableBytes { readFrames($0) })
         if bytes.readableBytes > 0, !isOver { partial.writeBuffer(&bytes) }
+    }
+
+    /// On a narrow link, a frame may take seconds. Its stream is at work meanwhile.
+    private func notePiece(_ count: Int) {
+        guard partial.readableBytes >= FrameHead.length else { return }
+        let head = partial.withUnsafeReadableBytes { FrameHead($0) }
+        guard head.kind == FrameKind.data.rawValue else { return }
+        if let call = calls[head.stream] { call.receivedBytes += count } else { backlogBytes += count }
     }
 
     /// Handles all whole frames in `bytes` and returns their length.

@@ -150,6 +150,11 @@ import Testing
         #expect(session.backlogBytes == 10)
         session.receive(frame)
         #expect(session.backlogBytes == 13)
+        // A piece of another call's reply is that call's progress, and nobody else's.
+        let open = call().0
+        server.add(.data, stream: 5, [1, 2, 3])
+        session.receive(server.take().getSlice(at: 0, length: 10)!)
+        #expect(session.backlogBytes == 13 && open.receivedBytes == 10)
     }
 
     @Test func paddingIsGivenBackToTheWindow() throws {

@@ -109,7 +109,10 @@ final class LastingStream {
 
     /// Grows while bytes come that an answer may have to wait for.
     private var progress: Int {
-        stream.map { $0.call.receivedBytes + (($0.way.connection as? Connection)?.backlogBytes ?? 0) } ?? 0
+        guard let stream else { return 0 }
+        // A renewal cannot wait for anything else.
+        let backlog = method == .watch ? (stream.way.connection as? Connection)?.backlogBytes ?? 0 : 0
+        return stream.call.receivedBytes + backlog
     }
 
     private func awaitAnswer() {

@@ -219,6 +219,11 @@ final class Link {
     func isSlow(on sender: any CallConnection) {
         guard let sender = sender as? Connection else { return }
         if sender !== connection { sender.checkLife(within: patience) }
+        if connection == nil, !sender.isForsaken {
+            // No probe can speak for the member.
+            sender.isForsaken = true
+            engine.linksChanged()
+        }
         guard connection?.isUsable == true, standing == .good, surroundings.now - lastProbe >= patience else { return }
         standing = .slow
         isPatienceSure = false

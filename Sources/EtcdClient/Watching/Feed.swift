@@ -51,7 +51,6 @@ final class Feed<Element: Sendable>: Sendable {
         let waiters = state.withLock { state -> [UnsafeContinuation<Element?, any Error>] in
             guard state.end == nil else { return [] }
             state.end = result
-            state.relief = nil
             defer { state.waiters = [] }
             return state.waiters
         }

@@ -126,6 +126,8 @@ private final class Holder: Sendable {
                 return try await etcd.withSession(duration) { try await body($0) }
             } catch {
                 var isOutage = Etcd.isWorthRetrying(error)
+                // Waiting does not make a voter of a learner.
+                if (error as? EtcdClient.EtcdError)?.code == .failedPrecondition { isOutage = false }
                 // A lease that the cluster has ended is lost for good, as with etcd's `etcdctl`.
                 if let lost = error as? Etcd.LeaseLostError { isOutage = lost.wasUnreachable }
                 guard isOutage, !hasHeld.load(ordering: .acquiring) else { throw error }
