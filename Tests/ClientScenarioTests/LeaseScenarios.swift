@@ -7,7 +7,8 @@ import Testing
     init() throws { etcd = try Scenario.client() }
 
     @Test func keysEndWithTheirLease() async throws {
-        let lease = try await etcd.grantLease(.seconds(2))
+        // Long enough for the next three calls while all other scenarios begin.
+        let lease = try await etcd.grantLease(.seconds(8))
         try await etcd.put("key", "value", lease: lease.id)
         #expect(try await etcd.get("key")?.lease == lease.id)
         for try await event in try await etcd.watch("key", leavingOut: .writes) {

@@ -323,11 +323,12 @@ def test_times_to_live(pair):
         v2.put("/long", refresh="true", ttl="400")
         v2.put("/long", refresh="true", ttl="300", prevValue="1")
         v2.put("/none", refresh="true", ttl="300")
-        v2.put("/gone", "1", ttl="0")
         v2.put("/huge", "1", ttl="9223372036")
         v2.put("/a", "1", ttl="1")
         v2.put("/d", dir="true", ttl="1")
         v2.put("/d/inside", "1")
+        # Last, since it may expire at once, which takes an index.
+        v2.put("/gone", "1", ttl="0")
         expired: list[str] = []
         while len(expired) < 3:
             event = stream.next()
