@@ -94,10 +94,13 @@ def python_etcd(directory: Path, before: str) -> int:
     path = directory / "bin"
     path.mkdir(parents=True)
     (path / "etcd").symlink_to(settings.UNDER_TEST)
+    # They give a killed member two seconds to free its ports and a new one two to start, and never look. A member that waits
+    # for a busy disk does neither in time.
+    variables = {"ETCD_ENABLE_V2": "true", "ETCD_UNSAFE_NO_FSYNC": "true"}
     # Older than the removal of `assertEquals` would be its only difference from its unit tests, which mock the server.
     return own_tests(
         "python-etcd", "--pyargs", "etcd.tests.integration.test_simple", directory=directory,
-        PATH=f"{path}:{os.environ['PATH']}", ETCD_ENABLE_V2="true")
+        PATH=f"{path}:{os.environ['PATH']}", **variables)
 
 
 def patroni(directory: Path, before: str) -> int:

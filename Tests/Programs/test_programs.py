@@ -56,6 +56,9 @@ def test_program(runs, name: str, before: str):
     output = (place / f"{name}{before}.log").read_text(errors="replace")
     if code == TIMED_OUT:
         raise ForeignTimeout(output[-15000:])
-    assert code == 0, output[-15000:]
+    # Why members ended stands last, where no cut of a long output loses it.
+    printed = "".join(re.findall(r"Captured stderr \w+ -+\n(.*?)^(?:-----|=====|_____)", output, re.DOTALL | re.MULTILINE))
+    ends = [line[:400] for line in printed.splitlines() if not re.match(r'{"level":"(info|warn)"', line)]
+    assert code == 0, "\n".join([output[-15000:], *ends[:10]])
     passed = re.findall(r"(\d+) passed", output)
     assert passed and int(passed[-1]) >= LEAST[name], output[-4000:]
