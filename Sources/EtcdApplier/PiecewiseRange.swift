@@ -10,7 +10,7 @@ import EtcdWireFormat
 /// sorted or filtered range it holds 48 bytes for each pair. Used by one thread at a time.
 public final class PiecewiseRange: @unchecked Sendable {
     /// How many pairs one step looks at: a few milliseconds of work at most, so that other calls get their turn.
-    private static let pairsPerStep = 8_192
+    static let pairsPerStep = 8_192
 
     private let request: RangeRequest
     private let view: StoreView
@@ -85,8 +85,10 @@ public final class PiecewiseRange: @unchecked Sendable {
     }
 
     /// Measures part of the range, or sorts it. Returns true when that is done.
-    public func prepare() throws(EtcdError) -> Bool {
-        var left = min(unseen, Self.pairsPerStep)
+    public func prepare() throws(EtcdError) -> Bool { try prepare(pairs: Self.pairsPerStep) }
+
+    func prepare(pairs: Int) throws(EtcdError) -> Bool {
+        var left = min(unseen, pairs)
         if left > 0 {
             unseen -= left
             var next: [UInt8] = []

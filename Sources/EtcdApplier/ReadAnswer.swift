@@ -87,8 +87,10 @@ public final class ReadAnswer: @unchecked Sendable {
     public var heldBytes: Int { ranges.reduce(0) { $0 + $1.heldBytes } }
 
     /// Measures for a few milliseconds. Returns true when the length is known.
-    public func prepare() throws(EtcdError) -> Bool {
-        if let range = unmeasured.last, try range.prepare() { unmeasured.removeLast() }
+    public func prepare() throws(EtcdError) -> Bool { try prepare(pairs: PiecewiseRange.pairsPerStep) }
+
+    package func prepare(pairs: Int) throws(EtcdError) -> Bool {
+        if let range = unmeasured.last, try range.prepare(pairs: pairs) { unmeasured.removeLast() }
         guard unmeasured.isEmpty else { return false }
         lay(layout, header)
         length = parts.reduce(0) { sum, part in

@@ -9,9 +9,10 @@ public struct AutoCompactor: Sendable {
     /// The revision is sampled this often between two compactions; with fewer samples the window would be coarse.
     private static let samplesPerInterval: Int64 = 10
     /// How often the revision mode checks whether to compact, in milliseconds.
-    private static let revisionInterval: Int64 = 300_000
+    package static let revisionInterval: Int64 = 300_000
 
     private let mode: MemberConfiguration.AutoCompaction
+    private let checkInterval: Int64
     private var samples: [(time: Int64, revision: Int64)] = []
     private var nextLook: Int64?
     private var lastCompacted: Int64 = 0
@@ -20,7 +21,12 @@ public struct AutoCompactor: Sendable {
 
     /// A compactor that keeps the revisions that `mode` asks for.
     public init(_ mode: MemberConfiguration.AutoCompaction) {
+        self.init(mode, checkInterval: Self.revisionInterval)
+    }
+
+    package init(_ mode: MemberConfiguration.AutoCompaction, checkInterval: Int64) {
         self.mode = mode
+        self.checkInterval = checkInterval
     }
 
     /// The revision to compact at now, if any. Only the leader gets one; other members just take samples. `now` is in
@@ -29,7 +35,7 @@ public struct AutoCompactor: Sendable {
         let interval: Int64
         switch mode {
         case .off: return nil
-        case .revision: interval = Self.revisionInterval
+        case .revision: interval = checkInterval
         case .periodic(let window):
             interval = max(1, min(window, Self.longestInterval) / Self.samplesPerInterval)
         }

@@ -27,6 +27,7 @@ final class BulkClient: SimulatedClient {
             let (key, end) = range()
             write(.deleteRange, Requests.delete(key, end: end))
         case 75..<85: write(.txn, Requests.txn(exchange()))
+        case 85..<90: collide()
         default: read()
         }
         if random.one(in: 10) { move() }
@@ -62,6 +63,33 @@ final class BulkClient: SimulatedClient {
         return TxnRequest(
             compare: [comparison], success: [.put(puts[0]), .deleteRange(deletion), .range(range), .put(puts[1])],
             failure: [.deleteRange(DeleteRangeRequest(key: Array("a".utf8), rangeEnd: Array("e".utf8)))])
+    }
+
+    /// A transaction that may write a key twice. It is refused if and only if it does.
+    private func collide() {
+        var (written, deleted) = ([String](), [Range<String>]())
+        let operations = (0..<2 + random.below(4)).map { _ -> RequestOp in
+            let first = random.below(8)
+            guard random.one(in: 3) else {
+                written.append(key(first))
+                return .put(PutRequest(key: Array(key(first).utf8), value: Array("\(number)-\(count)".utf8)))
+            }
+            let end = key(first + 1 + random.below(3))
+            deleted.append(key(first)..<end)
+            return .deleteRange(DeleteRangeRequest(key: Array(key(first).utf8), rangeEnd: Array(end.utf8)))
+        }
+        let collides = Set(written).count < written.count || written.contains { key in deleted.contains { $0 ~= key } }
+        let request = Requests.txn(TxnRequest(success: operations))
+        call { [self] process, reply in
+            var isRefused = false
+            process.propose(.txn, request) { result in
+                if case .failure(.duplicateKey) = result { isRefused = true }
+                reply(result)
+            }
+            world.recorder.check(
+                isRefused == collides, "c\(number) puts \(written) and deletes \(deleted): refused is \(isRefused)")
+        } completion: { _ in
+        }
     }
 
     private func grant() {

@@ -22,6 +22,7 @@ struct DrawnThresholds {
         if random.one(in: 4) { pace.uncommittedBytes = random.pick([2_000, 20_000]) }
         // Far more often than the server, so that a short run removes files.
         pace.purge = random.pick([500, 3_000])
+        pace.autoCompactionCheck = random.pick([300, 2_000])
         segmentSize = random.pick([4, 16, 16, 64]) * 1024
     }
 

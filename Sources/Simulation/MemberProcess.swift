@@ -134,7 +134,7 @@ final class MemberProcess {
     func nextRequestID() -> UInt64 { requestIDs.next() }
 
     /// Who asks, as the guards before the services find out; nil where that does not matter.
-    private func caller(_ login: Login) -> Caller? {
+    func caller(_ login: Login) -> Caller? {
         let state = permissions
         return state.isEnabled ? Caller(user: login.user, revision: login.revision ?? state.revision) : nil
     }
@@ -146,54 +146,28 @@ final class MemberProcess {
         _ kind: RaftRequestView.Kind, _ request: [UInt8], as login: Login = .root, reply: @escaping (Reply) -> Void
     ) -> UInt64 {
         let id = requestIDs.next()
+        let cost: Int
+        do throws(EtcdError) {
+            cost = try Requests.admit(kind, request)
+        } catch {
+            reply(.failure(error))
+            return id
+        }
         let entry = request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id, caller: caller(login)) }
         let ticket = nextTicket()
         calls[ticket] = WaitingCall(id: id, reply: reply)
         let proposal = MemberLoop.Proposal(
-            id: id, kind: kind, entry: entry, cost: Requests.cost(kind, request), ticket: ticket)
+            id: id, kind: kind, entry: entry, cost: cost, ticket: ticket)
         send(.loop(.proposals(.init(origin: 0, proposals: [proposal], arrival: 0))))
         return id
     }
 
-    /// Answers a range, at once when it is serializable.
-    func range(_ request: RangeRequest, as login: Login = .root, reply: @escaping (Reply) -> Void) {
-        func answer() { reply(self.answer(request, as: login, on: core.applier.store.publisher.latest())) }
-        if request.serializable || makes(.readsLocally) || makes(.readsWithoutQuorum) && core.isLeader {
-            return answer()
-        }
-        let known = UInt64(world.observer.committed.count)
-        let confirmed: (EtcdError?) -> Void = { [self] error in
-            if let error { return reply(.failure(error)) }
-            world.recorder.check(
-                core.appliedIndex >= known,
-                "m\(machine.number) answers a read after entry \(core.appliedIndex), though \(known) was committed before it"
-            )
-            answer()
-        }
+    /// Calls `confirmed` once this member has applied all that was committed before.
+    func confirmRead(_ confirmed: @escaping (EtcdError?) -> Void) {
         if core.readsAtOnce { return confirmed(nil) }
         let ticket = nextTicket()
         reads[ticket] = confirmed
         send(.loop(.reads(.init(origin: 0, ticket: ticket, count: 1, arrival: 0))))
-    }
-
-    private func answer(_ request: RangeRequest, as login: Login, on view: StoreView) -> Reply {
-        do throws(EtcdError) {
-            let caller = caller(login)
-            if let caller { try permit(request, caller) }
-            world.answers.judged(request, of: caller, isAllowed: true, by: self)
-            return .success(try RangeQuery.run(request, on: view, header: header))
-        } catch {
-            return .failure(error)
-        }
-    }
-
-    private func permit(_ request: RangeRequest, _ caller: Caller) throws(EtcdError) {
-        do throws(EtcdError) {
-            try Authorisation(permissions, caller: caller) { _ in [] }.check(request)
-        } catch {
-            world.answers.judged(request, of: caller, isAllowed: false, by: self)
-            throw error
-        }
     }
 
     /// Renews a lease, here or at the leader.
@@ -219,7 +193,7 @@ final class MemberProcess {
     }
 
     /// A header without a revision.
-    private var header: ResponseHeader {
+    var header: ResponseHeader {
         ResponseHeader(clusterID: opened.clusterID, memberID: opened.memberID, raftTerm: core.term)
     }
 
@@ -248,7 +222,7 @@ final class MemberProcess {
 
     func begin() {
         core.answersOthers = true
-        core.applier.auth.publish()
+        beginWatching()
         core.workPerTurn = world.workPerTurn
         core.admissionLimits = world.admissionLimits
         loop.timeOfDay = { [unowned self] in timeOfDay }

@@ -30,6 +30,7 @@ extension MemberProcess {
     /// Carries out what `orders` say about requests.
     func followRequests(_ orders: MemberLoop.Orders) {
         for case .hashCheck(let note) in orders.notes { judge(note) }
+        for case .startsAutoCompaction(let revision) in orders.notes { judgeAutoCompaction(at: revision) }
         for (view, revision) in orders.applied.compactedViews where world.workloads.contains(.hashChecks) {
             hashLater { [self] in
                 if let hash = try? view.hashByRevision(revision) { hashes.kept.keep(hash) }
@@ -56,6 +57,21 @@ extension MemberProcess {
             world.recorder.violate("m\(machine.number) raises the alarm CORRUPT for the sound member \(member)")
         default: break
         }
+    }
+
+    /// It keeps all that the flags promise.
+    private func judgeAutoCompaction(at revision: Int64) {
+        world.recorder.note(.autoCompacted, machine.number, UInt64(revision))
+        let keepsEnough =
+            switch machine.configuration.autoCompaction {
+            case .off: false
+            case .revision(let count): revision + count <= world.observer.model.revision
+            case .periodic(let window):
+                // The member's clock counts whole milliseconds.
+                world.observer.time(ofRevision: revision).map { $0 + (window - 1) * 1_000 <= world.simulator.now }
+                    ?? false
+            }
+        world.recorder.check(keepsEnough, "m\(machine.number) compacts at \(revision), within its retention")
     }
 
     private func run(_ work: Errand.Work, _ done: @escaping (Errand.Outcome) -> Void) {

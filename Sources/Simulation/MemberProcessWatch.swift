@@ -1,3 +1,5 @@
+import EtcdAPI
+import EtcdAuth
 import EtcdMVCC
 import EtcdMemberCore
 import EtcdWatch
@@ -7,6 +9,9 @@ struct WatchWork {
     struct Stream {
         /// Takes what the stream is sent, and nil when it ends.
         var deliver: (WatchDelivery?) -> Void
+        var holder: WatchingUser
+        /// Told why the stream ends for its permissions; nil where that must not happen.
+        var refused: ((EtcdError) -> Void)?
         /// The loop has not taken the last request yet; those that follow wait here, as they do in a connection.
         var isBusy = false
         var requests: [WatchLoop.Event] = []
@@ -33,15 +38,34 @@ struct WatchWork {
     }
 }
 
+/// Tells the watchers' thread of changed permissions.
+private final class PermissionRelay: AuthObserver, @unchecked Sendable {
+    /// The simulator's one thread owns it.
+    weak var process: MemberProcess?
+
+    func noted(_ event: AuthEvent) {}
+    func published(_ state: AuthState) { process?.sendToWatch(.access(state)) }
+}
+
 extension MemberProcess {
     /// Once in this many turns the commits are not posted, as when the watchers' thread cannot keep up.
     private static let missedOneIn = 60
 
+    func beginWatching() {
+        let relay = PermissionRelay()
+        relay.process = self
+        core.applier.auth.publish(through: AuthPublisher(observer: relay))
+        watch.loop.identify = { [unowned self] in watch.streams[$0]?.holder }
+    }
+
     /// Opens a stream whose responses go to `deliver`.
-    func openWatchStream(_ deliver: @escaping (WatchDelivery?) -> Void) -> WatchStreamID {
+    func openWatchStream(
+        as holder: WatchingUser = .root, _ deliver: @escaping (WatchDelivery?) -> Void,
+        refused: ((EtcdError) -> Void)? = nil
+    ) -> WatchStreamID {
         watch.lastStream += 1
         let id = WatchStreamID(watch.lastStream)
-        watch.streams[id] = WatchWork.Stream(deliver: deliver)
+        watch.streams[id] = WatchWork.Stream(deliver: deliver, holder: holder, refused: refused)
         sendToWatch(.open(id))
         return id
     }
@@ -55,7 +79,14 @@ extension MemberProcess {
     func createWatch(_ request: WatchCreate, on id: WatchStreamID) {
         var request = request
         request.askedAt = core.applier.store.publisher.latest().currentRevision
-        ask(.create(id, request, WatchAccess.Claim(holder: nil, state: core.applier.auth.state)), on: id)
+        let state = core.applier.auth.publisher.latest
+        let holder = state.isEnabled ? watch.streams[id]?.holder : nil
+        do throws(EtcdError) {
+            if let holder { try state.check(holder.caller(in: state), .read, request.key, request.rangeEnd) }
+            ask(.create(id, request, WatchAccess.Claim(holder: holder, state: state)), on: id)
+        } catch {
+            ask(.refuse(id, WatchAccess.text(error)), on: id)
+        }
     }
 
     func requestWatchProgress(on id: WatchStreamID) {
@@ -113,10 +144,11 @@ extension MemberProcess {
     }
 
     private func carryOut(_ orders: WatchLoop.Orders) {
-        // Nobody has to log in here, so only a damaged history ends a stream.
         for (id, reason) in orders.ended {
-            world.recorder.violate("m\(machine.number) ends a stream of watches: \(reason)")
-            watch.streams.removeValue(forKey: id)?.deliver(nil)
+            guard let stream = watch.streams.removeValue(forKey: id) else { continue }
+            world.recorder.check(stream.refused != nil, "m\(machine.number) ends a stream of watches: \(reason)")
+            stream.refused?(reason)
+            stream.deliver(nil)
         }
         for (id, count) in orders.taken {
             guard let stream = watch.streams[id] else { continue }

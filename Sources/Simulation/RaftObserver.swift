@@ -51,6 +51,8 @@ final class RaftObserver {
     /// The model's revision after each committed entry, by index from 0 on.
     private var revisions: [Int64] = [1]
     private(set) var model = KeyValueModel()
+    /// When each entry was committed, by its index.
+    private var commitTimes: [Int64] = [0]
     /// Users and roles from an index on.
     private var permissions: [(index: UInt64, state: PermissionModel)] = [(0, PermissionModel())]
     /// The cluster's members from an index on.
@@ -239,6 +241,7 @@ final class RaftObserver {
         if model.alarms.count > alarms { recorder.note(.alarmRaised, machine) }
         if model.alarms.count < alarms { recorder.note(.alarmDisarmed, machine) }
         revisions.append(model.revision)
+        commitTimes.append(recorder.time)
         if model.permissions != permissions[permissions.count - 1].state {
             permissions.append((entry.index, model.permissions))
         }
@@ -268,6 +271,23 @@ final class RaftObserver {
     func permissions(on process: MemberProcess) -> PermissionModel {
         let index = max(process.core.appliedIndex, process.core.applier.backend.consistentIndex)
         return (permissions.last { $0.index <= index } ?? permissions[0]).state
+    }
+
+    /// Users and roles at entry `index`, and after each later change.
+    func permissions(fromIndex index: UInt64) -> [PermissionModel] {
+        permissions[(permissions.lastIndex { $0.index <= index } ?? 0)...].map(\.state)
+    }
+
+    /// Users and roles when `revision` was written, and after each later change that `process` has applied.
+    func permissions(fromRevision revision: Int64, on process: MemberProcess) -> [PermissionModel] {
+        let first = permissions.lastIndex { revisions[Int($0.index)] < revision } ?? 0
+        let applied = max(process.core.appliedIndex, process.core.applier.backend.consistentIndex)
+        return permissions[first...].filter { $0.index <= applied }.map(\.state)
+    }
+
+    /// When `revision` was committed, in microseconds; nil for one that was not.
+    func time(ofRevision revision: Int64) -> Int64? {
+        revisions.firstIndex { $0 >= revision }.map { commitTimes[$0] }
     }
 
     /// A member's list of members is that of the log, in Raft as well as in its database.

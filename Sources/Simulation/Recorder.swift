@@ -16,6 +16,7 @@ final class Recorder {
         case fault, healed, memberAdded, memberUpdated, memberRemoved, memberPromoted
         case alarmRaised, alarmDisarmed, permissionsChanged, denied
         case defragmentationStep, defragmented, databaseChecked
+        case listed, readInChunks, watchRevoked, autoCompacted
         case clientLog, lockTaken
     }
 

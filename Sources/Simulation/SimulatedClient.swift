@@ -150,18 +150,28 @@ extension EtcdError {
 
 /// Encoded requests.
 enum Requests {
-    /// What a request counts against the quota, as the services reckon it.
-    static func cost(_ kind: RaftRequestView.Kind, _ request: [UInt8]) -> Int {
-        request.withUnsafeBytes { bytes in
-            switch kind {
-            case .put:
-                (try? PutRequestView(bytes)).map { RequestCost.put(key: $0.key.count, value: $0.value.count) } ?? 0
-            case .txn: (try? TxnRequest(decoding: bytes)).map(RequestCost.txn) ?? 0
-            case .leaseGrant: RequestCost.leaseGrant
-            default: 0
-            }
+    /// Checks a request as the services do, and returns what it counts against the quota.
+    static func admit(_ kind: RaftRequestView.Kind, _ request: [UInt8]) throws(EtcdError) -> Int {
+        switch kind {
+        case .put:
+            guard let put = request.withUnsafeBytes({ try? PutRequest(decoding: $0) }) else { return 0 }
+            try RequestCheck.check(put)
+            return RequestCost.put(key: put.key.count, value: put.value.count)
+        case .deleteRange:
+            guard let deletion = request.withUnsafeBytes({ try? DeleteRangeRequest(decoding: $0) }) else { return 0 }
+            try RequestCheck.check(deletion)
+            return 0
+        case .txn:
+            guard let txn = request.withUnsafeBytes({ try? TxnRequest(decoding: $0) }) else { return 0 }
+            try check(txn)
+            return RequestCost.txn(txn)
+        case .leaseGrant: return RequestCost.leaseGrant
+        default: return 0
         }
     }
+
+    /// With the default of `--max-txn-ops`.
+    static func check(_ request: TxnRequest) throws(EtcdError) { try RequestCheck.check(request, limit: 128) }
 
     static func put(_ key: String, _ value: String, lease: Int64 = 0) -> [UInt8] {
         var writer = WireWriter()

@@ -48,7 +48,7 @@ final class WatchClient: SimulatedClient {
     }
 
     private func open(_ process: MemberProcess, _ session: Int) {
-        let id = process.openWatchStream { [self] delivery in arrive(delivery, process, session) }
+        let id = process.openWatchStream(as: .root, { [self] delivery in arrive(delivery, process, session) })
         stream = (id, process)
         var request = WatchCreate(key: Array(first.utf8), rangeEnd: Array(end.utf8))
         if next == 0 {

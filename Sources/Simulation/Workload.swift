@@ -4,7 +4,7 @@ public enum Workload: String, CaseIterable, Sendable {
     case crowding
     /// More than the members' quotas allow in their databases.
     case filling
-    /// Users, roles and permissions that change while clients read and write.
+    /// Users, roles and permissions that change while clients read, write and watch.
     case permissions
     /// Leases that outlast leaders, whose remaining time is recorded in the log.
     case longLeases
@@ -18,6 +18,10 @@ public enum Workload: String, CaseIterable, Sendable {
     case downgrades
     /// Keys of the version-2 API that are written, read, watched and expire.
     case storeV2
+    /// Lists with every option of a range, and transactions that only read.
+    case lists
+    /// The leader compacts by itself, by time or by revisions.
+    case autoCompaction
 }
 
 extension World {
@@ -44,6 +48,10 @@ extension World {
             ]
         }
         if workloads.contains(.storeV2) { flags.append("--enable-v2") }
+        if workloads.contains(.autoCompaction) {
+            let (mode, retention) = random.pick([("periodic", "1s"), ("periodic", "3s"), ("revision", "30")])
+            flags += ["--auto-compaction-mode", mode, "--auto-compaction-retention", retention]
+        }
         return flags
     }
 
@@ -58,7 +66,9 @@ extension World {
         if workloads.contains(.permissions) {
             add(1) { PermissionOperator(number: $0, world: self) }
             add(2) { UserClient(number: $0, world: self) }
+            add(2) { UserWatcher(number: $0, world: self) }
         }
+        if workloads.contains(.lists) { add(2) { ListClient(number: $0, world: self) } }
         if workloads.contains(.longLeases) { add(2) { LeaseClient(number: $0, world: self, terms: 5...9) } }
         if workloads.contains(.longLeases) { add(1) { LeaseInspector(number: $0, world: self) } }
         if workloads.contains(.downgrades) { add(1) { DowngradeOperator(number: $0, world: self) } }

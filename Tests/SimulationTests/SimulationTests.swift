@@ -25,7 +25,9 @@ import Testing
         arguments: [
             (.crowding, ["refused"]),
             (.filling, ["refusedForSpace", "alarmRaised", "alarmDisarmed", "defragmented"]),
-            (.permissions, ["permissionsChanged", "denied"]),
+            (.permissions, ["permissionsChanged", "denied", "watchRevoked"]),
+            (.lists, ["listed", "readInChunks"]),
+            (.autoCompaction, ["autoCompacted"]),
             (.longLeases, ["leaseRenewed", "lostLeader", "renewalForwarded", "leaseInspected"]),
             (
                 .changingMembers,

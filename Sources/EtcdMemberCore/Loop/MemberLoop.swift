@@ -53,6 +53,8 @@ public final class MemberLoop {
     /// How often the loop does things, where the simulator wants them more often than a server.
     package struct Pace {
         package var purge: Int64?
+        /// How often an automatic compaction by revisions is considered, in milliseconds.
+        package var autoCompactionCheck = AutoCompactor.revisionInterval
         /// The changes one step of a compaction drops.
         package var compactionStep: Int?
         /// The bytes and records one step of a defragmentation copies.
@@ -133,7 +135,7 @@ public final class MemberLoop {
         publication = Publication(
             PublishedAttributes(name: configuration.name, clientURLs: configuration.advertiseClientURLs), now: now)
         firstElection = FirstElection(mayBeAdvanced: configuration.advancesFirstElection, startedAt: now)
-        autoCompactor = AutoCompactor(configuration.autoCompaction)
+        autoCompactor = AutoCompactor(configuration.autoCompaction, checkInterval: pace.autoCompactionCheck)
         hashChecks = HashChecks(configuration.corruptionChecks)
         storeV2 = StoreV2Requests(isServed: configuration.v2.isEnabled)
     }

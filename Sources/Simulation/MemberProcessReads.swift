@@ -1,0 +1,93 @@
+import EtcdAPI
+import EtcdApplier
+import EtcdAuth
+import EtcdMVCC
+
+/// Reads of keys, as the server's service for them answers: at once, or in chunks from a view that it holds meanwhile.
+extension MemberProcess {
+    /// One in so many reads is answered as a large one is.
+    private static let largeOneIn = 4
+
+    /// Answers a range, without asking others when it is serializable.
+    func range(_ request: RangeRequest, as login: Login = .root, reply: @escaping (Reply) -> Void) {
+        do throws(EtcdError) { try RequestCheck.check(request) } catch { return reply(.failure(error)) }
+        read(isSerializable: request.serializable, reply) { [self] view throws(EtcdError) in
+            try permit(request, caller(login))
+            guard random.one(in: Self.largeOneIn) else {
+                return reply(.success(try RangeQuery.run(request, on: view, header: header)))
+            }
+            prepare(try ReadAnswer(request, on: view, header: header), reply)
+        }
+    }
+
+    /// Answers a transaction that only reads.
+    func readOnly(_ request: TxnRequest, reply: @escaping (Reply) -> Void) {
+        do throws(EtcdError) { try Requests.check(request) } catch { return reply(.failure(error)) }
+        read(isSerializable: TxnQuery.isSerializable(request), reply) { [self] view throws(EtcdError) in
+            guard random.one(in: 2) else {
+                var counts = OperationCounts()
+                return reply(.success(try TxnQuery.run(request, on: view, header: header, counts: &counts)))
+            }
+            prepare(try ReadAnswer(request, on: view, header: header), reply)
+        }
+    }
+
+    private func read(
+        isSerializable: Bool, _ reply: @escaping (Reply) -> Void,
+        answer: @escaping (StoreView) throws(EtcdError) -> Void
+    ) {
+        func answerNow() {
+            do throws(EtcdError) { try answer(core.applier.store.publisher.latest()) } catch { reply(.failure(error)) }
+        }
+        if isSerializable || makes(.readsLocally) || makes(.readsWithoutQuorum) && core.isLeader { return answerNow() }
+        let known = UInt64(world.observer.committed.count)
+        confirmRead { [self] error in
+            if let error { return reply(.failure(error)) }
+            world.recorder.check(
+                core.appliedIndex >= known,
+                "m\(machine.number) answers a read after entry \(core.appliedIndex), though \(known) was committed before it"
+            )
+            answerNow()
+        }
+    }
+
+    private func permit(_ request: RangeRequest, _ caller: Caller?) throws(EtcdError) {
+        do throws(EtcdError) {
+            if let caller { try Authorisation(permissions, caller: caller) { _ in [] }.check(request) }
+        } catch {
+            world.answers.judged(request, of: caller, isAllowed: false, by: self)
+            throw error
+        }
+        world.answers.judged(request, of: caller, isAllowed: true, by: self)
+    }
+
+    // MARK: Large reads
+
+    /// Some steps lie so far apart that commits, compactions and defragmentations fall between them.
+    private func afterStep(_ body: @escaping () -> Void) {
+        later(random.delay(around: random.one(in: 30) ? 150_000 : 100)) { [self] in
+            // A member that stops has ended its calls, and closes the file that the view reads.
+            if stopStage == .running || stopStage == .handingOver { body() }
+        }
+    }
+
+    private func prepare(_ answer: ReadAnswer, _ reply: @escaping (Reply) -> Void) {
+        do throws(EtcdError) {
+            if try answer.prepare(pairs: 1 + random.below(30)) { return write(answer, after: [], reply) }
+            afterStep { [self] in prepare(answer, reply) }
+        } catch {
+            world.recorder.violate("m\(machine.number) cannot measure a response: \(error)")
+        }
+    }
+
+    private func write(_ answer: ReadAnswer, after written: [UInt8], _ reply: @escaping (Reply) -> Void) {
+        do throws(EtcdError) {
+            let written = written + (try answer.nextPiece(1 + random.below(600)))
+            guard answer.unwritten == 0 else { return afterStep { [self] in write(answer, after: written, reply) } }
+            world.recorder.note(.readInChunks, machine.number, UInt64(written.count))
+            reply(.success(written))
+        } catch {
+            world.recorder.violate("m\(machine.number) cannot finish a response: \(error)")
+        }
+    }
+}
