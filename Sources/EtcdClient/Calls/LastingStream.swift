@@ -83,6 +83,8 @@ final class LastingStream {
         observer.call = call
         stream = (call, way, engine.surroundings.now)
         lastLink = way.link
+        engine.configuration.logger.debug(
+            "a stream begins", metadata: ["method": "\(method.path)", "endpoint": "\(way.link.endpoint)"])
         way.connection.open(call, path: method.path, extra: fields)
         if stream?.call === call { user.opened() }
     }

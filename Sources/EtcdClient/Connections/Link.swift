@@ -186,6 +186,10 @@ final class Link {
     // MARK: The member's standing
 
     private func rate(_ new: Standing, _ reason: EtcdMessages.EtcdError? = nil) {
+        if new != standing {
+            engine.configuration.logger.debug(
+                "a link's standing changes", metadata: ["endpoint": "\(endpoint)", "standing": "\(new)"])
+        }
         standing = new
         failure = reason
         isPromising = false

@@ -113,7 +113,9 @@ final class ClientProgram: @unchecked Sendable {
         } catch let error as EtcdError {
             if !error.mayHaveHappened { ledger.writes[place].times = 0...0 }
             // A write that has gone to a member in trouble cannot be saved.
-            failed("write", since: began, error, members: error.mayHaveHappened ? 3 : 2)
+            // One that it refuses at last has spent its time there.
+            let wasHeld = cluster.members.contains { $0.troubleSince > began && $0.trouble == nil }
+            failed("write", since: began, error, members: error.mayHaveHappened || wasHeld ? 3 : 2)
             throw error
         }
     }

@@ -2,6 +2,8 @@
 package final class ClientSimulation {
     private enum Fault: CaseIterable {
         case member, cut, cutOfNewConnection, forgottenConnection, goAway, election, permissions, compaction, latency
+        /// Users and roles change all the time, as while a script sets them up.
+        case provisioning
     }
 
     /// In microseconds: how long there is trouble, and then none.
@@ -112,10 +114,17 @@ package final class ClientSimulation {
             simulator.after(random.within(2_000_000...12_000_000)) { [cluster] in cluster.setLatency(0) }
         case .election: cluster.elect()
         case .permissions: cluster.changePermissions()
+        case .provisioning: provision(until: simulator.now + random.within(100_000...1_000_000))
         case .compaction: cluster.store.compacted = random.within(cluster.store.compacted...cluster.store.revision)
         }
         faults[name, default: 0] += 1
         recorder.note(.fault, member.number, 0, 0, 0, name)
+    }
+
+    private func provision(until end: Int64) {
+        guard simulator.now < end else { return }
+        cluster.changeOtherUser()
+        simulator.after(random.delay(around: 4_000)) { [self] in provision(until: end) }
     }
 
     private func heal() {

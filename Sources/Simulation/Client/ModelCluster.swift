@@ -135,6 +135,8 @@ final class ModelCluster {
     /// Whether a member waits for ever with `token`, as etcd does.
     func isAhead(_ token: String?) -> Bool { token.flatMap { Int($0) }.map { $0 < firstKnownToken } ?? false }
 
+    func changeOtherUser() { authRevision += 1 }
+
     func changePermissions() {
         authRevision += 1
         if random.one(in: 2) { maySeeSecrets.toggle() }
