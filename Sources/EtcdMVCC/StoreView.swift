@@ -159,7 +159,8 @@ public final class StoreView: Sendable {
                 do throws(StoreError) {
                     let fields = try history.take(key, value)
                     guard key.main <= last else { return false }
-                    goesOn = body(key, fields, value)
+                    // The empty change by which a restore raises the revision is no event.
+                    if !value.isEmpty { goesOn = body(key, fields, value) }
                 } catch {
                     failure = error
                 }

@@ -1,9 +1,11 @@
+import EtcdAPI
 import EtcdBackend
 import EtcdDataDirectory
 import EtcdDisk
 import EtcdMVCC
 import EtcdMemberCore
 import EtcdMembership
+import EtcdWatch
 
 /// What an operator does when a cluster is lost, rehearsed beside the run at any moment of it: a new cluster is made from one
 /// member's backup, or from its directory with `--force-new-cluster`. It must hold what the model had at some revision, no older than
@@ -14,6 +16,8 @@ struct RecoveryDrill {
 
     unowned let world: World
     var random: SimulationRandom
+    /// What a restore adds to the revision.
+    private(set) var bump: Int64 = 0
 
     /// `etcdctl snapshot save`, and `etcdutl snapshot restore` on another machine.
     func restoreBackup(of process: MemberProcess) {
@@ -26,10 +30,13 @@ struct RecoveryDrill {
                 return world.recorder.check(process.machine.powerIsLost, "a backup fails: \(error)")
             }
             var drill = self
+            drill.bump = drill.random.pick([0, 1, 1_000_000])
+            let bump = drill.bump
             drill.rehearse("a backup of m\(process.machine.number)", noting: .backupRestored, floor: floor) { member in
                 try member.disk.plant(backup, at: "backup", modifiedAt: nil)
                 var restoration = SnapshotRestoration(snapshot: "backup")
                 restoration.checksIntegrity = false
+                restoration.revisionBump = bump
                 try restoration.restore(member.configuration, on: member.disk)
             }
         }
@@ -78,13 +85,41 @@ struct RecoveryDrill {
     private func checkAgainstModel(_ trial: SweepTrial, floor: Int64) throws {
         guard let core = trial.member.core else { throw SweepTrial.Refused() }
         let (store, model) = (core.applier.store, world.observer.model)
-        let revision = store.currentRevision
+        let revision = store.currentRevision - bump
         try trial.require(
             (floor...model.revision).contains(revision), "it is at revision \(revision), and had \(floor) before")
         try trial.require(
             try store.contents() == model.contents(at: revision), "it has other keys than the model at \(revision)")
         try trial.require(
             Array(core.applier.cluster.members.keys) == [core.settings.memberID], "it has other members than itself")
+        let first = max(store.compactedRevision, 1)
+        let expected = bump > 0 ? [] : model.events(from: first, through: revision, in: "\0", "~")
+        try trial.require(
+            try watchedEvents(store.view(), from: first, trial) == expected,
+            "a watch from \(first) gets other events than happened")
+    }
+
+    /// What a watch of all keys gets that begins at `revision`.
+    private func watchedEvents(_ view: StoreView, from revision: Int64, _ trial: SweepTrial) throws -> [KeyValueModel
+        .Event]
+    {
+        let loop = WatchLoop(WatchOptions(clusterID: 1, memberID: 1), currentRevision: view.currentRevision, now: 0)
+        let stream = WatchStreamID(1)
+        var request = WatchCreate(key: [0], rangeEnd: Array("~".utf8))
+        request.startRevision = revision
+        loop.take(.open(stream))
+        loop.take(.create(stream, request, WatchAccess.Claim(holder: nil, state: .empty)))
+        var events: [KeyValueModel.Event] = []
+        repeat {
+            let orders = loop.turn { view }
+            try trial.require(orders.ended.isEmpty, "a watch ends: \(orders.ended)")
+            for delivery in orders.deliveries {
+                events += try Etcdserverpb_WatchResponse(serializedBytes: delivery.bytes).events.map(
+                    KeyValueModel.Event.init)
+                loop.take(.written([(stream, delivery.byteCount)]))
+            }
+        } while loop.slowWatcherCount > 0
+        return events
     }
 
     private func checkNewMember(_ trial: SweepTrial) throws {

@@ -97,11 +97,7 @@ final class WatchClient: SimulatedClient {
             next = response.compactRevision
             return reconnect()
         }
-        fragments += response.events.map { event in
-            KeyValueModel.Event(
-                revision: event.kv.modRevision, key: String(decoding: event.kv.key, as: UTF8.self),
-                value: event.type == .put ? String(decoding: event.kv.value, as: UTF8.self) : nil)
-        }
+        fragments += response.events.map(KeyValueModel.Event.init)
         guard !response.fragment else { return }
         let events = fragments
         fragments = []
@@ -127,6 +123,14 @@ final class WatchClient: SimulatedClient {
         let missing = world.observer.model.events(from: next, through: revision - 1, in: first, end)
         world.recorder.check(missing.isEmpty, "c\(number) was told of progress to \(revision - 1) without \(missing)")
         next = revision
+    }
+}
+
+extension KeyValueModel.Event {
+    init(_ event: Mvccpb_Event) {
+        self.init(
+            revision: event.kv.modRevision, key: String(decoding: event.kv.key, as: UTF8.self),
+            value: event.type == .put ? String(decoding: event.kv.value, as: UTF8.self) : nil)
     }
 }
 

@@ -114,7 +114,9 @@ def test_a_raised_revision(member_with, tool):
     assert "compacted" in ctl.quiet("get", "key/1", "--rev=6").errors
     assert ctl.quiet("put", "key/9", "value").ok
     try:
-        assert ctl.start("watch", "key/", "--prefix", "--rev=1007").wait_lines(3).lines == ["PUT", "key/9", "value"]
+        # A client that is told of the compaction goes on at its revision.
+        for start in (1006, 1007):
+            assert ctl.start("watch", "key/", "--prefix", f"--rev={start}").wait_lines(3).lines == ["PUT", "key/9", "value"]
     finally:
         ctl.close()
 
@@ -154,6 +156,26 @@ def test_damage_is_found(stopped):
         assert done.returncode == 1 and "damaged" in done.stdout, done.stdout
         path.write_bytes(saved)
     assert run(settings.ETCDUTL_UNDER_TEST, "check", stopped.data_dir).returncode == 0
+
+
+@pytest.mark.parametrize("harm", ("damaged", "missing"))
+def test_a_lost_snapshot_file_of_an_older_version(member_with, harm):
+    """Only from 3.6 on the database can stand in for it. The check says the same every time, since it changes nothing."""
+    member = member_with(settings.GENUINE, "--snapshot-count=5", name="older").start()
+    member.etcdctl = settings.ETCDCTL_UNDER_TEST
+    for number in range(10):
+        Session(member).quiet("put", "key", number)
+    member.stop()
+    folder = member.data_dir / "member/snap"
+    newest = max(folder.glob("*.snap"))
+    if harm == "missing":
+        newest.unlink()
+    else:
+        newest.write_bytes(newest.read_bytes()[:-1])
+    names = sorted(folder.iterdir())
+    first, second = (run(settings.ETCDUTL_UNDER_TEST, "check", member.data_dir).stdout for _ in range(2))
+    assert first == second and "etcd 3.8" not in first and sorted(folder.iterdir()) == names
+    assert first.count("an older one is used") == (harm == "damaged")
 
 
 def test_migration(member_with):
