@@ -171,8 +171,8 @@ private func makeNamesDurable(_ paths: MemberPaths, _ disk: any Disk) throws(Dis
     do throws(DiskError) {
         try disk.synchronizeDirectory(parentDirectory(of: paths.data))
     } catch {
-        // Who may use a directory need not be allowed to read the one around it.
-        guard error.isDenied else { throw error }
+        // Who may use a directory need not be allowed to read the one around it, and that may be part of a read-only image.
+        guard error.isDenied || error.isUnsupported else { throw error }
     }
 }
 

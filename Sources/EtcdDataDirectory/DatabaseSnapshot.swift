@@ -14,9 +14,9 @@ extension RestoredLog {
     ) throws(StartError) {
         let applied = backend.consistentIndex
         if let record = recordWithoutFile {
-            let version = try explaining("cannot read \(backend.path)") { try Applier.storedVersion(backend) }
-            // In older clusters the file is what counts for the members.
-            let mayBeMissing = (version ?? .minimum) >= .storageVersions && !snapshots.hasSetAside(record)
+            let mayBeMissing = try explaining("cannot read \(backend.path)") {
+                try snapshots.mayLackFile(of: record, beside: backend)
+            }
             if snapshot.metadata.index < record.index {
                 // The log still leads from an older snapshot to this one. But it may pass through a version of the cluster that
                 // this server refuses, so the database is preferred.

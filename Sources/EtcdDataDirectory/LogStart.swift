@@ -1,4 +1,7 @@
+import EtcdApplier
+import EtcdBackend
 import EtcdDisk
+import EtcdMembership
 import EtcdRaftMessages
 import EtcdWriteAheadLog
 
@@ -41,7 +44,7 @@ package struct LogStart {
         {
             let found = try directory.loadNewest(among: [newest])
             if found.snapshot != nil { return (found, records) }
-            damaged = found.damaged
+            if directory.setsDamageAside { damaged = found.damaged }
         }
         let records = try WriteAheadLog.validSnapshotEntries(disk: disk, directory: log)
         var found = try directory.loadNewest(among: records)
@@ -59,5 +62,13 @@ package struct LogStart {
             if case .disk = error { throw error }
             return false
         }
+    }
+}
+
+extension SnapshotDirectory {
+    /// Whether `backend` can stand in for the missing file of the snapshot that `record` names. In older clusters the file is what
+    /// counts for the members.
+    package func mayLackFile(of record: WALSnapshot, beside backend: Backend) throws -> Bool {
+        try (Applier.storedVersion(backend) ?? .minimum) >= .storageVersions && !hasSetAside(record)
     }
 }

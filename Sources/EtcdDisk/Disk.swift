@@ -143,6 +143,9 @@ extension DiskError {
 
     /// Whether the user may not do this.
     public var isDenied: Bool { code == EACCES || code == EPERM }
+
+    /// Whether the file system cannot do this at all.
+    package var isUnsupported: Bool { [EINVAL, EROFS, ENOTSUP].contains(code) }
 }
 
 extension DiskFile {

@@ -47,35 +47,40 @@ struct DirectoryReport {
     init(_ directory: String, _ invocation: Invocation) throws {
         let path = DatabaseAccess.path(in: directory)
         try DatabaseAccess.checkExists(path)
-        readLog(directory)
         // The lock comes first: what a running member writes meanwhile would look like damage.
         let database = try DatabaseAccess.openReading(path, invocation)
         defer { database.close() }
+        let backend = Result { try Backend(reading: database, on: POSIXDisk()) }
+        readLog(directory, beside: try? backend.get())
         do {
             let saved = SavedState(beside: "\(directory)/member/snap", on: POSIXDisk())
-            try readDatabase(database, saved)
+            try readDatabase(database, backend, saved)
         } catch {
             isWhole = false
             lines.append(("database", "damaged: \(error)"))
         }
     }
 
-    private mutating func readLog(_ directory: String) {
+    private mutating func readLog(_ directory: String, beside backend: Backend?) {
         let disk = POSIXDisk()
         let path = "\(directory)/member/wal"
         do {
-            let found = try LogStart(
-                log: path, snapshots: SnapshotDirectory(disk: disk, path: "\(directory)/member/snap"))
+            var snapshots = SnapshotDirectory(disk: disk, path: "\(directory)/member/snap")
+            snapshots.setsDamageAside = false
+            let found = try LogStart(log: path, snapshots: snapshots)
             for damage in found.damaged { lines.append(("snapshot", "damaged, an older one is used: \(damage)")) }
             let start = found.place
             let contents = try WriteAheadLog.read(disk: disk, directory: path, at: start)
             lastIndex = contents.entries.last?.index ?? start.index
             demands = LogDemands(contents.entries)
-            if let record = found.recordWithoutFile, found.damaged.isEmpty {
+            if let record = found.recordWithoutFile, found.damaged.isEmpty, let backend,
+                (try? snapshots.mayLackFile(of: record, beside: backend)) == true
+            {
                 lines.append(("snapshot", "at index \(record.index), without a file, as etcd 3.8 leaves it"))
             } else if found.recordWithoutFile?.index == start.index {
                 isWhole = false
-                lines.append(("snapshot", "damaged: the log does not lead on from an older one"))
+                lines.append(
+                    ("snapshot", "damaged: it has no good file, and the log does not lead on from an older one"))
             } else {
                 lines.append(("snapshot", start.index > 0 ? "whole, at index \(start.index)" : "none yet"))
             }
@@ -96,7 +101,9 @@ struct DirectoryReport {
         }
     }
 
-    private mutating func readDatabase(_ database: Database, _ saved: SavedState) throws {
+    private mutating func readDatabase(_ database: Database, _ backend: Result<Backend, any Error>, _ saved: SavedState)
+        throws
+    {
         let contents = try SnapshotFile.Contents(database)
         let transaction = try database.beginRead()
         defer { transaction.close() }
@@ -111,7 +118,7 @@ struct DirectoryReport {
                 "whole: \(contents.keys) keys at revision \(contents.revision), \(NumberText.size(contents.size)) of which "
                     + "\(share) % are in use, applied up to index \(applied)"
             ))
-        let findings = OfflineCheck.findings(in: try Backend(reading: database, on: POSIXDisk()), saved: saved)
+        let findings = OfflineCheck.findings(in: try backend.get(), saved: saved)
         isWhole = isWhole && findings.isEmpty
         lines.append(
             (

@@ -24,6 +24,8 @@ public struct SnapshotDirectory: Sendable {
     public let path: String
     /// The disk that it is on.
     public let disk: any Disk
+    /// Whether a damaged file gets another name. A tool that only looks turns that off.
+    package var setsDamageAside = true
 
     /// The directory at `path`, which must exist.
     public init(disk: any Disk, path: String) {
@@ -90,7 +92,9 @@ public struct SnapshotDirectory: Sendable {
             } catch {
                 // A disk error says nothing about the file's content.
                 if case .disk = error { throw error }
-                try onSnapshotDisk { () throws(DiskError) in try disk.rename(file, to: "\(file).broken") }
+                if setsDamageAside {
+                    try onSnapshotDisk { () throws(DiskError) in try disk.rename(file, to: "\(file).broken") }
+                }
                 found.damaged.append(error)
                 continue
             }

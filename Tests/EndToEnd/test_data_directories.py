@@ -1,5 +1,6 @@
 """Data directories travel between etcd 3.4 and the server under test, both ways and back again."""
 
+import os
 import random
 import shutil
 import subprocess
@@ -298,3 +299,18 @@ def tear(segment: Path) -> None:
             position += 8 + length + padding
         file.seek(position)
         file.write((2000).to_bytes(8, "little") + b"\x08\x02\x10")
+
+
+def test_the_directory_around_it_need_not_be_synchronisable(member_with, directory):
+    """As for a writable mount inside a read-only image. /proc refuses fsync in the same way."""
+    (directory / "mounted").mkdir(mode=0o700)
+    descriptor = os.open(directory / "mounted", os.O_RDONLY)
+    try:
+        member = member_with(settings.UNDER_TEST, name="inside")
+        member.data_dir = Path(f"/proc/{os.getpid()}/fd/{descriptor}")
+        for revision in (2, 3):
+            assert Client(member.start().endpoint).call("KV.Put", key=b"k").header.revision == revision
+            member.stop()
+        assert (directory / "mounted/member/snap/db").exists()
+    finally:
+        os.close(descriptor)

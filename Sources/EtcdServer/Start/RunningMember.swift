@@ -79,6 +79,8 @@ package final class RunningMember: @unchecked Sendable {
         let bootstrap = try await Bootstrap.prepare(
             configuration, tls, isKnownToBeNew: isKnownToBeNew, logger: logger)
         let disk = GradualRemoval(on: POSIXDisk(synchronizes: !configuration.unsafeNoFsync))
+        // On a stalled disk this is the last line for a long time.
+        logger.info("opening the data directory", metadata: ["data-dir": .string(configuration.dataDirectory)])
         let opened = try open(bootstrap.configuration, bootstrap, on: disk, logger: logger)
         StartLines.write(configuration, opened, to: logger)
         for note in opened.directory.notes { logger.warning("\(note)") }
