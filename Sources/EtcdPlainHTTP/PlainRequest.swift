@@ -24,6 +24,12 @@ package struct PlainRequest: Sendable {
         package var description: String { "the member closed the connection" }
     }
 
+    /// There was no connection, so nothing was sent.
+    package struct NotSent: Error, CustomStringConvertible {
+        package let cause: any Error
+        package var description: String { "\(cause)" }
+    }
+
     package init(endpoint: Etcd.Endpoint, path: String) {
         self.endpoint = endpoint
         self.path = path
@@ -44,12 +50,16 @@ package struct PlainRequest: Sendable {
                 try pipeline.addHandler(Collector(answer))
             }
         }
-        let channel =
+        let channel: any Channel
+        do {
             switch endpoint.address {
-            case .host(let host, let port): try await bootstrap.connect(host: host, port: port).get()
-            case .socket(let path): try await bootstrap.connect(unixDomainSocketPath: path).get()
+            case .host(let host, let port): channel = try await bootstrap.connect(host: host, port: port).get()
+            case .socket(let path): channel = try await bootstrap.connect(unixDomainSocketPath: path).get()
             case .process: throw NoAnswer()
             }
+        } catch {
+            throw NotSent(cause: error)
+        }
         defer { channel.close(promise: nil) }
         var head = HTTPRequestHead(version: .http1_1, method: method, uri: path)
         head.headers.add(name: "host", value: endpoint.authority)

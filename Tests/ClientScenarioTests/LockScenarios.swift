@@ -98,6 +98,19 @@ import Testing
         }
     }
 
+    @Test func nobodyPassesADoubleBarrierWhileAnEarlierRoundIsBehindIt() async throws {
+        let barrier = try await etcd.session().doubleBarrier("barrier", count: 2)
+        let older = Task { try await barrier.enter() }
+        try await etcd.waitForKeys(1, below: "barrier/waiters")
+        let newer = try await barrier.enter()
+        async let left: Void = newer.leave()
+        while try await etcd.count(.prefix("barrier/waiters")) > 1 { await Task.yield() }
+        await #expect(throws: Etcd.BarrierError.full) { _ = try await barrier.enter() }
+        try await older.value.leave()
+        try await left
+        #expect(try await etcd.count(.all) == 0)
+    }
+
     @Test func whoGivesUpAtADoubleBarrierDoesNotCount() async throws {
         let barrier = try await etcd.session().doubleBarrier("barrier", count: 2)
         let waiter = Task { try await barrier.enter() }

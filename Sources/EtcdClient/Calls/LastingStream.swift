@@ -19,6 +19,12 @@ protocol LastingStreamUser: AnyObject {
     func failed(_ error: EtcdMessages.EtcdError)
     /// No stream can be had, as `error` says, and asking again will hardly help.
     func refused(_ error: any Error)
+    /// The stream may be alive, and is to be given up for another. Calls `ready` when that may happen, unless it is lost before.
+    func prepareToMove(_ ready: @escaping () -> Void)
+}
+
+extension LastingStreamUser {
+    func prepareToMove(_ ready: @escaping () -> Void) { ready() }
 }
 
 /// A user for which the answer of a stream that was too slow still counts.
@@ -60,6 +66,11 @@ final class LastingStream {
     private var progressBefore = 0
     private var watchdog: ScheduledWork?
     private var leniency = 1.0
+    /// Whether the watchdog has run out since the last message.
+    private var isOverdue = false
+    /// Whether the user prepares for a move.
+    private var isMoving = false
+    private var review: ScheduledWork?
     private var isClosed = false
 
     /// Without `fields`, the stream asks for a leader if the client's settings do. It lives until ``close()``.
@@ -86,13 +97,41 @@ final class LastingStream {
         engine.configuration.logger.debug(
             "a stream begins", metadata: ["method": "\(method.path)", "endpoint": "\(way.link.endpoint)"])
         way.connection.open(call, path: method.path, extra: fields)
-        if stream?.call === call { user.opened() }
+        guard stream?.call === call else { return }
+        // Renewals are answered or not, where a watch may have nothing to say.
+        if method == .watch { scheduleReview() }
+        user.opened()
+    }
+
+    private func scheduleReview() {
+        let interval = TimeAmount(engine.configuration.keepaliveInterval / 2)
+        guard interval > .zero else { return }
+        review = engine.after(interval) { [self] in
+            guard let way = stream?.way else { return }
+            scheduleReview()
+            way.link.review(on: way.connection, after: interval)
+        }
     }
 
     /// The links have changed. With `canMove`, one of them is good.
     func goOn(canMove: Bool) {
-        if canMove, stream?.way.isForsaken == true { supersede() } else if !isWaiting { return }
-        open()
+        if canMove, stream?.way.isForsaken == true { move() } else if isWaiting { open() }
+    }
+
+    /// Goes over to another stream when the user is ready, unless this one has recovered by then.
+    private func move() {
+        guard !isMoving, let way = stream?.way, let user else { return }
+        isMoving = true
+        var hasWaited = false
+        user.prepareToMove { [self] in
+            isMoving = false
+            if hasWaited { way.forgiveIfWell() }
+            guard isOverdue ? engine.hasUsableLink : way.isForsaken && engine.hasGoodLink else { return }
+            supersede()
+            open()
+        }
+        hasWaited = true
+        if isMoving, way.isForsaken { (way.connection as? Connection)?.nudge() }
     }
 
     /// Writes `message`, if there is a stream. ``flush()`` sends it.
@@ -139,16 +178,16 @@ final class LastingStream {
             quietSince = nil
             guard engine.hasUsableLink else { return awaitAnswer() }
             leniency = min(leniency * 1.5, Self.mostLeniency)
-            supersede()
-            open()
+            isOverdue = true
+            move()
+            awaitAnswer()
         }
     }
 
     /// Makes room for another stream. This one stays open beside it, if late answers are of use.
     private func supersede() {
         guard let user = user as? any LateAnswerUser, let (call, way, _) = stream.take() else { return drop() }
-        watchdog.take()?.cancel()
-        quietSince = nil
+        stopWatching()
         former.append((call, way))
         user.superseded(ObjectIdentifier(call))
         if former.count > Self.mostFormer { closeFormer(former[0].call) }
@@ -187,10 +226,15 @@ final class LastingStream {
 
     private func forget() -> (call: RemoteCall, way: Way, began: NIODeadline)? {
         guard let old = stream.take() else { return nil }
-        watchdog.take()?.cancel()
-        quietSince = nil
+        stopWatching()
         user?.lost()
         return old
+    }
+
+    private func stopWatching() {
+        watchdog.take()?.cancel()
+        review.take()?.cancel()
+        (quietSince, isOverdue, isMoving) = (nil, false, false)
     }
 
     /// After a stream that has lasted, the next member is asked at once.
@@ -215,6 +259,7 @@ final class LastingStream {
             return (user as? any LateAnswerUser)?.received(message, late: ObjectIdentifier(call)) ?? ()
         }
         stream.way.link.served(on: stream.way.connection)
+        isOverdue = false
         if let since = quietSince.take(), let patience = user?.patience {
             // Where moving throws the answer away, the next one gets twice the time that this one has taken.
             let taken = Double((engine.surroundings.now - since).nanoseconds) / Double(patience.nanoseconds)

@@ -37,7 +37,10 @@ final class Connection: CallConnection, WireUser {
     /// Nil after the end.
     var tell: ((Connection, Event) -> Void)?
     /// Whether what can move had better be on another connection.
-    var isForsaken = false
+    var isForsaken = false {
+        didSet { if isForsaken, !oldValue { forsakenAt = surroundings.now } }
+    }
+    private var forsakenAt = NIODeadline.distantPast
     private(set) var lastHeard: NIODeadline
     let began: NIODeadline
 
@@ -173,6 +176,17 @@ final class Connection: CallConnection, WireUser {
             isForsaken = true
             tell?(self, .forsaken)
         }
+        session.ping()
+        flush()
+    }
+
+    /// Whether the server has sent anything since the connection was forsaken.
+    var isHeardAgain: Bool { lastHeard > forsakenAt }
+
+    /// Gives the server something to answer.
+    func nudge() {
+        guard surroundings.now - lastCheck >= Self.checkInterval else { return }
+        lastCheck = surroundings.now
         session.ping()
         flush()
     }

@@ -92,6 +92,7 @@ final class Engine: @unchecked Sendable {
     var endpointCount: Int { balancer.links.isEmpty ? configuration.endpoints.count : balancer.links.count }
 
     var hasUsableLink: Bool { balancer.links.contains(where: \.isUsable) }
+    var hasGoodLink: Bool { balancer.hasGoodLink }
     var hasBriskLink: Bool { balancer.links.contains(where: \.isBrisk) }
 
     /// From now on, calls go to `endpoints`. Links to those that stay are kept.
@@ -222,6 +223,13 @@ struct Way {
 
     /// Whether what can move had better go elsewhere.
     var isForsaken: Bool { (connection as? Connection)?.isForsaken ?? false }
+
+    /// Takes a forsaken connection into use again, if it answers and nothing speaks against its member any more.
+    func forgiveIfWell() {
+        guard let connection = connection as? Connection, connection.isHeardAgain, link.standing == .good, link.isUsable
+        else { return }
+        connection.isForsaken = false
+    }
 
     /// Tells the link what a failure says of its member.
     func note(_ error: EtcdMessages.EtcdError, _ ending: RemoteCall.Ending) {

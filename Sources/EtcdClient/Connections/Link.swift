@@ -234,6 +234,12 @@ final class Link {
         sendProbe()
     }
 
+    /// A stream on `sender` has lasted for another `interval`. A member that is cut off from its peers still sends bytes, so only
+    /// a probe shows whether it has news.
+    func review(on sender: any CallConnection, after interval: TimeAmount) {
+        if engine.endpointCount > 1, (surroundings.now - lastProbe) * 2 >= interval { isSlow(on: sender) }
+    }
+
     /// A call on `sender` was refused for a reason that the next one would meet, too.
     func doubt(on sender: any CallConnection, _ reason: EtcdMessages.EtcdError) {
         guard sender === connection, standing == .good, engine.endpointCount > 1 else { return }

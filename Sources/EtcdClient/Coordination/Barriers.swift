@@ -38,7 +38,7 @@ extension Etcd {
             return read
         }
 
-        /// Returns when all have entered. Who comes after them gets ``BarrierError/full``.
+        /// Returns when all have entered. Who comes after them, before the last has left, gets ``BarrierError/full``.
         ///
         /// It waits for as long as the session lives. Whenever it throws, it no longer counts as present.
         public func enter() async throws -> Entry {
@@ -46,12 +46,17 @@ extension Etcd {
             let key = session.keys.uniqueKey(below: name + "/waiters")
             return try await session.whileAlive {
                 try await session.keys.claims.claim(Bytes(key))
-                let (turn, present, _) = try await Turn.enter(
-                    session, key: key, value: "", looking: waiters, retrying: true)
+                // From `ready` to the last of the waiters, in one read.
+                var all = Read(.range(ready, to: name + "/waitert"))
+                all.content = .keys
+                let (turn, seen, _) = try await Turn.enter(session, key: key, value: "", looking: all, retrying: true)
                 do {
+                    let present = seen.filter { $0.key.starts(with: (name + "/waiters").utf8) }
                     // Those who came later do not count, or all who come at once would be refused.
                     let place = present.count { $0.createRevision <= turn.revision }
-                    guard place <= count else { throw BarrierError.full }
+                    let opening = seen.first { $0.key == Bytes(ready) }?.modRevision ?? 0
+                    let isOccupied = opening < turn.revision && present.contains { $0.createRevision < opening }
+                    guard place <= count, !isOccupied else { throw BarrierError.full }
                     if place == count { try await open(by: turn) }
                     return Entry(barrier: self, turn: turn, opening: try await waitForOpening(turn))
                 } catch {
@@ -112,7 +117,8 @@ extension Etcd {
                 // The last one tidies up.
                 _ = try await etcd.retrying {
                     try await etcd.transaction(
-                        if: [turn.isHeld, .modRevision(barrier.ready) == opening], then: [.delete(barrier.ready)])
+                        if: [turn.isHeld, .modRevision(barrier.ready) == opening],
+                        then: [.delete(barrier.ready), .delete(turn.key)])
                 }
                 try await turn.leave()
             }

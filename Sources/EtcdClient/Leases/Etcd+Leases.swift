@@ -80,6 +80,12 @@ extension Etcd {
         LeaseRenewals(subscription: LeaseSubscription(lease.id, duration: lease.duration, owner: owner))
     }
 
+    /// Keeps a lease alive whose last renewal was sent `age` ago.
+    package func keepAlive(_ lease: LeaseID, lasting duration: Duration, age: Duration) -> LeaseRenewals {
+        let start = engine.surroundings.now - TimeAmount(age)
+        return LeaseRenewals(subscription: LeaseSubscription(lease, duration: duration, from: start, owner: owner))
+    }
+
     /// Makes a lease and keeps it alive. It counts from when it was asked for, since the answer may have been long on its way.
     func keptLease(_ duration: Duration) async throws -> (Lease, LeaseRenewals) {
         var start = engine.surroundings.now

@@ -82,8 +82,11 @@ extension Etcd {
             let subscription: LeaseSubscription
 
             public mutating func next() async throws -> Duration? {
-                try await subscription.feed.next().map { .seconds($0) }
+                try await subscription.feed.next().map { .seconds($0.seconds) }
             }
+
+            /// The next renewal as the member encoded it.
+            package func nextReply() async throws -> [UInt8]? { try await subscription.feed.next()?.reply }
         }
 
         let subscription: LeaseSubscription
@@ -94,7 +97,7 @@ extension Etcd {
 
 /// Renews a lease as long as someone needs it.
 final class LeaseSubscription: Sendable {
-    let feed = Feed<Int>()
+    let feed = Feed<LeaseHub.Renewal>()
     private let owner: EngineOwner
     private let lease: LeaseID
 

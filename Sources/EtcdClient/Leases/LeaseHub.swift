@@ -4,6 +4,11 @@ internal import NIOCore
 
 /// Carries out what ``LeaseSession`` decides: all leases of a client are renewed on one stream. Belongs to the engine's owner.
 final class LeaseHub: LateAnswerUser {
+    struct Renewal {
+        var seconds: Int
+        var reply: [UInt8]
+    }
+
     /// How long a lease of unknown length is believed in before its first renewal, as in etcd's client.
     private static let firstRenewalSeconds = 5
     /// Timers are set no further ahead, however long a lease is.
@@ -12,7 +17,7 @@ final class LeaseHub: LateAnswerUser {
     private unowned let engine: Engine
     private lazy var stream = LastingStream(.leaseKeepAlive, engine: engine, user: self)
     private var session = LeaseSession()
-    private var feeds: [LeaseID: [Feed<Int>]] = [:]
+    private var feeds: [LeaseID: [Feed<Renewal>]] = [:]
     private var timer: (time: Double, work: ScheduledWork)?
     private var isClosed = false
 
@@ -28,7 +33,7 @@ final class LeaseHub: LateAnswerUser {
     /// - Parameters:
     ///   - seconds: how long it lasts, if that is known.
     ///   - start: from when, if not from now.
-    func add(_ lease: LeaseID, seconds: Int?, from start: NIODeadline? = nil, to feed: Feed<Int>) {
+    func add(_ lease: LeaseID, seconds: Int?, from start: NIODeadline? = nil, to feed: Feed<Renewal>) {
         guard !isClosed else { return feed.finish(.failure(EtcdError.closed)) }
         feeds[lease, default: []].append(feed)
         let now = now
@@ -37,7 +42,7 @@ final class LeaseHub: LateAnswerUser {
         stream.open()
     }
 
-    func remove(_ lease: LeaseID, _ feed: Feed<Int>) {
+    func remove(_ lease: LeaseID, _ feed: Feed<Renewal>) {
         feed.finish()
         guard let place = feeds[lease]?.firstIndex(where: { $0 === feed }) else { return }
         feeds[lease]?.remove(at: place)
@@ -57,12 +62,12 @@ final class LeaseHub: LateAnswerUser {
         feeds = [:]
     }
 
-    private func perform(_ actions: [LeaseSession.Action]) {
+    private func perform(_ actions: [LeaseSession.Action], after reply: [UInt8] = []) {
         for action in actions {
             switch action {
             case .send(let request): stream.send(request)
             case .renewed(let lease, let seconds):
-                for feed in feeds[lease] ?? [] { feed.replace(seconds) }
+                for feed in feeds[lease] ?? [] { feed.replace(Renewal(seconds: seconds, reply: reply)) }
             case .ended(let lease, let isUnanswered):
                 var error = LeaseLostError(lease: lease)
                 error.wasUnreachable = isUnanswered
@@ -95,7 +100,7 @@ final class LeaseHub: LateAnswerUser {
     func forget(_ stream: ObjectIdentifier) { session.forget(stream) }
 
     func received(_ message: [UInt8], late stream: ObjectIdentifier) {
-        perform((try? session.received(message, late: stream, now: now)) ?? [])
+        perform((try? session.received(message, late: stream, now: now)) ?? [], after: message)
     }
 
     func failed(_ error: EtcdMessages.EtcdError) { if error.is(.permissionDenied) { session.refused() } }
@@ -107,7 +112,7 @@ final class LeaseHub: LateAnswerUser {
 
     func received(_ message: [UInt8]) {
         do {
-            perform(try session.received(message, now: now))
+            perform(try session.received(message, now: now), after: message)
         } catch {
             refused(error)
             stream.replace()

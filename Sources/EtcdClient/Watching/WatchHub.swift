@@ -20,6 +20,10 @@ final class WatchHub: LastingStreamUser {
     /// How long the question after the cluster's revision may take before the watches move.
     private static let verificationPatience = Duration.seconds(5)
 
+    /// How long the question may take whether a move would end a watch, and how long the stream may then take to recover.
+    private static let inquiryTimeout = Duration.milliseconds(500)
+    private static let recoveryTime = TimeAmount.seconds(4)
+
     private unowned let engine: Engine
     private let fields: [(String, String)]?
     private lazy var stream = LastingStream(.watch, fields: fields, engine: engine, user: self)
@@ -29,6 +33,9 @@ final class WatchHub: LastingStreamUser {
     private var deadlines: [Int: ScheduledWork] = [:]
     /// The question whether the cluster was restored, while it is under way.
     private var verification: Call?
+    /// What a move to another stream waits for.
+    private var inquiry: Call?
+    private var recovery: ScheduledWork?
     private var lastFailure: EtcdMessages.EtcdError?
     private var nextID = 0
     private var isClosed = false
@@ -127,14 +134,7 @@ final class WatchHub: LastingStreamUser {
     /// Asks the quorum for its revision, by a key that the user may read.
     private func verify(_ key: Bytes) {
         guard verification == nil else { return }
-        var read = RangeRequest(key: key.array, rangeEnd: [])
-        read.countOnly = true
-        var request = WireWriter()
-        read.encode(into: &request)
-        let call = Call(
-            .range, request.bytes, fields: fields ?? [],
-            plan: RetryPlan(isRepeatable: true, canRenewToken: engine.configuration.canRenewToken),
-            deadline: engine.deadline(Self.verificationPatience), engine: engine)
+        let call = count(RangeRequest(key: key.array), within: Self.verificationPatience)
         verification = call
         call.start { [self] result in
             guard verification.take() != nil else { return }
@@ -147,7 +147,33 @@ final class WatchHub: LastingStreamUser {
         engine.flush()
     }
 
+    private func count(_ read: RangeRequest, within timeout: Duration) -> Call {
+        var read = read
+        read.countOnly = true
+        var request = WireWriter()
+        read.encode(into: &request)
+        return Call(
+            .range, request.bytes, fields: fields ?? [],
+            plan: RetryPlan(isRepeatable: true, canRenewToken: engine.configuration.canRenewToken),
+            deadline: engine.deadline(timeout), engine: engine)
+    }
+
     // MARK: The stream
+
+    /// A watch of a key that seldom changes falls behind the compactions. It lives on its stream, and can begin on no other.
+    func prepareToMove(_ ready: @escaping () -> Void) {
+        guard let (key, next) = session.oldest else { return ready() }
+        var read = RangeRequest(key: key.array)
+        (read.revision, read.serializable) = (next, true)
+        let call = count(read, within: Self.inquiryTimeout)
+        inquiry = call
+        call.start { [self] result in
+            guard inquiry.take() != nil else { return }
+            guard case .failure(EtcdError.compacted) = result else { return ready() }
+            recovery = engine.after(Self.recoveryTime, ready)
+        }
+        engine.flush()
+    }
 
     var needsStream: Bool { session.needsStream }
     var patience: TimeAmount? { session.awaitsAnswer ? Self.creationPatience : nil }
@@ -156,6 +182,8 @@ final class WatchHub: LastingStreamUser {
 
     func lost() {
         verification.take()?.cancel()
+        inquiry.take()?.cancel()
+        recovery.take()?.cancel()
         session.lost()
     }
 

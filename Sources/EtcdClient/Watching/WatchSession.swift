@@ -111,6 +111,12 @@ struct WatchSession {
     /// Whether a creation is under way.
     var awaitsAnswer: Bool { stream?.asked.isEmpty == false }
 
+    /// The watch on the stream that would go on at the oldest revision.
+    var oldest: (key: Bytes, next: Int64)? {
+        let running = stream?.created.values.sorted().compactMap { entries[$0] }.filter { $0.next > 0 }
+        return running?.min { $0.next < $1.next }.map { ($0.subject.keys.start, $0.next) }
+    }
+
     // MARK: The client's side
 
     /// Adds the watch `id`.

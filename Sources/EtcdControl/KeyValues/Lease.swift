@@ -1,3 +1,4 @@
+import EtcdClient
 import EtcdCommandLine
 import EtcdMessages
 import EtcdWireFormat
@@ -90,22 +91,36 @@ enum Lease {
         }
         let lease = try lease(invocation)
         let connection = try await Connection(invocation)
+        /// Returns the lease's TTL.
+        func showRenewal(_ reply: Reply) throws -> Int64 {
+            let seconds = try reply.message(Fields.LeaseKeepAliveResponse.self).signed(.ttl)
+            guard seconds > 0 else { return 0 }
+            try show(reply, lease, seconds: seconds, connection.output) {
+                "lease \(text(lease)) keepalived with TTL(\(seconds))"
+            }
+            return seconds
+        }
+        // A call of its own comes first, and again when the renewals end: it says why they fail, or that the lease lives after all.
         var patience = Connection.Patience.answer
         while true {
+            let began = ContinuousClock.now
             let reply = try await connecting {
                 try await connection.call(.leaseKeepAlive, isRepeatable: true, patience) {
                     $0.int64(Fields.LeaseKeepAliveRequest.id, lease)
                 }
             }
-            let seconds = try reply.message(Fields.LeaseKeepAliveResponse.self).signed(.ttl)
+            let seconds = try showRenewal(reply)
             guard seconds > 0 else { break }
-            try show(reply, lease, seconds: seconds, connection.output) {
-                "lease \(text(lease)) keepalived with TTL(\(seconds))"
-            }
             if invocation[once] { return }
-            // A third of its time leaves two more attempts, and after all of it there is nothing left to renew.
-            patience = .within(.seconds(seconds))
-            try await Task.sleep(for: .milliseconds(seconds * 1_000 / 3))
+            patience = .within(.seconds(min(seconds, 2)))
+            // A third of its time leaves two more attempts.
+            try await Task.sleep(until: began + .seconds(seconds) / 3)
+            let renewals = connection.etcd
+                .keepAlive(Etcd.LeaseID(rawValue: lease), lasting: .seconds(seconds), age: .now - began)
+                .makeAsyncIterator()
+            while let bytes = try? await renewals.nextReply() {
+                _ = try showRenewal(Reply(method: .leaseKeepAlive, bytes: bytes))
+            }
         }
         guard !invocation[once] else {
             throw CommandFailure(.badConnection, EtcdMessages.EtcdError.leaseNotFound.message)

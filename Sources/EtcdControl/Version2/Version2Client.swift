@@ -88,6 +88,8 @@ struct Version2Client: Sendable {
             } catch EtcdError.deadlineExceeded where request.method != .GET {
                 // The write may still be carried out, so no other member is asked.
                 throw late
+            } catch let error where request.method != .GET && !(error is PlainRequest.NotSent) {
+                throw Version2Failure(.serverError, "\(error); the request may have been carried out")
             } catch {
                 reasons.append("error #\(reasons.count): \(error)")
             }

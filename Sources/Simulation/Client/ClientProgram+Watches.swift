@@ -11,6 +11,7 @@ extension ClientProgram {
         var revision: Int64
         /// Since when its reader has waited.
         var waitingSince: Int64
+        var askForProgress: (() -> Void)?
         let start: [UInt8]
         let end: [UInt8]
 
@@ -62,8 +63,12 @@ extension ClientProgram {
         } catch EtcdError.permissionDenied {
             recorder.note(.denied, -number)
             let isForbidden = prefix == "forbidden/" || (prefix == "secret/" && cluster.secretsForbiddenUntil >= began)
-            // etcd 3.4 says the same of a token that has expired on its way.
-            if !isForbidden { failed("watch", since: now - 3_000_000, EtcdError.permissionDenied, members: 3) }
+            // etcd 3.4 says the same of a token that has expired on its way, or that a change of users has overtaken.
+            let isOvertaken =
+                cluster.usersChangedAt >= now - 1_000_000 && cluster.members.contains { $0.dialect == .version34 }
+            if !isForbidden, !isOvertaken {
+                failed("watch", since: now - 3_000_000, EtcdError.permissionDenied, members: 3)
+            }
         } catch let error as EtcdError where error.reasonOfSilence != nil {
             if !surroundings.isNarrow { failed("watch", since: began, error) }
         } catch {
@@ -76,6 +81,16 @@ extension ClientProgram {
         checks.append { [self] in current.map(checkPace) }
         let isSlow = random.one(in: 4)
         var left = random.one(in: 2) ? random.below(30) : .max
+        // Other bytes on its stream must not hide that the member has no news.
+        let isChatty = random.one(in: 3)
+        weak let asking = position
+        var wasAsked = now
+        checks.append { [self] in
+            guard isChatty, let asking, now - wasAsked >= 3_000_000 else { return }
+            wasAsked = now
+            asking.askForProgress?()
+        }
+        position.askForProgress = watch.requestProgress
         for try await batch in watch.batches {
             recorder.note(.watchEvents, -number, UInt64(batch.revision), UInt64(batch.events.count))
             recorder.check(

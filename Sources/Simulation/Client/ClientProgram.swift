@@ -35,6 +35,7 @@ final class ClientProgram: @unchecked Sendable {
         var configuration = Etcd.Configuration(endpoints: try members.map { try Etcd.Endpoint("m\($0.number)") })
         configuration.surroundings = surroundings
         configuration.logger = Logger(label: "") { _ in RecordedLog(surroundings: surroundings) }
+        configuration.requiresLeader = !random.one(in: 4)
         configuration.watchBufferBytes = random.pick([300, 16 << 20])
         if surroundings.cluster.tokenLife != nil, random.one(in: 3) {
             configuration.tokenSource = { surroundings.cluster.issueToken() }
@@ -104,7 +105,11 @@ final class ClientProgram: @unchecked Sendable {
         do {
             if random.one(in: 3) {
                 try await client.transaction(
-                    if: [], then: [.put("key/1", "x"), .put("secret/", "x"), .put("key/\(2 + random.below(3))", value)])
+                    if: [],
+                    then: [
+                        .put("key/1", "with \(value.prefix(12))"), .put("secret/", "with \(value.prefix(12))"),
+                        .put("key/\(2 + random.below(3))", value),
+                    ])
             } else {
                 try await client.put("key/\(random.below(5))", value)
             }

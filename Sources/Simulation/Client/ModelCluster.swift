@@ -23,6 +23,7 @@ final class ModelCluster {
     private let tokensAge: Bool
     private var tokens: [(end: Int64, revision: Int)] = []
     private var authRevision = 0
+    private(set) var usersChangedAt = Int64.min
     private(set) var maySeeSecrets = true
     /// When the secrets were last forbidden.
     private(set) var secretsForbiddenUntil = Int64.min
@@ -135,7 +136,7 @@ final class ModelCluster {
     /// Whether a member waits for ever with `token`, as etcd does.
     func isAhead(_ token: String?) -> Bool { token.flatMap { Int($0) }.map { $0 < firstKnownToken } ?? false }
 
-    func changeOtherUser() { authRevision += 1 }
+    func changeOtherUser() { (authRevision, usersChangedAt) = (authRevision + 1, now) }
 
     func changePermissions() {
         authRevision += 1

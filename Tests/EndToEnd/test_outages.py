@@ -1,0 +1,86 @@
+"""What is built on the client library gets through short outages and lost answers, and repeats no write."""
+
+import os
+import signal
+import socket
+import subprocess
+import threading
+from contextlib import closing
+
+import pytest
+
+from harness import neighbours, settings
+from harness.api import Client
+from harness.cluster import OURS
+from harness.etcdctl import Session
+from harness.member import clean_environment
+from harness.waiting import halt, wait_until
+
+
+@pytest.fixture
+def member(cluster_with):
+    member = cluster_with(OURS).members[0]
+    member.etcdctl = settings.ETCDCTL_UNDER_TEST
+    return member
+
+
+def test_an_idle_watch_behind_the_compaction_outlasts_a_pause(member, proxy_to):
+    """It cannot begin again on another stream, so it stays on its own when the member is back soon."""
+    proxy = proxy_to("grpc-proxy", [member.endpoint], "--debug")
+    client, direct = Client(proxy.endpoint), Client(member.endpoint)
+    watch = client.watch()
+    watch.created(key=b"idle")
+    revisions = [direct.call("KV.Put", key=b"other").header.revision for _ in range(5)]
+    direct.call("KV.Compact", revision=revisions[-1])
+    with closing(Session(member)) as ctl:
+        lease = ctl.quiet("lease", "grant", 60).output.split()[1]
+        # Renewals without an answer make the proxy doubt the member.
+        command = [member.etcdctl, "--endpoints", proxy.endpoint, "lease", "keep-alive", "--once", lease]
+        halt(member.process.pid)
+        try:
+            renewal = subprocess.Popen(command, stdout=subprocess.DEVNULL, env=clean_environment())
+            wait_until(lambda: "silent" in proxy.log(), "the proxy to give the member up")
+        finally:
+            os.kill(member.process.pid, signal.SIGCONT)
+        assert renewal.wait(settings.COMMAND_TIMEOUT) == 0
+    direct.call("KV.Put", key=b"idle", value=b"after")
+    assert [event.kv.value for event in watch.events(1)] == [b"after"]
+
+
+def test_a_lease_is_kept_while_nginx_answers_for_a_dead_member(member, directory):
+    with closing(neighbours.nginx([member.endpoint], directory)) as nginx, closing(Session(member)) as ctl:
+        lease = ctl.quiet("lease", "grant", 15).output.split()[1]
+        command = [member.etcdctl, "--endpoints", nginx.endpoints()[0], "lease", "keep-alive", lease]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=clean_environment()) as renewal:
+            try:
+                assert "keepalived" in renewal.stdout.readline()
+                member.kill()
+                # Streams are tried again at up to two a second, so these take longer than a call's attempts.
+                wait_until(lambda: nginx.log_path.read_text().count("LeaseKeepAlive HTTP") >= 12, "many refusals")
+                member.start()
+                assert "keepalived" in renewal.stdout.readline()
+            finally:
+                renewal.kill()
+
+
+@pytest.mark.parametrize("words", (("mk", "--in-order", "/queue", "job"), ("set", "/key", "value"), ("rm", "/key")))
+def test_a_version_2_write_without_an_answer_is_not_sent_again(words):
+    requests = []
+
+    def swallow(listener: socket.socket) -> None:
+        try:
+            while True:
+                with listener.accept()[0] as connection:
+                    requests.append(connection.recv(65536))
+        except OSError:
+            return
+
+    with socket.create_server(("127.0.0.1", 0)) as first, socket.create_server(("127.0.0.1", 0)) as second:
+        for listener in (first, second):
+            threading.Thread(target=swallow, args=(listener,), daemon=True).start()
+        endpoints = ",".join(f"http://127.0.0.1:{one.getsockname()[1]}" for one in (first, second))
+        done = subprocess.run(
+            [settings.ETCDCTL_UNDER_TEST, "--no-sync", "--endpoints", endpoints, *words], capture_output=True, text=True,
+            env=clean_environment() | {"ETCDCTL_API": "2"}, timeout=settings.COMMAND_TIMEOUT, check=False)
+    assert done.returncode != 0 and "may have been carried out" in done.stderr, done.stderr
+    assert len(requests) == 1
