@@ -41,6 +41,8 @@ public struct V2Settings: Equatable, Sendable {
 
     init(_ settings: Settings) {
         isEnabled = settings.isOn("enable-v2")
+        // It has no effect, but a value that no version of etcd knows is a mistake.
+        _ = settings.choice("v2-deprecation")
         let proxy = settings.choice("proxy")
         if proxy != "off" {
             settings.note("--proxy=\(proxy): the v2 proxy is not served (removed in v3.6); run etcd without it")

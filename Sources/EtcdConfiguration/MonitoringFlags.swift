@@ -43,15 +43,23 @@ public struct MonitoringSettings: Equatable, Sendable {
     /// Where `/metrics` and `/health` are served besides the client URLs.
     public var listenURLs: [ServiceURL]
     /// The time to apply a request above which a line warns.
-    public var slowApplyMilliseconds: Int64
+    public var slowApplyMilliseconds: Int64 {
+        get { slowApplyNanoseconds / 1_000_000 }
+        set { slowApplyNanoseconds = newValue * 1_000_000 }
+    }
     /// The time of a unary call above which a line warns.
-    public var slowCallMilliseconds: Int64
+    public var slowCallMilliseconds: Int64 {
+        get { slowCallNanoseconds / 1_000_000 }
+        set { slowCallNanoseconds = newValue * 1_000_000 }
+    }
+    package var slowApplyNanoseconds: Int64
+    package var slowCallNanoseconds: Int64
 
     init(_ settings: Settings) {
         isExtensive = settings.text("metrics") == "extensive"
         listenURLs = settings.urls("listen-metrics-urls")
         URLRules.checkBindable(listenURLs, settings)
-        slowApplyMilliseconds = settings.milliseconds("warning-apply-duration")
-        slowCallMilliseconds = settings.milliseconds("warning-unary-request-duration")
+        slowApplyNanoseconds = settings.nanoseconds("warning-apply-duration")
+        slowCallNanoseconds = settings.nanoseconds("warning-unary-request-duration")
     }
 }

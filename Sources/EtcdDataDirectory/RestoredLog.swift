@@ -129,9 +129,9 @@ package struct RestoredLog {
         guard index > backend.consistentIndex else { return }
         guard stateMachine.hasSentDatabase(index: index) else {
             throw StartError(
-                "the database \(backend.path) (consistent index \(backend.consistentIndex)) is older than the snapshot"
-                    + " (index \(index)), and the database that came with the snapshot is not there: it does not belong to"
-                    + " this log")
+                "failed to find database snapshot file (snap: snapshot file doesn't exist): the database \(backend.path)"
+                    + " (consistent index \(backend.consistentIndex)) is older than the snapshot (index \(index)), so it"
+                    + " does not belong to this log")
         }
         backend.close()
         backend = try explaining("cannot go on with the snapshot at index \(index)") {

@@ -16,7 +16,8 @@ public struct StartError: Error, CustomStringConvertible {
         guard let version, version > .server else { return nil }
         self.init(
             "invalid downgrade; server version is lower than determined cluster version (current-server-version: "
-                + "\(ClusterVersion.server), determined-cluster-version: \(version.series))")
+                + "\(ClusterVersion.server), determined-cluster-version: \(version.series)); run "
+                + "`etcdctl downgrade enable \(ClusterVersion.server.series)` against the cluster first")
     }
 }
 

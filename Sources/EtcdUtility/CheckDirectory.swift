@@ -164,8 +164,11 @@ struct DirectoryReport {
     private func use(by version: ClusterVersion, format: ClusterVersion, cluster: ClusterVersion?) -> String {
         if !isWhole { return "no: it is damaged" }
         if let cluster, version < cluster {
-            return
-                "no: the cluster has version \(cluster.series); `etcdctl downgrade enable \(version.series)` changes that"
+            let way =
+                version.minor + 1 == cluster.minor
+                ? "`etcdctl downgrade enable \(version.series)` changes that"
+                : "a downgrade goes one minor version at a time"
+            return "no: the cluster has version \(cluster.series); \(way)"
         }
         if let needed = demands?.minimum, version < needed {
             return "no: the log has entries that only \(needed.series) and later know, until the next snapshot"

@@ -22,7 +22,10 @@ enum Migrate {
             throw CommandFailure(.badArguments, "wrong target version format, expected \"X.Y\", got \"\(text)\"")
         }
         guard let version = ClusterVersion(text, isLenient: true) else {
-            throw CommandFailure(.badArguments, "failed to parse target version: parsing \"\(text)\": invalid syntax")
+            let part =
+                text.split(separator: ".", omittingEmptySubsequences: false).first { Int64($0) == nil } ?? text[...]
+            throw CommandFailure(
+                .badArguments, "failed to parse target version: strconv.ParseInt: parsing \"\(part)\": invalid syntax")
         }
         guard version >= .lowest else {
             throw CommandFailure(.badArguments, "target version \"\(text)\" not supported. Minimal \"3.5\"")
@@ -37,13 +40,13 @@ enum Migrate {
                 hint: "The data is that of etcd 3.4 or older. A member of 3.5 brings it up to date.")
         }
         guard present != version else {
-            return complain("storage version up-to-date: \(present.series)")
+            return complain("storage version up-to-date\(field(present))")
         }
         do {
             try check(from: present, to: version, directory)
         } catch let failure as CommandFailure {
             guard invocation[force] else { throw failure }
-            complain("going on by force, although \(failure.description)")
+            complain("forcefully set storage version\(field(version)), although \(failure.description)")
         }
         // The version is written since 3.6; an older server would not know it.
         if version < ClusterVersion(3, 6) {
@@ -54,6 +57,9 @@ enum Migrate {
         try backend.commitNow()
         complain("updated storage version from \(present.series) to \(version.series)")
     }
+
+    /// As etcd's tool logs it, for scripts that look for that.
+    private static func field(_ version: ClusterVersion) -> String { "\t{\"storage-version\": \"\(version.series)\"}" }
 
     private static func check(
         from present: ClusterVersion, to target: ClusterVersion, _ directory: String

@@ -79,6 +79,11 @@ import Testing
         #expect(TerminalText.escaped(text.utf8) == Array(expected.utf8))
     }
 
+    @Test func binaryDataLosesOnlyItsCommands() {
+        let found = TerminalText.withoutCommands([0x08, 0x93, 0x1B, 0x5B, 0xC2, 0x9B, 0xC2, 0xA4])
+        #expect(found == [0x08, 0x93] + Array(#"\x1b[\xc2"#.utf8) + [0x9B, 0xC2, 0xA4])
+    }
+
     @Test func whatIsNotUTF8IsEscaped() {
         #expect(TerminalText.escaped([0x9B, 0xC3, 0x1B, 0xE2, 0x82]) == Array(#"\x9b\xc3\x1b\xe2\x82"#.utf8))
     }

@@ -48,6 +48,9 @@ def test_an_idle_watch_behind_the_compaction_outlasts_a_pause(member, proxy_to):
 
 
 def test_a_lease_is_kept_while_nginx_answers_for_a_dead_member(member, directory):
+    def seconds_with_refusals() -> int:
+        return len({line.split()[1] for line in nginx.log_path.read_text().splitlines() if "LeaseKeepAlive" in line})
+
     with closing(neighbours.nginx([member.endpoint], directory)) as nginx, closing(Session(member)) as ctl:
         lease = ctl.quiet("lease", "grant", 15).output.split()[1]
         command = [member.etcdctl, "--endpoints", nginx.endpoints()[0], "lease", "keep-alive", lease]
@@ -55,8 +58,8 @@ def test_a_lease_is_kept_while_nginx_answers_for_a_dead_member(member, directory
             try:
                 assert "keepalived" in renewal.stdout.readline()
                 member.kill()
-                # Streams are tried again at up to two a second, so these take longer than a call's attempts.
-                wait_until(lambda: nginx.log_path.read_text().count("LeaseKeepAlive HTTP") >= 12, "many refusals")
+                # For longer than the attempts of a single call last.
+                wait_until(lambda: seconds_with_refusals() >= 5 or renewal.poll() is not None, "many refusals")
                 member.start()
                 assert "keepalived" in renewal.stdout.readline()
             finally:

@@ -24,6 +24,11 @@ package enum StandardOutput {
         if isTerminal { append(TerminalText.escaped(bytes)) } else { append(bytes) }
     }
 
+    /// Writes a binary format, which a terminal gets nearly as it is.
+    package static func writeBinary(_ bytes: [UInt8]) {
+        append(isTerminal ? TerminalText.withoutCommands(bytes) : bytes)
+    }
+
     /// Writes a control sequence of the tool's own, such as one that moves the cursor.
     package static func control(_ sequence: String) { append(sequence.utf8) }
 

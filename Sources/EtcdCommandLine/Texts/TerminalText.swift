@@ -26,6 +26,14 @@ package enum TerminalText {
         return result
     }
 
+    /// Binary data that was asked for as such, with an escape only for what begins a command to a terminal: ESC and C1 controls.
+    package static func withoutCommands(_ bytes: [UInt8]) -> [UInt8] {
+        bytes.indices.flatMap { place in
+            let isC1 = bytes[place] == 0xC2 && (0x80...0x9F).contains(bytes[(place + 1)...].first ?? 0x80)
+            return bytes[place] == 0x1B || isC1 ? escaped([bytes[place]]) : [bytes[place]]
+        }
+    }
+
     /// Whether the text can be shown as it is, on one line.
     package static func isPlain(_ text: String) -> Bool {
         String(validating: RawText.bytes(text), as: UTF8.self)?.unicodeScalars.contains(where: isControl) == false

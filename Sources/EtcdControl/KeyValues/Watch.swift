@@ -241,7 +241,7 @@ private final class Watcher: Sendable {
             writer.bool(Fields.WatchResponse.canceled, end != nil)
             writer.int64(Fields.WatchResponse.compactRevision, Int64(end ?? 0))
             for event in events { writer.alwaysBytes(Fields.WatchResponse.events, event.encoded) }
-            StandardOutput.write(writer.bytes)
+            StandardOutput.writeBinary(writer.bytes)
         case .table: throw output.refusal
         }
         StandardOutput.flush()

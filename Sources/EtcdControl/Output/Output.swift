@@ -33,7 +33,7 @@ struct Output: Sendable {
         case .fields: try (fields ?? { throw refusal })()
         case .table: StandardOutput.write(try (table ?? { throw refusal })().drawn)
         case .json: StandardOutput.write(try json?() ?? plainJSON(reply))
-        case .protobuf: StandardOutput.write(reply.bytes)
+        case .protobuf: StandardOutput.writeBinary(reply.bytes)
         }
         if form == .json { StandardOutput.write("\n") }
         StandardOutput.flush()

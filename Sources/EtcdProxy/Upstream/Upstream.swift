@@ -16,12 +16,14 @@ final class Upstream: @unchecked Sendable {
     let forwarder: Forwarder
     /// For possessed keys.
     let leasing: Etcd
+    private let logger: Logger
     private let calls: ConnectionPool
     private let streams: ConnectionPool
     private var endpoints: Set<Etcd.Endpoint>
     private let synchronizationInterval: TimeAmount?
 
     init(_ configuration: Etcd.Configuration, _ logger: Logger) throws {
+        self.logger = logger
         var configuration = configuration
         // Done here for all clients of the cluster, so that one which is made later begins with the present members.
         synchronizationInterval = configuration.synchronizationInterval.map { TimeAmount(clamping: $0) }
@@ -135,6 +137,7 @@ final class Upstream: @unchecked Sendable {
             }
             guard !named.isEmpty, Set(named) != endpoints else { return }
             endpoints = Set(named)
+            logger.info("set etcd endpoints by autoSync", metadata: ["endpoints": .array(named.map { "\($0)" })])
             monitor.endpoints = named
             for client in [etcd, leasing] { client.setEndpoints(named) }
             for pool in [calls, streams] { pool.setEndpoints(named) }

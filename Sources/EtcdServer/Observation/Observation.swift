@@ -20,8 +20,8 @@ struct Observation: Sendable {
     init(_ configuration: MemberConfiguration, logger: Logger) {
         metrics = MemberMetrics(extensive: configuration.monitoring.isExtensive)
         slow = SlowRequests(
-            applyLimit: configuration.monitoring.slowApplyMilliseconds * 1_000_000,
-            callLimit: configuration.monitoring.slowCallMilliseconds * 1_000_000,
+            applyLimit: configuration.monitoring.slowApplyNanoseconds,
+            callLimit: configuration.monitoring.slowCallNanoseconds,
             metrics: metrics.server, logger: logger)
         reads = ReadObservation(metrics, slow)
         tracer =

@@ -118,9 +118,12 @@ struct Bootstrap {
         let isDowngrading = await queries.isDowngrading(cluster.members.filter { $0.id != own.id })
         guard RunningCluster.isCompatible(versions, isDowngrading: isDowngrading) else {
             let told = versions.map(\.series).joined(separator: ", ")
+            let remedy =
+                versions.contains { $0 > .server }
+                ? "; run `etcdctl downgrade enable \(ClusterVersion.server.series)` first" : ""
             throw StartError(
                 "incompatible with current running cluster (server version \(EtcdVersion.server), cluster versions told: "
-                    + "\(told.isEmpty ? "none" : told))")
+                    + "\(told.isEmpty ? "none" : told))\(remedy)")
         }
         joined = (cluster, own)
     }
