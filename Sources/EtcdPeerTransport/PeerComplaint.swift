@@ -27,6 +27,8 @@ struct PeerComplaint: Equatable {
             advice = "run versions that are at most one minor version apart"
         } else if text.hasPrefix(PeerRefusal.receiverMismatch.text) {
             advice = "another member answers at this address: correct it with `etcdctl member update`"
+        } else if text.hasPrefix(PeerRefusal.unknownSender.text) {
+            advice = "the member does not know this one yet, which is normal while it starts or catches up"
         }
     }
 

@@ -2,6 +2,7 @@ package import EtcdClient
 import NIOCore
 package import NIOHTTP1
 import NIOPosix
+import Synchronization
 
 /// A request of HTTP/1.1, for what etcd serves only there: metrics, health and the version-2 API.
 package struct PlainRequest: Sendable {
@@ -24,7 +25,7 @@ package struct PlainRequest: Sendable {
         package var description: String { "the member closed the connection" }
     }
 
-    /// There was no connection, so nothing was sent.
+    /// There was no connection or no TLS handshake, so nothing was sent.
     package struct NotSent: Error, CustomStringConvertible {
         package let cause: any Error
         package var description: String { "\(cause)" }
@@ -66,18 +67,26 @@ package struct PlainRequest: Sendable {
         head.headers.add(name: "content-length", value: "\(body.count)")
         head.headers.add(name: "connection", value: "close")
         for (name, value) in headers { head.headers.add(name: name, value: value) }
-        channel.write(HTTPClientRequestPart.head(head), promise: nil)
+        let isSent = Atomic(false)
+        let written = loop.makePromise(of: Void.self)
+        written.futureResult.whenSuccess { isSent.store(true, ordering: .releasing) }
+        channel.write(HTTPClientRequestPart.head(head), promise: written)
         if !body.isEmpty {
             channel.write(HTTPClientRequestPart.body(.byteBuffer(ByteBuffer(bytes: body))), promise: nil)
         }
         channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
-        return try await within(timeout) {
-            // A future ignores cancellation, and a frozen member would hold the request beyond its timeout.
-            try await withTaskCancellationHandler {
-                try await answer.futureResult.get()
-            } onCancel: {
-                answer.fail(CancellationError())
+        do {
+            return try await within(timeout) {
+                // A future ignores cancellation, and a frozen member would hold the request beyond its timeout.
+                try await withTaskCancellationHandler {
+                    try await answer.futureResult.get()
+                } onCancel: {
+                    answer.fail(CancellationError())
+                }
             }
+        } catch let error where !(error is CancellationError || EtcdError.deadlineExceeded ~= error) {
+            // The connection has failed, so nothing more goes out.
+            throw isSent.load(ordering: .acquiring) ? error : NotSent(cause: error)
         }
     }
 

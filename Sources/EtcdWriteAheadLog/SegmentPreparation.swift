@@ -90,7 +90,8 @@ extension SegmentPreparation {
     private func lackOfRoom() -> DiskError? {
         guard let free = try? directory.disk.freeBytes(directory.path), free / 2 < size else { return nil }
         return DiskError(
-            operation: "reserve \(size) bytes in", path: directory.path, code: ENOSPC, reason: "only \(free) are free")
+            operation: "reserve \(size) bytes in", path: directory.path, code: ENOSPC,
+            reason: "\(2 * size) are needed, the database's share among them, and \(free) are free")
     }
 }
 

@@ -5,15 +5,17 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 from contextlib import closing
 
 import pytest
 
-from harness import neighbours, settings
-from harness.api import Client
+from harness import metrics, neighbours, settings
+from harness.api import Client, Failure
 from harness.cluster import OURS
 from harness.etcdctl import Session
 from harness.member import clean_environment
+from harness.proxy import Proxy
 from harness.waiting import halt, wait_until
 
 
@@ -87,3 +89,58 @@ def test_a_version_2_write_without_an_answer_is_not_sent_again(words):
             env=clean_environment() | {"ETCDCTL_API": "2"}, timeout=settings.COMMAND_TIMEOUT, check=False)
     assert done.returncode != 0 and "may have been carried out" in done.stderr, done.stderr
     assert len(requests) == 1
+
+
+def test_an_idle_watch_behind_the_compaction_outlasts_a_lost_quorum(cluster_with, proxy_to):
+    """No other member is better then, though nothing has been heard against it."""
+    members = cluster_with(*[OURS] * 5).members
+    proxy = proxy_to("grpc-proxy", [one.endpoint for one in members[:2]], "--debug")
+    direct = Client(members[0].endpoint)
+    watch = Client(proxy.endpoint).watch()
+    watch.created(key=b"idle")
+    direct.call("KV.Compact", revision=[direct.call("KV.Put", key=b"other") for _ in range(5)][-1].header.revision)
+    for one in members[2:]:
+        one.kill()
+    wait_until(lambda: "doubted" in proxy.log(), "the proxy to doubt the member")
+    doubted = time.monotonic()
+    wait_until(lambda: time.monotonic() > doubted + 5, "the time in which a member may recover")
+    members[2].start()
+    wait_until(lambda: not isinstance(direct.call("KV.Put", key=b"idle"), Failure), "a write")
+    assert watch.events(1)[0].kv.key == b"idle"
+
+
+def test_renewals_pass_the_proxy_of_etcd(member, directory):
+    lease = Session(member).quiet("lease", "grant", 60).output.split()[1]
+    with closing(Proxy("grpc-proxy", [member.endpoint], directory, binary=settings.GENUINE, is_started=False)) as proxy:
+        proxy.launch()
+        command = [member.etcdctl, "--endpoints", proxy.endpoint, "lease", "keep-alive", "--once", lease]
+        for _ in range(5):
+            done = subprocess.run(command, capture_output=True, text=True, env=clean_environment(), timeout=30, check=False)
+            assert "keepalived with TTL(60)" in done.stdout, done.stderr
+
+
+def test_a_mirror_fails_when_its_first_listing_is_compacted(member, cluster_with):
+    """A key that it has copied may be deleted by then, and no event would say so."""
+    copy, source = cluster_with(OURS, OURS, **{"election-timeout": 2000}), Client(member.endpoint)
+    target = copy.leader()
+    follower = next(one for one in copy.members if one is not target)
+    for batch in range(0, 2_500, 100):
+        puts = [{"request_put": {"key": b"key/%05d" % number}} for number in range(batch, batch + 100)]
+        source.call("KV.Txn", success=puts)
+    # The mirror's first write waits for it.
+    halt(follower.process.pid)
+    with closing(Session(member)) as ctl:
+        try:
+            mirror = ctl.start("make-mirror", target.endpoint)
+            wait_until(lambda: ranges(member) > 0, "the first page")
+            source.call("KV.DeleteRange", key=b"key/00000")
+            source.call("KV.Compact", revision=source.call("KV.Put", key=b"other").header.revision)
+        finally:
+            os.kill(follower.process.pid, signal.SIGCONT)
+        ended = mirror.wait_exit(60)
+    assert not ended.ok and "compacted" in ended.errors
+
+
+def ranges(member) -> float:
+    handled = metrics.scrape(f"http://{member.endpoint}")["grpc_server_handled_total"]
+    return handled.value(grpc_method="Range", grpc_code="OK")

@@ -27,6 +27,8 @@ final class Call: CallObserver, @unchecked Sendable {
     /// What its head has besides the connection's fields.
     private let fields: [(String, String)]
     private let request: [UInt8]
+    /// Whether its side stays open until the reply: etcd's proxy drops a renewal when that side ends.
+    private let staysOpen: Bool
     private let engine: Engine
     private var plan: RetryPlan
     private var caller: Caller?
@@ -43,6 +45,7 @@ final class Call: CallObserver, @unchecked Sendable {
         deadline: NIODeadline, engine: Engine
     ) {
         path = method.path
+        staysOpen = method == .leaseKeepAlive
         self.fields = fields
         self.request = request
         self.plan = plan
@@ -77,14 +80,17 @@ final class Call: CallObserver, @unchecked Sendable {
         let remote = RemoteCall(observer: self, carriesMetadata: needsToken)
         attempt = (remote, way, now)
         way.connection.open(remote, path: path, extra: fields)
-        way.connection.send(request, on: remote, isLast: true)
+        way.connection.send(request, on: remote, isLast: !staysOpen)
         if isPaused { way.connection.pause(remote) }
     }
 
     func received(_ message: [UInt8]) {
         guard let streaming else {
             reply = message
-            return
+            guard staysOpen, let (remote, way, _) = attempt else { return }
+            finished(.succeeded)
+            way.connection.cancel(remote)
+            return way.connection.flush()
         }
         hasStreamed = true
         streaming(message)

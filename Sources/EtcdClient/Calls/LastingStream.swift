@@ -118,6 +118,9 @@ final class LastingStream {
         if canMove, stream?.way.isForsaken == true { move() } else if isWaiting { open() }
     }
 
+    /// Asks the member at once whether it serves again.
+    func probeAgain() { stream?.way.link.probeIfDoubted() }
+
     /// Goes over to another stream when the user is ready, unless this one has recovered by then.
     private func move() {
         guard !isMoving, let way = stream?.way, let user else { return }

@@ -246,6 +246,9 @@ final class Link {
         probed(reason)
     }
 
+    /// Ends the pause between two probes.
+    func probeIfDoubted() { if standing == .doubted, probe == nil { sendProbe() } }
+
     private func sendProbe() {
         guard let connection = connection as? Connection, connection.isUsable else { return }
         endProbe()

@@ -20,8 +20,9 @@ final class WatchHub: LastingStreamUser {
     /// How long the question after the cluster's revision may take before the watches move.
     private static let verificationPatience = Duration.seconds(5)
 
-    /// How long the question may take whether a move would end a watch, and how long the stream may then take to recover.
+    /// How long the question may take whether a move would end a watch, each one after a quorum, and the stream's recovery.
     private static let inquiryTimeout = Duration.milliseconds(500)
+    private static let quorumTimeout = Duration.seconds(2)
     private static let recoveryTime = TimeAmount.seconds(4)
 
     private unowned let engine: Engine
@@ -165,12 +166,33 @@ final class WatchHub: LastingStreamUser {
         guard let (key, next) = session.oldest else { return ready() }
         var read = RangeRequest(key: key.array)
         (read.revision, read.serializable) = (next, true)
-        let call = count(read, within: Self.inquiryTimeout)
+        inquire(read, within: Self.inquiryTimeout) { [self] error in
+            guard let error, EtcdError.compacted ~= error else { return ready() }
+            read.serializable = false
+            awaitQuorum(read, ready)
+        }
+    }
+
+    /// Without a quorum no other member is better, whatever its link last heard. With one, this member gets time to find it.
+    private func awaitQuorum(_ read: RangeRequest, _ ready: @escaping () -> Void) {
+        inquire(read, within: Self.quorumTimeout) { [self] error in
+            if let error = error as? EtcdError, Etcd.isWorthRetrying(error) {
+                recovery = engine.after(Link.leastPatience) { [self] in awaitQuorum(read, ready) }
+                return
+            }
+            recovery = engine.after(Self.recoveryTime - Link.leastPatience) { [self] in
+                recovery = engine.after(Link.leastPatience, ready)
+                stream.probeAgain()
+            }
+        }
+    }
+
+    private func inquire(_ read: RangeRequest, within timeout: Duration, _ done: @escaping ((any Error)?) -> Void) {
+        let call = count(read, within: timeout)
         inquiry = call
         call.start { [self] result in
             guard inquiry.take() != nil else { return }
-            guard case .failure(EtcdError.compacted) = result else { return ready() }
-            recovery = engine.after(Self.recoveryTime, ready)
+            if case .failure(let error) = result { done(error) } else { done(nil) }
         }
         engine.flush()
     }

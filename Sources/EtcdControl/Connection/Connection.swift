@@ -103,8 +103,10 @@ struct Connection: Sendable {
         write(&request)
         try limits.checkRequest(request.bytes.count)
         var bytes: [UInt8]?
-        // A thread that waits cannot be cancelled.
-        if let limit = timeout, !isConcurrent, !Signals.areTrapped, let direct = DirectCall(configuration) {
+        // A thread that waits cannot be cancelled, and makes only unary calls.
+        if let limit = timeout, !isConcurrent, !Signals.areTrapped, method != .leaseKeepAlive,
+            let direct = DirectCall(configuration)
+        {
             let began = ContinuousClock.now
             bytes = try direct.make(method, request.bytes, isRepeatable: isRepeatable, within: limit)
             timeout = limit - (.now - began)

@@ -88,13 +88,13 @@ enum Mirror {
             }
             return
         }
-        var isComplete = false
+        var hasBegun = false
         for try await step in source.mirror(keys) {
             switch step {
-            case .page(let pairs, _, let isLast, _):
+            case .page(let pairs, let isFirst, _, _):
                 // The keys are listed anew after a compaction. What was deleted meanwhile would stay in the copy.
-                guard !isComplete else { throw Etcd.WatchCompactedError(revision: 0) }
-                isComplete = isLast
+                guard !(isFirst && hasBegun) else { throw Etcd.WatchCompactedError(revision: 0) }
+                hasBegun = true
                 for pair in pairs {
                     try await target.put(name(pair.key), pair.value)
                     count(1)
