@@ -49,6 +49,9 @@ package final class ClientSession {
     var openHead: (stream: Int32, flags: UInt8, block: ByteBuffer)?
     /// Whether the server's SETTINGS have come, by which a connection is ready.
     package internal(set) var isReady = false
+    /// Grows with what only a working server sends: replies, and room for a long request. A proxy answers pings, and makes room for
+    /// short requests, while the server behind it is frozen.
+    package internal(set) var progress = 0
     /// How many acknowledgements of pings and settings have been written.
     package internal(set) var acknowledgements = 0
     /// Grows with the replies to calls that are over, which later ones have to wait behind.

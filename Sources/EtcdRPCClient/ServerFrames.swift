@@ -29,6 +29,7 @@ extension ClientSession {
         guard partial.readableBytes >= FrameHead.length else { return }
         let head = partial.withUnsafeReadableBytes { FrameHead($0) }
         guard head.kind == FrameKind.data.rawValue else { return }
+        progress += 1
         if let call = calls[head.stream] { call.receivedBytes += count } else { backlogBytes += count }
     }
 
@@ -75,6 +76,7 @@ extension ClientSession {
         guard isInPlace(kind, on: head.stream) else {
             return fail(.protocolError, "a frame of type \(head.kind) on stream \(head.stream)")
         }
+        if kind == .data || kind == .headers { progress += 1 }
         switch kind {
         case .data: receivedData(head, payload)
         case .headers: receivedHead(head, payload)
@@ -170,6 +172,8 @@ extension ClientSession {
     private func receivedWindowUpdate(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
         guard payload.count == 4 else { return fail(.frameSizeError, "a window update of \(payload.count) bytes") }
         let increment = Int(payload.bigEndian(at: 0, as: UInt32.self) & 0x7FFF_FFFF)
+        // Less than one TCP segment carries, and more than probes and renewals take.
+        if head.stream == 0, increment >= 512 { progress += 1 }
         if head.stream == 0 {
             guard increment > 0 else { return fail(.protocolError, "a window update of 0") }
             window += increment

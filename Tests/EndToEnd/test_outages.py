@@ -109,6 +109,27 @@ def test_an_idle_watch_behind_the_compaction_outlasts_a_lost_quorum(cluster_with
     assert watch.events(1)[0].kv.key == b"idle"
 
 
+def test_a_watch_leaves_a_member_that_is_frozen_behind_haproxy(cluster_with, proxy_to, directory):
+    members = cluster_with(OURS, OURS, OURS).members
+    with closing(neighbours.haproxy_of_http2([one.endpoint for one in members], directory)) as haproxy:
+        watch = Client(proxy_to("grpc-proxy", haproxy.endpoints()).endpoint).watch()
+        watch.created(key=b"key")
+        Client(members[0].endpoint).call("KV.Put", key=b"key", value=b"before")
+        watch.events(1)
+        frozen = next(one for one in members if streams(one) > 0)
+        other = Client(next(one for one in members if one is not frozen).endpoint)
+        halt(frozen.process.pid)
+        try:
+            wait_until(lambda: not isinstance(other.call("KV.Put", key=b"key", value=b"after"), Failure), "a write")
+            assert watch.events(1)[0].kv.value == b"after"
+        finally:
+            os.kill(frozen.process.pid, signal.SIGCONT)
+
+
+def streams(member) -> float:
+    return metrics.scrape(f"http://{member.endpoint}")["etcd_debugging_mvcc_watch_stream_total"].value()
+
+
 def test_renewals_pass_the_proxy_of_etcd(member, directory):
     lease = Session(member).quiet("lease", "grant", 60).output.split()[1]
     with closing(Proxy("grpc-proxy", [member.endpoint], directory, binary=settings.GENUINE, is_started=False)) as proxy:

@@ -282,7 +282,7 @@ import Testing
             var random = SplitMix64(seed: 1)
             late.crash(random: &random)
             let refusal = #expect(throws: StartError.self) { try late.reopen() }
-            #expect(try #require(refusal).description.contains(isMissing ? "is not there" : path))
+            #expect(try #require(refusal).description.contains(isMissing ? "snapshot file doesn't exist" : path))
             #expect(late.disk.exists("data/member/snap/db"))
         }
     }

@@ -10,7 +10,7 @@ final class Connection: CallConnection, WireUser {
         case ready
         /// It takes no new calls, and goes on with those that it has.
         case draining
-        /// The server has sent something, on a connection that is forsaken.
+        /// The member has shown that it works, on a connection that is forsaken.
         case heard
         /// It is being pinged, which a proxy may answer for a member that is frozen.
         case quiet
@@ -69,6 +69,7 @@ final class Connection: CallConnection, WireUser {
     }
 
     var isUsable: Bool { session.isReady && session.refusal == nil }
+    var progress: Int { session.progress }
     var backlogBytes: Int { session.backlogBytes }
     var hasPingedTooOften: Bool { session.hasPingedTooOften }
 
@@ -129,10 +130,10 @@ final class Connection: CallConnection, WireUser {
     func received(_ bytes: ByteBuffer) {
         isReading = true
         lastHeard = surroundings.now
-        let wasReady = session.isReady
+        let (wasReady, before) = (session.isReady, progress)
         session.receive(bytes)
         if !wasReady, isUsable { tell?(self, .ready) }
-        if isForsaken { tell?(self, .heard) }
+        if isForsaken, progress > before { tell?(self, .heard) }
     }
 
     func readEnded() {

@@ -265,11 +265,11 @@ final class Link {
 
     /// A member that sends other things meanwhile is only busy. A probe that is lost behind a proxy is followed by another.
     private func awaitProbe(on connection: Connection, _ time: TimeAmount) {
-        let heard = connection.lastHeard
+        let before = connection.progress
         probeTimer = surroundings.schedule(in: time) { [self] in
             learnedPatience = min(learnedPatience * 2, Self.mostPatience)
             isPatienceSure = false
-            if connection.lastHeard > heard, standing <= .slow { return sendProbe() }
+            if connection.progress > before, standing <= .slow { return sendProbe() }
             awaitProbe(on: connection, patience)
             guard standing != .silent else { return }
             connectLater()

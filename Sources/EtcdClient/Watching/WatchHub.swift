@@ -20,8 +20,7 @@ final class WatchHub: LastingStreamUser {
     /// How long the question after the cluster's revision may take before the watches move.
     private static let verificationPatience = Duration.seconds(5)
 
-    /// How long the question may take whether a move would end a watch, each one after a quorum, and the stream's recovery.
-    private static let inquiryTimeout = Duration.milliseconds(500)
+    /// How long one question before a move may take, and how long a stream gets to recover if the move would end a watch.
     private static let quorumTimeout = Duration.seconds(2)
     private static let recoveryTime = TimeAmount.seconds(4)
 
@@ -135,7 +134,7 @@ final class WatchHub: LastingStreamUser {
     /// Asks the quorum for its revision, by a key that the user may read.
     private func verify(_ key: Bytes) {
         guard verification == nil else { return }
-        let call = count(RangeRequest(key: key.array), within: Self.verificationPatience)
+        let call = count(RangeRequest(key: key.array), fields: fields ?? [], within: Self.verificationPatience)
         verification = call
         call.start { [self] result in
             guard verification.take() != nil else { return }
@@ -148,13 +147,13 @@ final class WatchHub: LastingStreamUser {
         engine.flush()
     }
 
-    private func count(_ read: RangeRequest, within timeout: Duration) -> Call {
+    private func count(_ read: RangeRequest, fields: [(String, String)], within timeout: Duration) -> Call {
         var read = read
         read.countOnly = true
         var request = WireWriter()
         read.encode(into: &request)
         return Call(
-            .range, request.bytes, fields: fields ?? [],
+            .range, request.bytes, fields: fields,
             plan: RetryPlan(isRepeatable: true, canRenewToken: engine.configuration.canRenewToken),
             deadline: engine.deadline(timeout), engine: engine)
     }
@@ -163,36 +162,30 @@ final class WatchHub: LastingStreamUser {
 
     /// A watch of a key that seldom changes falls behind the compactions. It lives on its stream, and can begin on no other.
     func prepareToMove(_ ready: @escaping () -> Void) {
-        guard let (key, next) = session.oldest else { return ready() }
-        var read = RangeRequest(key: key.array)
-        (read.revision, read.serializable) = (next, true)
-        inquire(read, within: Self.inquiryTimeout) { [self] error in
-            guard let error, EtcdError.compacted ~= error else { return ready() }
-            read.serializable = false
-            awaitQuorum(read, ready)
-        }
-    }
-
-    /// Without a quorum no other member is better, whatever its link last heard. With one, this member gets time to find it.
-    private func awaitQuorum(_ read: RangeRequest, _ ready: @escaping () -> Void) {
-        inquire(read, within: Self.quorumTimeout) { [self] error in
-            if let error = error as? EtcdError, Etcd.isWorthRetrying(error) {
-                recovery = engine.after(Link.leastPatience) { [self] in awaitQuorum(read, ready) }
-                return
-            }
+        awaitQuorum { [self] wouldEnd in
+            guard wouldEnd else { return ready() }
             recovery = engine.after(Self.recoveryTime - Link.leastPatience) { [self] in
-                recovery = engine.after(Link.leastPatience, ready)
+                // Once more, since a member may take a moment to notice that its leader is gone.
+                recovery = engine.after(Link.leastPatience) { [self] in awaitQuorum { _ in ready() } }
                 stream.probeAgain()
             }
         }
     }
 
-    private func inquire(_ read: RangeRequest, within timeout: Duration, _ done: @escaping ((any Error)?) -> Void) {
-        let call = count(read, within: timeout)
+    /// Finds out whether a move would end a watch. Without a quorum no other member is better, whatever its link last heard, so
+    /// the answer waits for one. A refused token is an answer, too: members look for their leader first.
+    private func awaitQuorum(_ done: @escaping (_ wouldEnd: Bool) -> Void) {
+        guard let (key, next) = session.oldest else { return done(false) }
+        var read = RangeRequest(key: key.array)
+        read.revision = next
+        let others = (fields ?? []).filter { $0.0 != leaderRequirement[0].0 }
+        let call = count(read, fields: others + leaderRequirement, within: Self.quorumTimeout)
         inquiry = call
         call.start { [self] result in
             guard inquiry.take() != nil else { return }
-            if case .failure(let error) = result { done(error) } else { done(nil) }
+            guard case .failure(let error) = result else { return done(false) }
+            guard Etcd.isWorthRetrying(error) else { return done(!(EtcdError.futureRevision ~= error)) }
+            recovery = engine.after(Link.leastPatience) { [self] in awaitQuorum(done) }
         }
         engine.flush()
     }

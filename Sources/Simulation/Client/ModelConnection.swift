@@ -232,6 +232,9 @@ final class ModelConnection: Wire {
         var payload = payload
         switch kind {
         case 0:
+            if hasProxy, payload.readableBytes > 0 {
+                write(8, stream: 0, withUnsafeBytes(of: UInt32(payload.readableBytes).bigEndian, Array.init))
+            }
             guard let call else { return }
             try payload.withUnsafeReadableBytes { bytes in
                 var rest = bytes

@@ -73,6 +73,16 @@ def haproxy(endpoints: list[str], directory: Path) -> Neighbour:
     return Neighbour(["/usr/sbin/haproxy", "-db", "-f", str(file)], [port], directory / "haproxy.log")
 
 
+def haproxy_of_http2(endpoints: list[str], directory: Path) -> Neighbour:
+    """One port for each member. It answers pings and opens windows by itself, also for a member that is frozen."""
+    ports = [free_port() for _ in endpoints]
+    file = directory / "haproxy.cfg"
+    file.write_text("defaults\n  mode http\n  timeout connect 5s\n  timeout client 1h\n  timeout server 1h\n" + "".join(
+        f"listen to{port}\n  bind 127.0.0.1:{port} proto h2\n  server member {endpoint} proto h2\n"
+        for port, endpoint in zip(ports, endpoints, strict=True)))
+    return Neighbour(["/usr/sbin/haproxy", "-db", "-f", str(file)], ports, directory / "haproxy.log")
+
+
 def with_ipv6_localhost(directory: Path) -> list[str]:
     """The command that runs another one where `localhost` is also ::1, as on most machines. No member listens there."""
     hosts = directory / "hosts"
