@@ -46,9 +46,11 @@ def finish(run: subprocess.Popen[str], timeout: float = 300) -> str:
     return said
 
 
+# All scenarios start at once, and have five seconds for each call. That is too little beside two more runs or a busy disk.
+@pytest.mark.xdist_group("scenarios")
 @pytest.mark.parametrize("kind", [OURS, "3.4", "3.5"])
 def test_all_scenarios(kind: str, directory: Path):
-    cluster = Cluster(directory, [kind] * 3)
+    cluster = Cluster(directory, [kind] * 3, unsafe_no_fsync="true")
     try:
         cluster.start()
         finish(scenarios(cluster.endpoints(), "--filter", "^ClientScenarioTests", "--skip", ALONE, ETCDCTL=settings.ETCDCTL))

@@ -129,6 +129,7 @@ final class Call: CallObserver, @unchecked Sendable {
     func checkPace(_ now: NIODeadline) {
         guard let (_, way, began) = attempt, !hasStreamed, now - began >= way.link.patience else { return }
         way.link.isSlow(on: way.connection)
+        if plan.isRepeatable { way.link.checkReads() }
     }
 
     /// Whether it is stuck, and may be made again elsewhere.

@@ -19,11 +19,14 @@ protocol LastingStreamUser: AnyObject {
     func failed(_ error: EtcdMessages.EtcdError)
     /// No stream can be had, as `error` says, and asking again will hardly help.
     func refused(_ error: any Error)
+    /// A key that the stream's user may read, if it waits for news and not for answers.
+    var watchedKey: [UInt8]? { get }
     /// The stream may be alive, and is to be given up for another. Calls `ready` when that may happen, unless it is lost before.
     func prepareToMove(_ ready: @escaping () -> Void)
 }
 
 extension LastingStreamUser {
+    var watchedKey: [UInt8]? { nil }
     func prepareToMove(_ ready: @escaping () -> Void) { ready() }
 }
 
@@ -110,6 +113,9 @@ final class LastingStream {
             guard let way = stream?.way else { return }
             scheduleReview()
             way.link.review(on: way.connection, after: interval)
+            if let key = user?.watchedKey {
+                way.link.checkReads(.init(key: key, fields: fields), after: interval.scaled(by: 0.5))
+            }
         }
     }
 

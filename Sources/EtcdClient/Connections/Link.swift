@@ -49,6 +49,9 @@ final class Link {
     private var probe: Probe?
     /// The end of the patience with a probe, or the time of the next one.
     private var probeTimer: ScheduledWork?
+    /// The read that shows whether the member keeps up, while it has no answer, and when the last one began.
+    private var read: (probe: ReadProbe, token: Int, timer: ScheduledWork?)?
+    private var lastRead = NIODeadline.distantPast
     private var probeBackoff = Backoff(longest: longestPause)
     private var lastProbe = NIODeadline.distantPast
     /// Whether a long patience has been confirmed by a second probe.
@@ -127,6 +130,7 @@ final class Link {
         isPatienceSure = false
         endProbe()
         new.setMetadata(engine.login.metadata)
+        read?.probe.restart(over: new)
         engine.configuration.logger.debug("connected", metadata: ["endpoint": "\(endpoint)"])
         // Where there is a choice, no write is the first to find out that a proxy has no member behind it.
         let isTrusted = standing == .good || (engine.endpointCount == 1 && old == nil) || !(new is Connection)
@@ -256,7 +260,7 @@ final class Link {
         lastProbe = asked
         let probe = Probe(over: connection) { [self] objection in
             learnedPatience = min(max(Self.leastPatience, (surroundings.now - asked) * 4), Self.mostPatience)
-            probed(objection)
+            probed(objection ?? lag(knownAt: asked))
         }
         self.probe = probe
         awaitProbe(on: connection, patience)
@@ -293,6 +297,47 @@ final class Link {
         probeTimer.take()?.cancel()
     }
 
+    // MARK: A member that falls behind
+
+    /// Finds out whether the member still applies the log, unless that was asked within `interval`.
+    func checkReads(_ question: ReadProbe.Question = .init(), after interval: TimeAmount = ReadProbe.timeout) {
+        guard engine.endpointCount > 1, read == nil, standing <= .slow, surroundings.now >= lastRead + interval,
+            let connection = connection as? Connection, connection.isUsable
+        else { return }
+        lastRead = surroundings.now
+        let probe = ReadProbe(question, over: connection, engine: engine) { [self] in
+            endRead()
+            probeIfDoubted()
+        }
+        read = (probe, engine.login.generation, nil)
+        awaitRead(ReadProbe.timeout)
+        probe.send()
+    }
+
+    private func awaitRead(_ time: TimeAmount) {
+        read?.timer = surroundings.schedule(in: time) { [self] in
+            awaitRead(patience)
+            guard let connection else { return }
+            isSlow(on: connection)
+            // After a restore, etcd waits for ever with an old token, so the next token gets its own chance.
+            guard standing == .doubted, read?.token != engine.login.generation else { return }
+            read?.token = engine.login.generation
+            read?.probe.restart(over: connection)
+        }
+    }
+
+    /// The objection to a member that has answered a probe of `time`, and not the read long before it. The way to it is not the cause.
+    private func lag(knownAt time: NIODeadline) -> EtcdMessages.EtcdError? {
+        guard let read, time - read.probe.began >= ReadProbe.timeout else { return nil }
+        return EtcdMessages.EtcdError(.unavailable, "it does not keep up with the cluster")
+    }
+
+    private func endRead() {
+        guard let (probe, _, timer) = read.take() else { return }
+        probe.cancel()
+        timer?.cancel()
+    }
+
     // MARK: The end
 
     /// Makes no other connection, and ends those that it has after their last calls.
@@ -301,6 +346,7 @@ final class Link {
         isPromising = false
         connection = nil
         endProbe()
+        endRead()
         dial.take()?.cancel()
         redial.take()?.cancel()
         for one in open {

@@ -20,7 +20,7 @@ final class WatchHub: LastingStreamUser {
     /// How long the question after the cluster's revision may take before the watches move.
     private static let verificationPatience = Duration.seconds(5)
 
-    /// How long one question before a move may take, and how long a stream gets to recover if the move would end a watch.
+    /// How long the first question before a move may take (later ones get more), and how long a stream gets to recover if the move would end a watch.
     private static let quorumTimeout = Duration.seconds(2)
     private static let recoveryTime = TimeAmount.seconds(4)
 
@@ -154,7 +154,9 @@ final class WatchHub: LastingStreamUser {
         read.encode(into: &request)
         return Call(
             .range, request.bytes, fields: fields,
-            plan: RetryPlan(isRepeatable: true, canRenewToken: engine.configuration.canRenewToken),
+            plan: RetryPlan(
+                isRepeatable: true, canRenewToken: engine.configuration.canRenewToken,
+                requiresLeader: fields.contains { $0 == leaderRequirement[0] }),
             deadline: engine.deadline(timeout), engine: engine)
     }
 
@@ -174,22 +176,24 @@ final class WatchHub: LastingStreamUser {
 
     /// Finds out whether a move would end a watch. Without a quorum no other member is better, whatever its link last heard, so
     /// the answer waits for one. A refused token is an answer, too: members look for their leader first.
-    private func awaitQuorum(_ done: @escaping (_ wouldEnd: Bool) -> Void) {
+    private func awaitQuorum(round: Int = 0, _ done: @escaping (_ wouldEnd: Bool) -> Void) {
         guard let (key, next) = session.oldest else { return done(false) }
         var read = RangeRequest(key: key.array)
         read.revision = next
         let others = (fields ?? []).filter { $0.0 != leaderRequirement[0].0 }
-        let call = count(read, fields: others + leaderRequirement, within: Self.quorumTimeout)
+        let call = count(read, fields: others + leaderRequirement, within: Self.quorumTimeout * (1 << min(round, 3)))
         inquiry = call
         call.start { [self] result in
             guard inquiry.take() != nil else { return }
             guard case .failure(let error) = result else { return done(false) }
             guard Etcd.isWorthRetrying(error) else { return done(!(EtcdError.futureRevision ~= error)) }
-            recovery = engine.after(Link.leastPatience) { [self] in awaitQuorum(done) }
+            let pause = Link.leastPatience * (1 << min(round, 2))
+            recovery = engine.after(pause) { [self] in awaitQuorum(round: round + 1, done) }
         }
         engine.flush()
     }
 
+    var watchedKey: [UInt8]? { session.someKey?.array }
     var needsStream: Bool { session.needsStream }
     var patience: TimeAmount? { session.awaitsAnswer ? Self.creationPatience : nil }
     func opened() { perform(session.opened()) }

@@ -111,6 +111,9 @@ struct WatchSession {
     /// Whether a creation is under way.
     var awaitsAnswer: Bool { stream?.asked.isEmpty == false }
 
+    /// The first key of some watch on the stream.
+    var someKey: Bytes? { stream?.created.values.min().flatMap { entries[$0]?.subject.keys.start } }
+
     /// The watch on the stream that would go on at the oldest revision.
     var oldest: (key: Bytes, next: Int64)? {
         let running = stream?.created.values.sorted().compactMap { entries[$0] }.filter { $0.next > 0 }

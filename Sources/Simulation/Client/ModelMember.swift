@@ -11,6 +11,8 @@ final class ModelMember {
         case deaf, mute
         /// It applies late.
         case lagging
+        /// It has a leader, and applies nothing: its disk hangs.
+        case stalled
     }
 
     /// Whose habits it has.
@@ -41,7 +43,7 @@ final class ModelMember {
     private var held: [(needsLeader: Bool, body: () -> Void)] = []
 
     private var simulator: Simulator { cluster.simulator }
-    var takesPart: Bool { ![.killed, .frozen, .isolated].contains(trouble) }
+    var takesPart: Bool { ![.killed, .frozen, .isolated, .stalled].contains(trouble) }
     var hasLeader: Bool { takesPart && cluster.hasLeader }
 
     init(_ number: Int, isLearner: Bool, _ cluster: ModelCluster) {
@@ -76,7 +78,7 @@ final class ModelMember {
     /// Goes on with what the present state allows.
     func review() {
         connections.removeAll(where: \.isOver)
-        if hasLeader {
+        if hasLeader || (trouble == .stalled && cluster.hasLeader) {
             leaderlessSince = nil
         } else if leaderlessSince == nil {
             let since = cluster.now
@@ -157,7 +159,10 @@ final class ModelMember {
 
     /// Does `work` when the quorum has agreed, even if the client is gone by then.
     private func propose(_ call: ModelCall, writes: Bool = true, _ work: @escaping () throws -> [UInt8]) {
-        if case .refused(let error) = cluster.access(call.token) { return call.finish(error) }
+        // A read waits for the log before its token is looked at.
+        if case .refused(let error) = cluster.access(call.token) {
+            return when(hasLeader: !writes) { call.finish(error) }
+        }
         let store = cluster.store
         simulator.after(cluster.random.delay(around: 2_000)) { [self] in
             if !hasLeader { simulator.after(7_000_000) { [self] in when(hasLeader: false) { call.finish(.timeout) } } }

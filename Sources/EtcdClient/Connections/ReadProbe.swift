@@ -1,0 +1,74 @@
+internal import EtcdMessages
+internal import EtcdRPCClient
+internal import EtcdWireFormat
+internal import NIOCore
+
+/// Asks whether a member keeps up with the log, by a linearizable read that is repeated until it is answered. One whose disk hangs,
+/// or whose messages to its peers are lost, has a leader and passes every health check.
+final class ReadProbe: CallObserver {
+    /// What is read, and as whom. Members wait for the log before they look at permissions, so a refusal is an answer, too.
+    struct Question {
+        var key: [UInt8] = [0]
+        var fields: [(String, String)] = []
+    }
+
+    /// Longer than most elections, and short enough for a call to be made again elsewhere within its five seconds.
+    static let timeout = TimeAmount.milliseconds(1_500)
+
+    let began: NIODeadline
+    private var connection: any CallConnection
+    private let question: Question
+    private let engine: Engine
+    private var remote: RemoteCall?
+    private var pause: ScheduledWork?
+    private var answered: (() -> Void)?
+
+    init(_ question: Question, over connection: any CallConnection, engine: Engine, answered: @escaping () -> Void) {
+        began = engine.surroundings.now
+        self.question = question
+        self.connection = connection
+        self.engine = engine
+        self.answered = answered
+    }
+
+    func send() {
+        var read = RangeRequest(key: question.key)
+        read.countOnly = true
+        var request = WireWriter()
+        read.encode(into: &request)
+        let remote = RemoteCall(observer: self)
+        self.remote = remote
+        connection.open(remote, path: EtcdMethod.range.path, extra: question.fields)
+        connection.send(request.bytes, on: remote, isLast: true)
+        connection.flush()
+    }
+
+    /// Asks again, with the present token of `new`. The time since the first attempt still counts.
+    func restart(over new: any CallConnection) {
+        let answered = answered
+        cancel()
+        connection.flush()
+        connection = new
+        self.answered = answered
+        send()
+    }
+
+    func cancel() {
+        answered = nil
+        pause.take()?.cancel()
+        if let remote = remote.take() { connection.cancel(remote) }
+    }
+
+    func received(_ message: [UInt8]) {}
+
+    func finished(_ outcome: CallOutcome) {
+        remote = nil
+        guard answered != nil else { return }
+        switch outcome {
+        case .succeeded: answered.take()?()
+        case .failed(let error), .unprocessed(let error):
+            guard Etcd.isWorthRetrying(EtcdError(error.withKnownCode)) else { return answered.take()?() ?? () }
+            pause = engine.after(Link.leastPatience, send)
+        }
+    }
+}
