@@ -114,7 +114,7 @@ final class LastingStream {
             scheduleReview()
             way.link.review(on: way.connection, after: interval)
             if let key = user?.watchedKey {
-                way.link.checkReads(.init(key: key, fields: fields), after: interval.scaled(by: 0.5))
+                way.link.checkReads(of: key, after: interval.scaled(by: 0.5))
             }
         }
     }
@@ -132,10 +132,13 @@ final class LastingStream {
         guard !isMoving, let way = stream?.way, let user else { return }
         isMoving = true
         var hasWaited = false
+        let since = way.forsakenAt
         user.prepareToMove { [self] in
             isMoving = false
             if hasWaited { way.forgiveIfWell() }
             guard isOverdue ? engine.hasUsableLink : way.isForsaken && engine.hasGoodLink else { return }
+            // A member that has been well in between is only slow, and its time begins anew.
+            guard isOverdue || way.forsakenAt == since else { return move() }
             supersede()
             open()
         }

@@ -40,7 +40,7 @@ final class Connection: CallConnection, WireUser {
     var isForsaken = false {
         didSet { if isForsaken, !oldValue { forsakenAt = surroundings.now } }
     }
-    private var forsakenAt = NIODeadline.distantPast
+    private(set) var forsakenAt = NIODeadline.distantPast
     private(set) var lastHeard: NIODeadline
     let began: NIODeadline
 

@@ -224,6 +224,8 @@ struct Way {
     /// Whether what can move had better go elsewhere.
     var isForsaken: Bool { (connection as? Connection)?.isForsaken ?? false }
 
+    var forsakenAt: NIODeadline? { (connection as? Connection)?.forsakenAt }
+
     /// Takes a forsaken connection into use again, if it answers and nothing speaks against its member any more.
     func forgiveIfWell() {
         guard let connection = connection as? Connection, connection.isHeardAgain, link.standing == .good, link.isUsable

@@ -300,12 +300,12 @@ final class Link {
     // MARK: A member that falls behind
 
     /// Finds out whether the member still applies the log, unless that was asked within `interval`.
-    func checkReads(_ question: ReadProbe.Question = .init(), after interval: TimeAmount = ReadProbe.timeout) {
+    func checkReads(of key: [UInt8] = [0], after interval: TimeAmount = ReadProbe.timeout) {
         guard engine.endpointCount > 1, read == nil, standing <= .slow, surroundings.now >= lastRead + interval,
             let connection = connection as? Connection, connection.isUsable
         else { return }
         lastRead = surroundings.now
-        let probe = ReadProbe(question, over: connection, engine: engine) { [self] in
+        let probe = ReadProbe(key, over: connection, engine: engine) { [self] in
             endRead()
             probeIfDoubted()
         }

@@ -5,40 +5,37 @@ internal import NIOCore
 
 /// Asks whether a member keeps up with the log, by a linearizable read that is repeated until it is answered. One whose disk hangs,
 /// or whose messages to its peers are lost, has a leader and passes every health check.
+///
+/// Members wait for the log before they look at permissions, so a refusal is an answer, too. It never carries the token of a proxy's
+/// client, with which a member might wait for ever.
 final class ReadProbe: CallObserver {
-    /// What is read, and as whom. Members wait for the log before they look at permissions, so a refusal is an answer, too.
-    struct Question {
-        var key: [UInt8] = [0]
-        var fields: [(String, String)] = []
-    }
-
     /// Longer than most elections, and short enough for a call to be made again elsewhere within its five seconds.
     static let timeout = TimeAmount.milliseconds(1_500)
 
     let began: NIODeadline
     private var connection: any CallConnection
-    private let question: Question
+    private let key: [UInt8]
     private let engine: Engine
     private var remote: RemoteCall?
     private var pause: ScheduledWork?
     private var answered: (() -> Void)?
 
-    init(_ question: Question, over connection: any CallConnection, engine: Engine, answered: @escaping () -> Void) {
+    init(_ key: [UInt8], over connection: any CallConnection, engine: Engine, answered: @escaping () -> Void) {
         began = engine.surroundings.now
-        self.question = question
+        self.key = key
         self.connection = connection
         self.engine = engine
         self.answered = answered
     }
 
     func send() {
-        var read = RangeRequest(key: question.key)
+        var read = RangeRequest(key: key)
         read.countOnly = true
         var request = WireWriter()
         read.encode(into: &request)
         let remote = RemoteCall(observer: self)
         self.remote = remote
-        connection.open(remote, path: EtcdMethod.range.path, extra: question.fields)
+        connection.open(remote, path: EtcdMethod.range.path, extra: [])
         connection.send(request.bytes, on: remote, isLast: true)
         connection.flush()
     }
