@@ -50,7 +50,7 @@ def finish(run: subprocess.Popen[str], timeout: float = 300) -> str:
 @pytest.mark.xdist_group("scenarios")
 @pytest.mark.parametrize("kind", [OURS, "3.4", "3.5"])
 def test_all_scenarios(kind: str, directory: Path):
-    cluster = Cluster(directory, [kind] * 3, unsafe_no_fsync="true")
+    cluster = Cluster(directory, [kind] * 3, unsafe_no_fsync=True)
     try:
         cluster.start()
         finish(scenarios(cluster.endpoints(), "--filter", "^ClientScenarioTests", "--skip", ALONE, ETCDCTL=settings.ETCDCTL))
