@@ -109,13 +109,19 @@ def test_an_idle_watch_behind_the_compaction_outlasts_a_lost_quorum(cluster_with
     assert watch.events(1)[0].kv.key == b"idle"
 
 
-def test_a_watch_leaves_a_member_that_is_frozen_behind_haproxy(cluster_with, proxy_to, directory):
+@pytest.mark.parametrize("has_idle_neighbour", (False, True))
+def test_a_watch_leaves_a_member_that_is_frozen_behind_haproxy(cluster_with, proxy_to, directory, has_idle_neighbour):
+    """Also when the move ends another watch of its stream, which has fallen behind a compaction."""
     members = cluster_with(OURS, OURS, OURS).members
     with closing(neighbours.haproxy_of_http2([one.endpoint for one in members], directory)) as haproxy:
-        watch = Client(proxy_to("grpc-proxy", haproxy.endpoints()).endpoint).watch()
+        client, direct = Client(proxy_to("grpc-proxy", haproxy.endpoints()).endpoint), Client(members[0].endpoint)
+        watch, idle = client.watch(), client.watch()
         watch.created(key=b"key")
-        Client(members[0].endpoint).call("KV.Put", key=b"key", value=b"before")
-        watch.events(1)
+        if has_idle_neighbour:
+            idle.created(key=b"idle")
+        revisions = [direct.call("KV.Put", key=b"key", value=b"before").header.revision for _ in range(3)]
+        watch.events(3)
+        direct.call("KV.Compact", revision=revisions[-1])
         frozen = next(one for one in members if streams(one) > 0)
         other = Client(next(one for one in members if one is not frozen).endpoint)
         halt(frozen.process.pid)

@@ -132,13 +132,13 @@ final class LastingStream {
         guard !isMoving, let way = stream?.way, let user else { return }
         isMoving = true
         var hasWaited = false
-        let since = way.forsakenAt
+        let recoveries = way.recoveries
         user.prepareToMove { [self] in
             isMoving = false
             if hasWaited { way.forgiveIfWell() }
             guard isOverdue ? engine.hasUsableLink : way.isForsaken && engine.hasGoodLink else { return }
             // A member that has been well in between is only slow, and its time begins anew.
-            guard isOverdue || way.forsakenAt == since else { return move() }
+            guard isOverdue || way.recoveries == recoveries else { return move() }
             supersede()
             open()
         }

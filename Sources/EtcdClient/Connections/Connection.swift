@@ -40,7 +40,9 @@ final class Connection: CallConnection, WireUser {
     var isForsaken = false {
         didSet { if isForsaken, !oldValue { forsakenAt = surroundings.now } }
     }
-    private(set) var forsakenAt = NIODeadline.distantPast
+    private var forsakenAt = NIODeadline.distantPast
+    /// How often its member has been found well after it was doubted or silent.
+    var recoveries = 0
     private(set) var lastHeard: NIODeadline
     let began: NIODeadline
 

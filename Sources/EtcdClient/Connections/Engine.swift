@@ -224,7 +224,7 @@ struct Way {
     /// Whether what can move had better go elsewhere.
     var isForsaken: Bool { (connection as? Connection)?.isForsaken ?? false }
 
-    var forsakenAt: NIODeadline? { (connection as? Connection)?.forsakenAt }
+    var recoveries: Int { (connection as? Connection)?.recoveries ?? 0 }
 
     /// Takes a forsaken connection into use again, if it answers and nothing speaks against its member any more.
     func forgiveIfWell() {

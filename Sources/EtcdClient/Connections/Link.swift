@@ -58,6 +58,8 @@ final class Link {
     private var isPatienceSure = false
     /// Whether the present connection has answered a call.
     private var hasServed = false
+    /// Whether it has been worse than slow since it was last good.
+    private var isIll = false
     private var isRetired = false
 
     private var surroundings: any Surroundings { engine.surroundings }
@@ -203,8 +205,9 @@ final class Link {
                 isPatienceSure = true
                 probeTimer = surroundings.schedule(in: Self.doubtPause, sendProbe)
             }
-            present.isForsaken = false
-            if new > .slow { for one in open { one.isForsaken = true } }
+            if new > .slow { for one in open { one.isForsaken = true } } else { present.isForsaken = false }
+            if new == .good, isIll { present.recoveries += 1 }
+            if new != .slow { isIll = new != .good }
             // The connection that was to replace it is not needed.
             if new != .silent {
                 dial.take()?.cancel()

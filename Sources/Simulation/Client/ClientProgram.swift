@@ -50,6 +50,8 @@ final class ClientProgram: @unchecked Sendable {
     func begin(onlyWatches: Bool) {
         start { try await self.watch("key/") }
         start { try await self.mirror() }
+        // It falls behind every compaction, and must not keep the others with a member in trouble.
+        if random.one(in: 2) { start { try await self.watch("idle/") } }
         guard !onlyWatches else { return }
         start { try await self.write() }
         start { try await self.read() }
