@@ -23,6 +23,8 @@ final class WatchHub: LastingStreamUser {
     /// How long the first question before a move may take (later ones get more), and how long a stream gets to recover if the move would end a watch.
     private static let quorumTimeout = Duration.seconds(2)
     private static let recoveryTime = TimeAmount.seconds(4)
+    /// A watch that waits to be created has five seconds, and its member has used up the first.
+    private static let recoveryTimeBesideCreation = TimeAmount.seconds(2)
 
     private unowned let engine: Engine
     private let fields: [(String, String)]?
@@ -166,7 +168,8 @@ final class WatchHub: LastingStreamUser {
     func prepareToMove(_ ready: @escaping () -> Void) {
         awaitQuorum { [self] wouldEnd in
             guard wouldEnd else { return ready() }
-            recovery = engine.after(Self.recoveryTime - Link.leastPatience) { [self] in
+            let time = session.awaitsAnswer ? Self.recoveryTimeBesideCreation : Self.recoveryTime
+            recovery = engine.after(time - Link.leastPatience) { [self] in
                 // Once more, since a member may take a moment to notice that its leader is gone.
                 recovery = engine.after(Link.leastPatience) { [self] in awaitQuorum { _ in ready() } }
                 stream.probeAgain()
