@@ -43,6 +43,8 @@ final class Connection: CallConnection, WireUser {
     private var forsakenAt = NIODeadline.distantPast
     /// How often its member has been found well after it was doubted or silent.
     var recoveries = 0
+    /// Whether it is forsaken for a member that answers and does not serve, and not for its own silence.
+    var isOnlyDoubted = false
     private(set) var lastHeard: NIODeadline
     let began: NIODeadline
 

@@ -205,7 +205,12 @@ final class Link {
                 isPatienceSure = true
                 probeTimer = surroundings.schedule(in: Self.doubtPause, sendProbe)
             }
-            if new > .slow { for one in open { one.isForsaken = true } } else { present.isForsaken = false }
+            if new > .slow { forsakeAll(isOnlyDoubted: new == .doubted) } else { present.isForsaken = false }
+            // After a GOAWAY, streams go on where no probe can follow.
+            for one in open where new == .good && one.isOnlyDoubted {
+                (one.isForsaken, one.isOnlyDoubted) = (false, false)
+                if one !== present { one.recoveries += 1 }
+            }
             if new == .good, isIll { present.recoveries += 1 }
             if new != .slow { isIll = new != .good }
             // The connection that was to replace it is not needed.
@@ -215,6 +220,13 @@ final class Link {
             }
         }
         engine.linksChanged()
+    }
+
+    private func forsakeAll(isOnlyDoubted: Bool) {
+        for one in open {
+            one.isOnlyDoubted = isOnlyDoubted && (one.isOnlyDoubted || !one.isForsaken)
+            one.isForsaken = true
+        }
     }
 
     /// A call has been answered on `sender`.
