@@ -14,7 +14,7 @@ func library(_ name: String, _ dependencies: [Target.Dependency] = []) -> Target
 /// A module under the name that it had before module names were made unique over all packages that a program may use. Programs
 /// written then import it; nothing here does.
 func former(_ name: String, _ present: String) -> Target {
-    .target(name: name, dependencies: [.byName(name: present)], path: "Sources/Former/\(name)", swiftSettings: strict)
+    .target(name: name, dependencies: [.byName(name: present)], swiftSettings: strict)
 }
 
 func program(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
@@ -29,9 +29,18 @@ func tests(_ name: String, _ dependencies: [Target.Dependency], resources: [Reso
 func shippedProgram(_ name: String, _ dependencies: [Target.Dependency], _ libraries: [String] = []) -> Target {
     let shipped = BuildSettingCondition.when(platforms: [.linux], configuration: .release)
     return .executableTarget(
-        name: name, dependencies: dependencies + ["CEtcdNameSources", "CEtcdPriority"], swiftSettings: strict,
+        name: name, dependencies: dependencies + ["CEtcdStaticLink"], swiftSettings: strict,
         linkerSettings: [.unsafeFlags(["-static-executable", "-Xlinker", "--wrap=setpriority"], shipped)]
             + libraries.map { .linkedLibrary($0, shipped) })
+}
+
+func place(_ targets: [Target], in folder: String) -> [Target] {
+    for target in targets { target.path = "\(folder)/\(target.name)" }
+    return targets
+}
+
+func group(_ name: String, _ modules: [Target], tests: [Target] = []) -> [Target] {
+    place(modules, in: "Sources/\(name)") + place(tests, in: "Tests/\(name)")
 }
 
 let crypto = Target.Dependency.product(name: "Crypto", package: "swift-crypto")
@@ -47,6 +56,399 @@ let nio: [Target.Dependency] = [
     .product(name: "NIOConcurrencyHelpers", package: "swift-nio"),
 ]
 let nioEmbedded = Target.Dependency.product(name: "NIOEmbedded", package: "swift-nio")
+
+// The groups of Sources, from the bottom up: a module imports from its own group and those before it (Scripts/check-imports).
+
+let cTargets = group(
+    "C",
+    [
+        .systemLibrary(name: "CEtcdNGHTTP2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
+        .systemLibrary(name: "CEtcdYAML", pkgConfig: "yaml-0.1", providers: [.apt(["libyaml-dev"])]),
+        .systemLibrary(name: "CEtcdZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+        .systemLibrary(name: "CEtcdCrypt", providers: [.apt(["libcrypt-dev"])]),
+        .target(name: "CEtcdChecksum"),
+        .target(name: "CEtcdResolver"),
+        .target(name: "CEtcdShims"),
+        .target(name: "CEtcdStaticLink"),
+    ])
+
+let baseTargets = group(
+    "Base",
+    [
+        library("EtcdChecksum", ["CEtcdChecksum"]),
+        library("EtcdInvariants"),
+        library("EtcdFileText"),
+        library("EtcdWireFormat", ["EtcdInvariants"]),
+        library("EtcdDisk", ["EtcdInvariants"]),
+        library("EtcdMetrics", ["EtcdInvariants"]),
+        library("EtcdFlags", ["EtcdInvariants"]),
+    ],
+    tests: [
+        tests("ChecksumTests", ["EtcdChecksum"]),
+        tests("InvariantsTests", ["EtcdInvariants"]),
+        tests("FileTextTests", ["EtcdFileText"]),
+        tests("WireFormatTests", ["EtcdWireFormat"]),
+        tests("DiskTests", ["EtcdDisk"]),
+        tests("MetricsTests", ["EtcdMetrics"]),
+    ])
+
+let consensusTargets = group(
+    "Consensus",
+    [
+        library("EtcdRaftMessages", ["EtcdWireFormat"]),
+        library("EtcdRaft", ["EtcdInvariants", "EtcdRaftMessages"]),
+    ],
+    tests: [
+        tests("RaftMessagesTests", ["EtcdRaftMessages", "EtcdWireFormat"]),
+        tests("RaftTests", ["EtcdRaft", "EtcdRaftMessages", "RaftTranscript"], resources: [.copy("testdata")]),
+    ])
+
+let storageTargets = group(
+    "Storage",
+    [
+        library(
+            "EtcdWriteAheadLog", ["EtcdChecksum", "EtcdDisk", "EtcdInvariants", "EtcdRaftMessages", "EtcdWireFormat"]),
+        library("EtcdBolt", ["CEtcdShims", "EtcdChecksum", "EtcdDisk", "EtcdInvariants"]),
+        library("EtcdBackend", ["EtcdBolt", "EtcdChecksum", "EtcdDisk", "EtcdInvariants"]),
+        library("EtcdMVCC", ["EtcdBackend", "EtcdChecksum", "EtcdDisk", "EtcdInvariants", "EtcdWireFormat"]),
+    ],
+    tests: [
+        tests(
+            "WriteAheadLogTests",
+            ["EtcdChecksum", "EtcdDisk", "EtcdRaftMessages", "EtcdWireFormat", "EtcdWriteAheadLog", "GenuineEtcd"]),
+        tests("BoltTests", ["EtcdBolt", "EtcdDisk", "GenuineEtcd"]),
+        tests("BackendTests", ["EtcdBackend", "EtcdBolt", "EtcdDisk"]),
+        tests(
+            "MVCCTests",
+            ["EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdDisk", "EtcdMVCC", "EtcdWireFormat", "GenuineEtcd"]),
+    ])
+
+let apiTargets = group(
+    "API",
+    [
+        library("EtcdReflection", ["EtcdInvariants", "EtcdWireFormat"]),
+        library("EtcdMessages", ["EtcdWireFormat"]),
+        library("EtcdAPI", ["EtcdMessages", "EtcdWireFormat", protobuf]),
+        library("EtcdJSONMapping", ["EtcdInvariants", "EtcdWireFormat"]),
+    ],
+    tests: [
+        tests("EtcdAPITests", ["EtcdAPI", "EtcdWireFormat", protobuf]),
+        tests("ReflectionTests", ["EtcdAPI", "EtcdReflection", "EtcdWireFormat"]),
+    ])
+
+let memberTargets = group(
+    "Member",
+    [
+        library("EtcdLease", ["EtcdInvariants", "EtcdWireFormat"]),
+        library("EtcdWatch", ["EtcdInvariants", "EtcdWireFormat"]),
+        library("EtcdStoreV2", ["EtcdInvariants", "EtcdWireFormat"]),
+        library("EtcdMembership", ["EtcdRaftMessages", "EtcdStoreV2", crypto]),
+        library("EtcdConfiguration", ["CEtcdYAML", "EtcdFlags", "EtcdInvariants", "EtcdMembership"]),
+        library("EtcdPassword", ["CEtcdCrypt", "EtcdInvariants"]),
+        library("EtcdAuth", ["EtcdAPI", "EtcdBackend", "EtcdBolt", "EtcdWireFormat"]),
+        library(
+            "EtcdApplier",
+            [
+                "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC",
+                "EtcdPassword", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat", protobuf,
+            ]),
+        library(
+            "EtcdDataDirectory",
+            [
+                "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdConfiguration", "EtcdDisk", "EtcdLease",
+                "EtcdMembership", "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat",
+                "EtcdWriteAheadLog", crypto,
+            ]),
+        library(
+            "EtcdMemberCore",
+            [
+                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDataDirectory",
+                "EtcdDisk", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdRaft",
+                "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog", protobuf,
+            ]),
+    ],
+    tests: [
+        tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat"]),
+        tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2"]),
+        tests("ConfigurationTests", ["EtcdConfiguration", "EtcdFlags"]),
+        tests(
+            "ApplierTests",
+            [
+                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdLease", "EtcdMembership",
+                "EtcdMVCC", "EtcdPassword", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat", protobuf,
+            ]),
+        tests(
+            "MemberTests",
+            [
+                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdConfiguration",
+                "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMVCC",
+                "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog",
+                crypto, protobuf,
+            ]),
+        tests("LeaseTests", ["EtcdLease", "EtcdWireFormat"]),
+        tests("PasswordTests", ["EtcdPassword"]),
+        tests("AuthTests", ["EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdWireFormat"]),
+        tests("WatchTests", ["EtcdWatch", "EtcdWireFormat"]),
+    ])
+
+let networkTargets = group(
+    "Network",
+    [
+        library("EtcdServiceRecords", ["CEtcdResolver"]),
+        library(
+            "EtcdTLS",
+            [
+                "EtcdFileText", crypto, .product(name: "CryptoExtras", package: "swift-crypto"),
+                .product(name: "NIOSSL", package: "swift-nio-ssl"), .product(name: "NIOTLS", package: "swift-nio"),
+                .product(name: "SwiftASN1", package: "swift-asn1"),
+                .product(name: "X509", package: "swift-certificates"),
+                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
+            ]),
+        library("EtcdSockets", nio),
+        library(
+            "EtcdRPC",
+            ["CEtcdNGHTTP2", "CEtcdZlib", "EtcdInvariants", "EtcdSockets", "EtcdTLS", "EtcdWireFormat"] + nio),
+        library(
+            "EtcdRPCClient",
+            [
+                "EtcdMessages", "EtcdWireFormat", .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOHPACK", package: "swift-nio-http2"),
+            ]),
+    ],
+    tests: [
+        tests(
+            "TLSTests",
+            [
+                "EtcdClient", "EtcdRPC", "EtcdTLS", crypto, nioEmbedded,
+                .product(name: "CryptoExtras", package: "swift-crypto"),
+                .product(name: "NIOSSL", package: "swift-nio-ssl"),
+                .product(name: "SwiftASN1", package: "swift-asn1"),
+                .product(name: "X509", package: "swift-certificates"),
+            ] + nio),
+        tests("SocketsTests", ["EtcdSockets"] + nio),
+        tests("GRPCTests", ["CEtcdNGHTTP2", "EtcdRPC", "EtcdWireFormat", nioEmbedded] + nio),
+        tests(
+            "EtcdRPCClientTests",
+            [
+                "EtcdMessages", "EtcdRPCClient", .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOHPACK", package: "swift-nio-http2"),
+            ]),
+    ])
+
+let clientTargets = group(
+    "Client",
+    [
+        .target(
+            name: "EtcdClient",
+            dependencies: [
+                "EtcdMessages", "EtcdRPCClient", "EtcdServiceRecords", "EtcdTLS", "EtcdWireFormat", log,
+                .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOPosix", package: "swift-nio"),
+                .product(name: "Metrics", package: "swift-metrics"),
+                lifecycle,
+                .product(name: "Tracing", package: "swift-distributed-tracing"),
+            ],
+            // An actor's calls come back to it without a detour over other threads.
+            swiftSettings: strict + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]),
+        .target(
+            name: "EtcdConfigurationProvider",
+            dependencies: ["EtcdClient", .product(name: "Configuration", package: "swift-configuration")],
+            swiftSettings: strict + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]),
+        library("EtcdPlainHTTP", ["EtcdClient"] + nio),
+    ],
+    tests: [
+        tests(
+            "EtcdClientTests",
+            [
+                "EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdRPCClient", "EtcdWireFormat", protobuf,
+                .product(name: "InMemoryTracing", package: "swift-distributed-tracing"),
+                .product(name: "MetricsTestKit", package: "swift-metrics"),
+            ]),
+        tests(
+            "ClientScenarioTests",
+            [
+                "EtcdClient", "EtcdConfigurationProvider",
+                .product(name: "Configuration", package: "swift-configuration"),
+                .product(name: "ConfigurationTesting", package: "swift-configuration"),
+            ]),
+    ])
+
+let serverTargets = group(
+    "Server",
+    [
+        library("EtcdLogOutput", ["CEtcdZlib", "EtcdConfiguration", "EtcdInvariants", log]),
+        library("EtcdDiscovery", ["EtcdMembership", "EtcdServiceRecords", "EtcdStoreV2"]),
+        library(
+            "EtcdAuthToken",
+            [
+                "EtcdAuth", "EtcdConfiguration", "EtcdFileText", "EtcdFlags", crypto,
+                .product(name: "CryptoExtras", package: "swift-crypto"),
+                .product(name: "X509", package: "swift-certificates"),
+            ]),
+        library("EtcdCoordination", ["EtcdAPI", "EtcdRPC", protobuf] + nio),
+        library("EtcdAuditLog", ["EtcdAPI", "EtcdWireFormat", crypto, protobuf]),
+        library("EtcdJSONGateway", ["EtcdInvariants", "EtcdJSONMapping", "EtcdRPC"] + nio),
+        library("EtcdTracing", ["EtcdInvariants", "EtcdRPC", "EtcdTLS", "EtcdWireFormat"] + nio),
+        library(
+            "EtcdPeerTransport",
+            [
+                "EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdInvariants", "EtcdMembership", "EtcdMetrics",
+                "EtcdRaftMessages", "EtcdSockets", "EtcdTLS", "EtcdWireFormat", "EtcdWriteAheadLog", crypto, log,
+            ] + nio),
+        library(
+            "EtcdServer",
+            [
+                "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth",
+                "EtcdAuthToken", "EtcdBackend", "EtcdClient", "EtcdConfiguration", "EtcdCoordination",
+                "EtcdDataDirectory",
+                "EtcdDiscovery", "EtcdDisk", "EtcdFlags", "EtcdInvariants", "EtcdJSONGateway", "EtcdJSONMapping",
+                "EtcdLease", "EtcdLogOutput", "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC",
+                "EtcdPassword", "EtcdPeerTransport", "EtcdRaft", "EtcdRaftMessages", "EtcdReflection", "EtcdRPC",
+                "EtcdRPCClient",
+                "EtcdServiceRecords", "EtcdSockets", "EtcdStoreV2", "EtcdTLS", "EtcdTracing", "EtcdWatch",
+                "EtcdWireFormat",
+                "EtcdWriteAheadLog", crypto, log, protobuf,
+                lifecycle,
+            ] + nio),
+        library("EtcdTesting", ["EtcdClient", "EtcdServer", log]),
+    ],
+    tests: [
+        tests(
+            "EmbeddingTests",
+            [
+                "EtcdClient", "EtcdServer", "EtcdTesting", log,
+                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
+            ]),
+        tests("DiscoveryTests", ["EtcdDiscovery", "EtcdMembership", "EtcdServiceRecords", "EtcdStoreV2"]),
+        tests("LogOutputTests", ["EtcdConfiguration", "EtcdLogOutput", log]),
+        tests(
+            "EtcdServerTests",
+            [
+                "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDisk", "EtcdFlags", "EtcdMVCC",
+                "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdPeerTransport", "EtcdServer", "EtcdWatch",
+                "EtcdApplier", "EtcdTLS", "EtcdWriteAheadLog", log,
+            ]),
+        tests("PeerProtocolTests", ["EtcdPeerTransport", "EtcdRaftMessages", "EtcdWireFormat"]),
+        tests(
+            "PeerTransportTests",
+            [
+                "EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdMembership", "EtcdMetrics",
+                "EtcdPeerTransport", "EtcdRaftMessages", "EtcdWriteAheadLog", "GenuineEtcd", log,
+            ] + nio),
+        tests(
+            "JSONGatewayTests",
+            ["EtcdAPI", "EtcdJSONGateway", "EtcdJSONMapping", "EtcdRPC", nioEmbedded, protobuf] + nio),
+        tests(
+            "AuthTokenTests",
+            [
+                "EtcdAuth", "EtcdAuthToken", crypto, .product(name: "CryptoExtras", package: "swift-crypto"),
+                .product(name: "X509", package: "swift-certificates"),
+            ]),
+        tests("TracingTests", ["EtcdRPC", "EtcdTracing"] + nio),
+        tests("CoordinationTests", ["EtcdCoordination", "EtcdRPC"]),
+        tests("AuditLogTests", ["EtcdAPI", "EtcdAuditLog", protobuf]),
+    ])
+
+let commandsTargets = group(
+    "Commands",
+    [
+        library("EtcdCommandLine", ["CEtcdShims", "EtcdFlags"]),
+        library(
+            "EtcdGateway",
+            [
+                "CEtcdShims", "EtcdCommandLine", "EtcdServiceRecords", "EtcdSockets", log,
+                .product(name: "NIOSSL", package: "swift-nio-ssl"), .product(name: "NIOTLS", package: "swift-nio"),
+            ] + nio),
+        library(
+            "EtcdProxy",
+            [
+                "EtcdAPI", "EtcdClient", "EtcdCommandLine", "EtcdConfiguration", "EtcdCoordination", "EtcdJSONGateway",
+                "EtcdJSONMapping", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC", "EtcdServiceRecords",
+                "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", log,
+            ] + nio),
+        shippedProgram(
+            "etcd",
+            [
+                "EtcdCommandLine", "EtcdConfiguration", "EtcdFileText", "EtcdFlags", "EtcdGateway", "EtcdInvariants",
+                "EtcdLogOutput", "EtcdProxy", "EtcdServer", "EtcdSockets", log,
+            ],
+            // A tenth of a put's processor time was the C library's allocator.
+            ["jemalloc"]),
+        shippedProgram(
+            "etcdctl",
+            [
+                "EtcdClient", "EtcdCommandLine", "EtcdJSONMapping", "EtcdMessages", "EtcdPlainHTTP", "EtcdRPCClient",
+                "EtcdWireFormat",
+                log, .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio"),
+                .product(name: "NIOPosix", package: "swift-nio"),
+            ]),
+        shippedProgram(
+            "etcdutl",
+            [
+                "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
+                "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdJSONMapping", "EtcdMembership",
+                "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",
+            ]),
+        library("EtcdPrograms", ["etcd", "etcdctl", "etcdutl"]),
+    ],
+    tests: [
+        tests("CommandLineTests", ["EtcdCommandLine"]),
+        tests("ControlTests", ["EtcdCommandLine", "EtcdMessages", "etcdctl"]),
+        tests("GatewayTests", ["EtcdGateway"]),
+        tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", protobuf]),
+    ])
+
+let formerTargets = group(
+    "Former",
+    [
+        former("Backend", "EtcdBackend"),
+        former("Bolt", "EtcdBolt"),
+        former("CChecksum", "CEtcdChecksum"),
+        former("CNGHTTP2", "CEtcdNGHTTP2"),
+        former("CZlib", "CEtcdZlib"),
+        former("Checksum", "EtcdChecksum"),
+        former("Disk", "EtcdDisk"),
+        former("GRPC", "EtcdRPC"),
+        former("MVCC", "EtcdMVCC"),
+        former("Raft", "EtcdRaft"),
+        former("RaftMessages", "EtcdRaftMessages"),
+        former("Sockets", "EtcdSockets"),
+        former("TLS", "EtcdTLS"),
+        former("WireFormat", "EtcdWireFormat"),
+        former("WriteAheadLog", "EtcdWriteAheadLog"),
+    ])
+
+// For those who develop swift-etcd; no product offers them.
+let toolTargets = place(
+    [
+        .target(name: "CEtcdAllocations"),
+        library("Linearizability", ["EtcdInvariants"]),
+        library("RaftTranscript", ["EtcdRaft", "EtcdRaftMessages"]),
+        library(
+            "Simulation",
+            [
+                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdClient", "EtcdConfiguration",
+                "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMessages",
+                "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat",
+                "EtcdWriteAheadLog", "Linearizability", log, protobuf,
+                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHPACK", package: "swift-nio-http2"),
+            ]),
+        program("simulate", ["Simulation"]),
+        program("bolt-check", ["EtcdBolt", "EtcdDisk"]),
+        program("check-history", ["EtcdDisk", "Linearizability"]),
+        program("count-allocations", ["CEtcdAllocations", "EtcdServer"]),
+        program("grpc-bench", ["EtcdRPC"] + nio),
+        program("client-bench", ["EtcdClient"]),
+        program("raft-transcript", ["RaftTranscript"]),
+    ], in: "Tools")
+
+let toolTests = place(
+    [
+        tests("LinearizabilityTests", ["Linearizability"]),
+        tests("SimulationTests", ["EtcdDisk", "Simulation"]),
+    ], in: "Tests/Tools")
+
+let testSupport = place([library("GenuineEtcd")], in: "Tests/Support")
 
 let package = Package(
     name: "swift-etcd",
@@ -97,322 +499,10 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
     ],
-    targets: [
-        .systemLibrary(name: "CEtcdNGHTTP2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
-        .systemLibrary(name: "CEtcdYAML", pkgConfig: "yaml-0.1", providers: [.apt(["libyaml-dev"])]),
-        .systemLibrary(name: "CEtcdZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
-        .systemLibrary(name: "CEtcdCrypt", providers: [.apt(["libcrypt-dev"])]),
-        .target(name: "CEtcdAllocations"),
-        .target(name: "CEtcdArguments"),
-        .target(name: "CEtcdChecksum"),
-        .target(name: "CEtcdPrefetch"),
-        .target(name: "CEtcdEvents"),
-        .target(name: "CEtcdNameSources"),
-        .target(name: "CEtcdPriority"),
-        .target(name: "CEtcdResolver"),
-        library("EtcdChecksum", ["CEtcdChecksum"]),
-        library("EtcdInvariants"),
-        library("EtcdFileText"),
-        library("EtcdWireFormat", ["EtcdInvariants"]),
-        library("EtcdDisk", ["EtcdInvariants"]),
-        library("Linearizability", ["EtcdInvariants"]),
-        library("EtcdMetrics", ["EtcdInvariants"]),
-        library("EtcdRaftMessages", ["EtcdWireFormat"]),
-        library("EtcdRaft", ["EtcdInvariants", "EtcdRaftMessages"]),
-        library("RaftTranscript", ["EtcdRaft", "EtcdRaftMessages"]),
-        library(
-            "EtcdWriteAheadLog", ["EtcdChecksum", "EtcdDisk", "EtcdInvariants", "EtcdRaftMessages", "EtcdWireFormat"]),
-        library("EtcdBolt", ["CEtcdPrefetch", "EtcdChecksum", "EtcdDisk", "EtcdInvariants"]),
-        library("EtcdBackend", ["EtcdBolt", "EtcdChecksum", "EtcdDisk", "EtcdInvariants"]),
-        library("EtcdMVCC", ["EtcdBackend", "EtcdChecksum", "EtcdDisk", "EtcdInvariants", "EtcdWireFormat"]),
-        library("EtcdLease", ["EtcdInvariants", "EtcdWireFormat"]),
-        library("EtcdWatch", ["EtcdInvariants", "EtcdWireFormat"]),
-        library("EtcdReflection", ["EtcdInvariants", "EtcdWireFormat"]),
-        library("EtcdStoreV2", ["EtcdInvariants", "EtcdWireFormat"]),
-        library("EtcdMembership", ["EtcdRaftMessages", "EtcdStoreV2", crypto]),
-        library("EtcdFlags", ["EtcdInvariants"]),
-        library("EtcdConfiguration", ["CEtcdYAML", "EtcdFlags", "EtcdInvariants", "EtcdMembership"]),
-        library("EtcdLogOutput", ["CEtcdZlib", "EtcdConfiguration", "EtcdInvariants", log]),
-        library("EtcdServiceRecords", ["CEtcdResolver"]),
-        library("EtcdDiscovery", ["EtcdMembership", "EtcdServiceRecords", "EtcdStoreV2"]),
-        library("EtcdMessages", ["EtcdWireFormat"]),
-        library("EtcdAPI", ["EtcdMessages", "EtcdWireFormat", protobuf]),
-        library("EtcdPassword", ["CEtcdCrypt", "EtcdInvariants"]),
-        library("EtcdAuth", ["EtcdAPI", "EtcdBackend", "EtcdBolt", "EtcdWireFormat"]),
-        library(
-            "EtcdAuthToken",
-            [
-                "EtcdAuth", "EtcdConfiguration", "EtcdFileText", "EtcdFlags", crypto,
-                .product(name: "CryptoExtras", package: "swift-crypto"),
-                .product(name: "X509", package: "swift-certificates"),
-            ]),
-        library(
-            "EtcdApplier",
-            [
-                "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC",
-                "EtcdPassword", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat", protobuf,
-            ]),
-        library(
-            "EtcdDataDirectory",
-            [
-                "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdConfiguration", "EtcdDisk", "EtcdLease",
-                "EtcdMembership", "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat",
-                "EtcdWriteAheadLog", crypto,
-            ]),
-        library(
-            "EtcdMemberCore",
-            [
-                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDataDirectory",
-                "EtcdDisk", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdRaft",
-                "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog", protobuf,
-            ]),
-        library(
-            "EtcdTLS",
-            [
-                "EtcdFileText", crypto, .product(name: "CryptoExtras", package: "swift-crypto"),
-                .product(name: "NIOSSL", package: "swift-nio-ssl"), .product(name: "NIOTLS", package: "swift-nio"),
-                .product(name: "SwiftASN1", package: "swift-asn1"),
-                .product(name: "X509", package: "swift-certificates"),
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
-            ]),
-        library("EtcdSockets", nio),
-        library(
-            "EtcdRPC",
-            ["CEtcdNGHTTP2", "CEtcdZlib", "EtcdInvariants", "EtcdSockets", "EtcdTLS", "EtcdWireFormat"] + nio),
-        library(
-            "EtcdRPCClient",
-            [
-                "EtcdMessages", "EtcdWireFormat", .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOHPACK", package: "swift-nio-http2"),
-            ]),
-        .target(
-            name: "EtcdClient",
-            dependencies: [
-                "EtcdMessages", "EtcdRPCClient", "EtcdServiceRecords", "EtcdTLS", "EtcdWireFormat", log,
-                .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-                .product(name: "Metrics", package: "swift-metrics"),
-                lifecycle,
-                .product(name: "Tracing", package: "swift-distributed-tracing"),
-            ],
-            // An actor's calls come back to it without a detour over other threads.
-            swiftSettings: strict + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]),
-        .target(
-            name: "EtcdConfigurationProvider",
-            dependencies: ["EtcdClient", .product(name: "Configuration", package: "swift-configuration")],
-            swiftSettings: strict + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]),
-        library("EtcdCommandLine", ["CEtcdArguments", "EtcdFlags"]),
-        library("EtcdPlainHTTP", ["EtcdClient"] + nio),
-        library(
-            "EtcdControl",
-            [
-                "EtcdClient", "EtcdCommandLine", "EtcdJSONMapping", "EtcdMessages", "EtcdPlainHTTP", "EtcdRPCClient",
-                "EtcdWireFormat",
-                log, .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
-            ]),
-        library(
-            "EtcdUtility",
-            [
-                "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
-                "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdJSONMapping", "EtcdMembership",
-                "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",
-            ]),
-        library(
-            "EtcdGateway",
-            [
-                "CEtcdEvents", "EtcdCommandLine", "EtcdServiceRecords", "EtcdSockets", log,
-                .product(name: "NIOSSL", package: "swift-nio-ssl"), .product(name: "NIOTLS", package: "swift-nio"),
-            ] + nio),
-        library(
-            "EtcdProxy",
-            [
-                "EtcdAPI", "EtcdClient", "EtcdCommandLine", "EtcdConfiguration", "EtcdCoordination", "EtcdJSONGateway",
-                "EtcdJSONMapping", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC", "EtcdServiceRecords",
-                "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", log,
-            ] + nio),
-        library("EtcdCoordination", ["EtcdAPI", "EtcdRPC", protobuf] + nio),
-        library("EtcdAuditLog", ["EtcdAPI", "EtcdWireFormat", crypto, protobuf]),
-        library("EtcdJSONMapping", ["EtcdInvariants", "EtcdWireFormat"]),
-        library("EtcdJSONGateway", ["EtcdInvariants", "EtcdJSONMapping", "EtcdRPC"] + nio),
-        library("EtcdTracing", ["EtcdInvariants", "EtcdRPC", "EtcdTLS", "EtcdWireFormat"] + nio),
-        library("EtcdPeerProtocol", ["EtcdInvariants", "EtcdRaftMessages", "EtcdWireFormat"]),
-        library(
-            "EtcdPeerTransport",
-            [
-                "EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdInvariants", "EtcdMembership", "EtcdMetrics",
-                "EtcdPeerProtocol", "EtcdRaftMessages", "EtcdSockets", "EtcdTLS", "EtcdWriteAheadLog", crypto, log,
-            ] + nio),
-        library(
-            "EtcdServer",
-            [
-                "CEtcdArguments", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth",
-                "EtcdAuthToken", "EtcdBackend", "EtcdClient", "EtcdConfiguration", "EtcdCoordination",
-                "EtcdDataDirectory",
-                "EtcdDiscovery", "EtcdDisk", "EtcdFlags", "EtcdInvariants", "EtcdJSONGateway", "EtcdJSONMapping",
-                "EtcdLease", "EtcdLogOutput", "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC",
-                "EtcdPassword", "EtcdPeerTransport", "EtcdRaft", "EtcdRaftMessages", "EtcdReflection", "EtcdRPC",
-                "EtcdRPCClient",
-                "EtcdServiceRecords", "EtcdSockets", "EtcdStoreV2", "EtcdTLS", "EtcdTracing", "EtcdWatch",
-                "EtcdWireFormat",
-                "EtcdWriteAheadLog", crypto, log, protobuf,
-                lifecycle,
-            ] + nio),
-        library("EtcdTesting", ["EtcdClient", "EtcdServer", log]),
-        library(
-            "Simulation",
-            [
-                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdClient", "EtcdConfiguration",
-                "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMessages",
-                "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat",
-                "EtcdWriteAheadLog", "Linearizability", log, protobuf,
-                .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHPACK", package: "swift-nio-http2"),
-            ]),
-        former("Backend", "EtcdBackend"),
-        former("Bolt", "EtcdBolt"),
-        former("CChecksum", "CEtcdChecksum"),
-        former("CNGHTTP2", "CEtcdNGHTTP2"),
-        former("CZlib", "CEtcdZlib"),
-        former("Checksum", "EtcdChecksum"),
-        former("Disk", "EtcdDisk"),
-        former("GRPC", "EtcdRPC"),
-        former("MVCC", "EtcdMVCC"),
-        former("Raft", "EtcdRaft"),
-        former("RaftMessages", "EtcdRaftMessages"),
-        former("Sockets", "EtcdSockets"),
-        former("TLS", "EtcdTLS"),
-        former("WireFormat", "EtcdWireFormat"),
-        former("WriteAheadLog", "EtcdWriteAheadLog"),
-        program("simulate", ["Simulation"]),
-        shippedProgram(
-            "etcd",
-            [
-                "EtcdCommandLine", "EtcdConfiguration", "EtcdFileText", "EtcdFlags", "EtcdGateway", "EtcdInvariants",
-                "EtcdLogOutput", "EtcdProxy", "EtcdServer", "EtcdSockets", log,
-            ],
-            // A tenth of a put's processor time was the C library's allocator.
-            ["jemalloc"]),
-        shippedProgram("etcdctl", ["EtcdControl"]),
-        shippedProgram("etcdutl", ["EtcdUtility"]),
-        library("EtcdPrograms", ["etcd", "etcdctl", "etcdutl"]),
-        program("bolt-check", ["EtcdBolt", "EtcdDisk"]),
-        program("check-history", ["EtcdDisk", "Linearizability"]),
-        program("count-allocations", ["CEtcdAllocations", "EtcdServer"]),
-        program("grpc-bench", ["EtcdRPC"] + nio),
-        program("client-bench", ["EtcdClient"]),
-        program("raft-transcript", ["RaftTranscript"]),
-        // For tests that talk to the machine's genuine etcd.
-        .target(name: "GenuineEtcd", path: "Tests/GenuineEtcd", swiftSettings: strict),
-        tests("ChecksumTests", ["EtcdChecksum"]),
-        tests("CommandLineTests", ["EtcdCommandLine"]),
-        tests("ControlTests", ["EtcdCommandLine", "EtcdControl", "EtcdMessages"]),
-        tests("InvariantsTests", ["EtcdInvariants"]),
-        tests("FileTextTests", ["EtcdFileText"]),
-        tests("WireFormatTests", ["EtcdWireFormat"]),
-        tests("DiskTests", ["EtcdDisk"]),
-        tests("GatewayTests", ["EtcdGateway"]),
-        tests(
-            "EmbeddingTests",
-            [
-                "EtcdClient", "EtcdServer", "EtcdTesting", log,
-                .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
-            ]),
-        tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", protobuf]),
-        tests("LinearizabilityTests", ["Linearizability"]),
-        tests("MetricsTests", ["EtcdMetrics"]),
-        tests("RaftMessagesTests", ["EtcdRaftMessages", "EtcdWireFormat"]),
-        tests("DiscoveryTests", ["EtcdDiscovery", "EtcdMembership", "EtcdServiceRecords", "EtcdStoreV2"]),
-        tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat"]),
-        tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2"]),
-        tests("ConfigurationTests", ["EtcdConfiguration", "EtcdFlags"]),
-        tests("LogOutputTests", ["EtcdConfiguration", "EtcdLogOutput", log]),
-        tests(
-            "WriteAheadLogTests",
-            ["EtcdChecksum", "EtcdDisk", "EtcdRaftMessages", "EtcdWireFormat", "EtcdWriteAheadLog", "GenuineEtcd"]),
-        tests("RaftTests", ["EtcdRaft", "EtcdRaftMessages", "RaftTranscript"], resources: [.copy("testdata")]),
-        tests("BoltTests", ["EtcdBolt", "EtcdDisk", "GenuineEtcd"]),
-        tests(
-            "EtcdServerTests",
-            [
-                "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDisk", "EtcdFlags", "EtcdMVCC",
-                "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdPeerTransport", "EtcdServer", "EtcdWatch",
-                "EtcdApplier", "EtcdTLS", "EtcdWriteAheadLog", log,
-            ]),
-        tests("PeerProtocolTests", ["EtcdPeerProtocol", "EtcdRaftMessages", "EtcdWireFormat"]),
-        tests(
-            "PeerTransportTests",
-            [
-                "EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdMembership", "EtcdMetrics", "EtcdPeerProtocol",
-                "EtcdPeerTransport", "EtcdRaftMessages", "EtcdWriteAheadLog", "GenuineEtcd", log,
-            ] + nio),
-        tests(
-            "TLSTests",
-            [
-                "EtcdClient", "EtcdRPC", "EtcdTLS", crypto, nioEmbedded,
-                .product(name: "CryptoExtras", package: "swift-crypto"),
-                .product(name: "NIOSSL", package: "swift-nio-ssl"),
-                .product(name: "SwiftASN1", package: "swift-asn1"),
-                .product(name: "X509", package: "swift-certificates"),
-            ] + nio),
-        tests("SocketsTests", ["EtcdSockets"] + nio),
-        tests("GRPCTests", ["CEtcdNGHTTP2", "EtcdRPC", "EtcdWireFormat", nioEmbedded] + nio),
-        tests(
-            "EtcdRPCClientTests",
-            [
-                "EtcdMessages", "EtcdRPCClient", .product(name: "NIOCore", package: "swift-nio"),
-                .product(name: "NIOHPACK", package: "swift-nio-http2"),
-            ]),
-        tests(
-            "EtcdClientTests",
-            [
-                "EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdRPCClient", "EtcdWireFormat", protobuf,
-                .product(name: "InMemoryTracing", package: "swift-distributed-tracing"),
-                .product(name: "MetricsTestKit", package: "swift-metrics"),
-            ]),
-        tests(
-            "ClientScenarioTests",
-            [
-                "EtcdClient", "EtcdConfigurationProvider",
-                .product(name: "Configuration", package: "swift-configuration"),
-                .product(name: "ConfigurationTesting", package: "swift-configuration"),
-            ]),
-        tests("BackendTests", ["EtcdBackend", "EtcdBolt", "EtcdDisk"]),
-        tests(
-            "MVCCTests",
-            ["EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdDisk", "EtcdMVCC", "EtcdWireFormat", "GenuineEtcd"]),
-        tests(
-            "ApplierTests",
-            [
-                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdLease", "EtcdMembership",
-                "EtcdMVCC", "EtcdPassword", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat", protobuf,
-            ]),
-        tests(
-            "MemberTests",
-            [
-                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdConfiguration",
-                "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMVCC",
-                "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog",
-                crypto, protobuf,
-            ]),
-        tests("SimulationTests", ["EtcdDisk", "Simulation"]),
-        tests("EtcdAPITests", ["EtcdAPI", "EtcdWireFormat", protobuf]),
-        tests(
-            "JSONGatewayTests",
-            ["EtcdAPI", "EtcdJSONGateway", "EtcdJSONMapping", "EtcdRPC", nioEmbedded, protobuf] + nio),
-        tests("LeaseTests", ["EtcdLease", "EtcdWireFormat"]),
-        tests("PasswordTests", ["EtcdPassword"]),
-        tests("AuthTests", ["EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdWireFormat"]),
-        tests(
-            "AuthTokenTests",
-            [
-                "EtcdAuth", "EtcdAuthToken", crypto, .product(name: "CryptoExtras", package: "swift-crypto"),
-                .product(name: "X509", package: "swift-certificates"),
-            ]),
-        tests("TracingTests", ["EtcdRPC", "EtcdTracing"] + nio),
-        tests("WatchTests", ["EtcdWatch", "EtcdWireFormat"]),
-        tests("CoordinationTests", ["EtcdCoordination", "EtcdRPC"]),
-        tests("AuditLogTests", ["EtcdAPI", "EtcdAuditLog", protobuf]),
-        tests("ReflectionTests", ["EtcdAPI", "EtcdReflection", "EtcdWireFormat"]),
-    ],
+    targets: Array(
+        [
+            cTargets, baseTargets, consensusTargets, storageTargets, apiTargets, memberTargets, networkTargets,
+            clientTargets, serverTargets, commandsTargets, formerTargets, toolTargets, toolTests, testSupport,
+        ].joined()),
     swiftLanguageModes: [.v6]
 )

@@ -1,4 +1,4 @@
-"""The client library in front of this project's server and of genuine ones: the scenarios in Tests/ClientScenarioTests."""
+"""The client library in front of this project's server and of genuine ones: the scenarios in Tests/Client/ClientScenarioTests."""
 
 import os
 import random

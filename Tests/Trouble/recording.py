@@ -1,4 +1,4 @@
-"""What clients asked and were told, in the format of Sources/Linearizability/HistoryText.swift."""
+"""What clients asked and were told, in the format of Tools/Linearizability/HistoryText.swift."""
 
 import threading
 import time

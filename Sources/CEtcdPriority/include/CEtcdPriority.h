@@ -1,3 +1,0 @@
-#pragma once
-
-// Nothing to call: linking this in is enough.

@@ -1,0 +1,117 @@
+import CEtcdShims
+import Glibc
+
+/// A client's connection and the one to the endpoint that serves it. Each end is told of the other's end by itself, so that a client
+/// that has said all it wants to say still hears the answer.
+final class CarriedConnection {
+    /// What is carried at once. At most as much waits for a receiver that does not read; until it does, the sender is not read.
+    static let piece = 64 << 10
+    /// Pieces that one connection moves before others have their turn.
+    private static let turn = 16
+
+    /// One of the two sockets.
+    struct Socket {
+        var descriptor: Int32
+        var canRead = false
+        var canWrite = true
+        /// Whether the system has told of the end or of an error, which the next reading finds.
+        var isEnding = false
+        /// Whether it has sent all that it will.
+        var hasEnded = false
+        /// What came from the other socket and could not be written yet.
+        var waiting: ArraySlice<UInt8> = []
+        /// Whether it was told that the other socket has ended.
+        var isToldTheEnd = false
+
+        mutating func note(_ events: UInt32) {
+            let ends = EPOLLRDHUP.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue
+            if events & ends != 0 { isEnding = true }
+            if events & (EPOLLIN.rawValue | ends) != 0 { canRead = true }
+            if events & (EPOLLOUT.rawValue | ends) != 0 { canWrite = true }
+        }
+    }
+
+    /// The search for an endpoint that answers.
+    struct Attempt {
+        var endpoint: Int
+        var tried: [Int]
+        var addresses: ArraySlice<GatewayAddress>
+        var deadline: Int64
+    }
+
+    enum Progress {
+        case waits, goesOn, isOver
+    }
+
+    var client: Socket
+    var server = Socket(descriptor: -1)
+    /// Nil once an endpoint has answered.
+    var attempt: Attempt?
+
+    init(client descriptor: Int32) { client = Socket(descriptor: descriptor) }
+
+    /// Moves what can be moved.
+    func move(_ buffer: UnsafeMutableRawBufferPointer) -> Progress {
+        let there = Self.move(from: &client, to: &server, buffer)
+        let back = Self.move(from: &server, to: &client, buffer)
+        if there == .isOver || back == .isOver || client.isToldTheEnd && server.isToldTheEnd { return .isOver }
+        return there == .goesOn || back == .goesOn ? .goesOn : .waits
+    }
+
+    private static func move(
+        from sender: inout Socket, to receiver: inout Socket, _ buffer: UnsafeMutableRawBufferPointer
+    ) -> Progress {
+        for _ in 0..<turn {
+            if !receiver.waiting.isEmpty {
+                guard receiver.canWrite else { return .waits }
+                let sent = receiver.waiting.withUnsafeBytes { send(receiver.descriptor, $0) }
+                guard let sent else { return .isOver }
+                receiver.waiting.removeFirst(sent)
+                guard receiver.waiting.isEmpty else {
+                    receiver.canWrite = false
+                    return .waits
+                }
+                receiver.waiting = []
+            }
+            if sender.hasEnded {
+                if !receiver.isToldTheEnd { shutdown(receiver.descriptor, Int32(SHUT_WR)) }
+                receiver.isToldTheEnd = true
+                return .waits
+            }
+            guard sender.canRead else { return .waits }
+            let count = recv(sender.descriptor, buffer.baseAddress, buffer.count, 0)
+            if count > 0 {
+                // Less than was asked for is all there is, unless the end follows.
+                if count < buffer.count, !sender.isEnding { sender.canRead = false }
+                let piece = UnsafeRawBufferPointer(rebasing: buffer[..<count])
+                guard let sent = send(receiver.descriptor, piece) else { return .isOver }
+                if sent < count {
+                    receiver.waiting = Array(piece[sent...])[...]
+                    receiver.canWrite = false
+                }
+            } else if count == 0 {
+                sender.hasEnded = true
+            } else if errno == EAGAIN {
+                sender.canRead = false
+            } else if errno != EINTR {
+                return .isOver
+            }
+        }
+        return .goesOn
+    }
+
+    /// The number of bytes that the socket has taken; nil if it takes none any more.
+    private static func send(_ descriptor: Int32, _ bytes: UnsafeRawBufferPointer) -> Int? {
+        while true {
+            let sent = Glibc.send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
+            if sent >= 0 { return sent }
+            if errno == EAGAIN { return 0 }
+            if errno != EINTR { return nil }
+        }
+    }
+
+    func close() {
+        Glibc.close(client.descriptor)
+        if server.descriptor >= 0 { Glibc.close(server.descriptor) }
+    }
+}

@@ -1,0 +1,203 @@
+import CEtcdShims
+import Glibc
+
+/// A thread that carries bytes between clients and endpoints, with the connections that it has accepted. What it does is done when the
+/// system says that a socket can be read or written again.
+final class Relay {
+    private let listener: Int32
+    private let endpoints: EndpointTable
+    private let events: Int32
+    private var connections: [CarriedConnection?] = []
+    /// Places in `connections` that are free, and those that become free once all events at hand are done with.
+    private var free: [Int] = []
+    private var released: [Int] = []
+    /// Connections that had their turn and could go on.
+    private var unfinished: Set<Int> = []
+    /// Connections that no endpoint has answered yet.
+    private var connecting: Set<Int> = []
+    /// Until when no connections are accepted, because the process has no descriptor left.
+    private var pausedUntil: Int64?
+    private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: CarriedConnection.piece, alignment: 64)
+
+    /// Events carry this for the listener, else the place of a connection and one bit for the socket.
+    private static let listenerMark = UInt64.max
+    private static let pauseMilliseconds: Int64 = 100
+
+    /// - Returns: nil if the system has no descriptor for it.
+    init?(_ listener: Int32, _ endpoints: EndpointTable) {
+        self.listener = listener
+        self.endpoints = endpoints
+        events = epoll_create1(Int32(EPOLL_CLOEXEC))
+        guard events >= 0 else { return nil }
+        // One thread wakes up for a new connection, not all.
+        watch(listener, EPOLLIN.rawValue | EPOLLEXCLUSIVE.rawValue, Self.listenerMark)
+    }
+
+    deinit {
+        buffer.deallocate()
+        close(events)
+    }
+
+    private func watch(_ descriptor: Int32, _ kinds: UInt32, _ mark: UInt64) {
+        var event = epoll_event(events: kinds, data: epoll_data_t(u64: mark))
+        epoll_ctl(events, EPOLL_CTL_ADD, descriptor, &event)
+    }
+
+    func run() -> Never {
+        var arrived = [epoll_event](repeating: epoll_event(), count: 256)
+        while true {
+            let isTimed = !connecting.isEmpty || pausedUntil != nil
+            let patience = !unfinished.isEmpty ? 0 : isTimed ? Int32(Self.pauseMilliseconds) : -1
+            let count = epoll_wait(events, &arrived, Int32(arrived.count), patience)
+            for event in arrived.prefix(Int(max(0, count))) {
+                if event.data.u64 == Self.listenerMark { accept() } else { take(event) }
+            }
+            let goingOn = unfinished
+            unfinished.removeAll(keepingCapacity: true)
+            for index in goingOn { move(index) }
+            if isTimed { lookAtClock() }
+            free += released
+            released.removeAll(keepingCapacity: true)
+        }
+    }
+
+    private func take(_ event: epoll_event) {
+        let (index, isServer) = (Int(event.data.u64 >> 1), event.data.u64 & 1 == 1)
+        guard let connection = connections[index] else { return }
+        if isServer { connection.server.note(event.events) } else { connection.client.note(event.events) }
+        if connection.attempt == nil {
+            move(index)
+        } else if isServer {
+            finishAttempt(index, connection)
+        }
+    }
+
+    private func move(_ index: Int) {
+        guard let connection = connections[index] else { return }
+        switch connection.move(buffer) {
+        case .waits: break
+        case .goesOn: unfinished.insert(index)
+        case .isOver: end(index, connection)
+        }
+    }
+
+    private func end(_ index: Int, _ connection: CarriedConnection) {
+        connection.close()
+        connections[index] = nil
+        connecting.remove(index)
+        released.append(index)
+    }
+
+    // MARK: New connections
+
+    private func accept() {
+        let descriptor = accept_connection(listener)
+        guard descriptor >= 0 else {
+            // The system would tell of the waiting client again and again.
+            if errno == EMFILE || errno == ENFILE || errno == ENOMEM || errno == ENOBUFS {
+                epoll_ctl(events, EPOLL_CTL_DEL, listener, nil)
+                pausedUntil = Self.now() + Self.pauseMilliseconds
+            }
+            return
+        }
+        Self.prepare(descriptor)
+        let connection = CarriedConnection(client: descriptor)
+        let index: Int
+        if let place = free.popLast() {
+            index = place
+            connections[index] = connection
+        } else {
+            index = connections.count
+            connections.append(connection)
+        }
+        tryNextEndpoint(index, connection, after: [])
+    }
+
+    /// Small messages are sent at once, and a host that has vanished is noticed.
+    private static func prepare(_ descriptor: Int32) {
+        var on: Int32 = 1
+        setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
+        setsockopt(descriptor, SOL_SOCKET, SO_KEEPALIVE, &on, socklen_t(MemoryLayout<Int32>.size))
+        for (option, value) in [(TCP_KEEPIDLE, Int32(15)), (TCP_KEEPINTVL, 15), (TCP_KEEPCNT, 9)] {
+            var value = value
+            setsockopt(descriptor, Int32(IPPROTO_TCP), option, &value, socklen_t(MemoryLayout<Int32>.size))
+        }
+    }
+
+    private func tryNextEndpoint(_ index: Int, _ connection: CarriedConnection, after tried: [Int]) {
+        guard let (endpoint, addresses) = endpoints.next(after: tried) else { return end(index, connection) }
+        connection.attempt = .init(
+            endpoint: endpoint, tried: tried + [endpoint], addresses: addresses[...], deadline: 0)
+        tryNextAddress(index, connection, "the name has no address")
+    }
+
+    /// - Parameter reason: why the one before failed.
+    private func tryNextAddress(_ index: Int, _ connection: CarriedConnection, _ reason: String) {
+        guard var attempt = connection.attempt else { return }
+        var reason = reason
+        while let address = attempt.addresses.popFirst() {
+            let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
+            let descriptor = socket(address.family, kind, 0)
+            // Without a descriptor the endpoint is not to blame.
+            guard descriptor >= 0 else { return end(index, connection) }
+            Self.prepare(descriptor)
+            if address.call({ connect(descriptor, $0, $1) }) == 0 || errno == EINPROGRESS {
+                attempt.deadline = Self.now() + EndpointTable.patienceMilliseconds
+                connection.attempt = attempt
+                connection.server = .init(descriptor: descriptor)
+                connecting.insert(index)
+                watch(descriptor, Self.kinds, UInt64(index) << 1 | 1)
+                return
+            }
+            reason = Self.text(errno)
+            close(descriptor)
+        }
+        endpoints.failed(attempt.endpoint, reason)
+        tryNextEndpoint(index, connection, after: attempt.tried)
+    }
+
+    /// Told once for each change, so that a socket need not be asked for again and again.
+    private static let kinds = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLRDHUP.rawValue | EPOLLET.rawValue
+
+    private func finishAttempt(_ index: Int, _ connection: CarriedConnection) {
+        var code: Int32 = 0
+        var size = socklen_t(MemoryLayout<Int32>.size)
+        getsockopt(connection.server.descriptor, SOL_SOCKET, SO_ERROR, &code, &size)
+        guard code == 0 else { return giveUpAddress(index, connection, Self.text(code)) }
+        guard let attempt = connection.attempt else { return }
+        endpoints.answered(attempt.endpoint)
+        connection.attempt = nil
+        connecting.remove(index)
+        connection.client.canRead = true
+        watch(connection.client.descriptor, Self.kinds, UInt64(index) << 1)
+        move(index)
+    }
+
+    private func giveUpAddress(_ index: Int, _ connection: CarriedConnection, _ reason: String) {
+        close(connection.server.descriptor)
+        connection.server = .init(descriptor: -1)
+        tryNextAddress(index, connection, reason)
+    }
+
+    private func lookAtClock() {
+        let now = Self.now()
+        if let until = pausedUntil, now >= until {
+            pausedUntil = nil
+            watch(listener, EPOLLIN.rawValue | EPOLLEXCLUSIVE.rawValue, Self.listenerMark)
+        }
+        for index in connecting {
+            guard let connection = connections[index], let attempt = connection.attempt, now >= attempt.deadline else {
+                continue
+            }
+            giveUpAddress(index, connection, "i/o timeout")
+        }
+    }
+
+    private static func text(_ code: Int32) -> String { String(cString: strerror(code)).lowercased() }
+
+    private static func now() -> Int64 {
+        var time = timespec()
+        clock_gettime(CLOCK_MONOTONIC, &time)
+        return Int64(time.tv_sec) * 1_000 + Int64(time.tv_nsec) / 1_000_000
+    }
+}

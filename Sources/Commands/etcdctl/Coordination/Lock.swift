@@ -1,0 +1,157 @@
+import EtcdClient
+import EtcdCommandLine
+import EtcdMessages
+import EtcdWireFormat
+import Synchronization
+
+/// `etcdctl lock`.
+enum Lock {
+    private static let ttl = Flag("ttl", nil, 10, "seconds after which others get the lock if this process dies")
+
+    static let command = Command(
+        cluster: "lock", "<lockname> [exec-command arg1 arg2 ...]", "Holds a lock, or runs a command while it does",
+        flags: [ttl.definition]
+    ) { invocation in
+        let arguments = invocation.arguments
+        guard let name = arguments.first else {
+            throw CommandFailure(
+                .badArguments, "lock takes a lock name argument and an optional command to execute")
+        }
+        let connection = try await Connection(invocation)
+        let program = Array(arguments.dropFirst())
+        try await connection.waitForMember()
+        let duration = invocation[ttl] > 0 ? .seconds(invocation[ttl]) : Etcd.Session.defaultDuration
+        let holder = Holder(connection, session: duration)
+        var failure: (any Error)?
+        do {
+            try await holder.untilInterrupted { interruption in
+                try await holder.inSession(duration) { session in
+                    let lock = try await session.lock(name)
+                    holder.hasHeld.store(true, ordering: .releasing)
+                    guard !program.isEmpty else { return try await holder.stay(lock.key) }
+                    // The lock is kept until the program has ended, which gets Ctrl-C by itself.
+                    try interruption.ignore()
+                    let status = try await Program.run(
+                        program, variables: [("ETCD_LOCK_KEY", lock.key), ("ETCD_LOCK_REV", "\(lock.fencingToken)")])
+                    holder.status.withLock { $0 = status }
+                }
+            }
+        } catch {
+            failure = error is Etcd.LeaseLostError ? CommandFailure(.error, "session expired") : error
+        }
+        // The program's own failure goes before a lost lock.
+        if let status = holder.status.withLock({ $0 }), status != .exited(0) {
+            guard case .exited(let code) = status else { throw CommandFailure(exitCode: 255, "\(status)") }
+            throw CommandFailure(exitCode: code, "\(status)")
+        }
+        if let failure { throw failure }
+    }
+}
+
+/// `etcdctl elect`.
+enum Elect {
+    private static let listen = Flag("listen", "l", false, "show who leads, and do not stand for election")
+
+    static let command = Command(
+        cluster: "elect", "<election-name> [proposal]", "Stands for election, or shows who leads",
+        flags: [listen.definition]
+    ) { invocation in
+        let arguments = invocation.arguments
+        guard (1...2).contains(arguments.count) else {
+            throw CommandFailure(
+                .badArguments, "elect takes one election name argument and an optional proposal argument")
+        }
+        guard invocation[listen] == (arguments.count == 1) else {
+            throw CommandFailure(
+                .badArguments,
+                invocation[listen] ? "proposal given but -l is set" : "no proposal argument but -l not set")
+        }
+        let connection = try await Connection(invocation)
+        try await connection.waitForMember()
+        guard arguments.count == 2 else { return try await observe(arguments[0], connection) }
+        let holder = Holder(connection, session: Etcd.Session.defaultDuration)
+        do {
+            try await holder.untilInterrupted { _ in
+                try await holder.inSession(Etcd.Session.defaultDuration) { session in
+                    let leadership = try await session.campaign(arguments[0], value: RawText.bytes(arguments[1]))
+                    holder.hasHeld.store(true, ordering: .releasing)
+                    try await holder.stay(leadership.key)
+                }
+            }
+        } catch is Etcd.LeaseLostError {
+            throw CommandFailure(.error, "elect: session expired")
+        }
+    }
+
+    private static func observe(_ election: String, _ connection: Connection) async throws {
+        _ = try await untilInterrupted { (_) async throws -> Void in
+            for try await leader in connection.etcd.timingOut(after: nil).leaders(of: election) {
+                let reply = try await connection.call(.range, isRepeatable: true, .endless) {
+                    RangeRequest(key: leader.key.array).encode(into: &$0)
+                }
+                // etcd's client puts these answers together itself, without a number of keys.
+                let message = try reply.message(Fields.RangeResponse.self)
+                guard let pair = message.all(.kvs).first else { continue }
+                var answer = WireWriter()
+                answer.alwaysBytes(Fields.RangeResponse.header, message.bytes(.header))
+                answer.alwaysBytes(Fields.RangeResponse.kvs, pair)
+                try Get.show(Reply(method: .range, bytes: answer.bytes), connection.output)
+            }
+            try Task.checkCancellation()
+            throw CommandFailure(.error, "elect: observer lost")
+        }
+    }
+}
+
+/// This process as one that waits for a lock or a leadership, and then has it.
+private final class Holder: Sendable {
+    private let etcd: Etcd
+    /// Whether the wait is over.
+    let hasHeld = Atomic(false)
+    /// How the program under the lock has ended.
+    let status = Mutex<Program.Status?>(nil)
+    private let connection: Connection
+    private let isStaying = Atomic(false)
+
+    init(_ connection: Connection, session: Duration) {
+        self.connection = connection
+        // No call is of use once the session is over; without a timeout, cleaning up would wait for ever for a lost cluster.
+        etcd = connection.etcd.timingOut(after: max(session, connection.answerTimeout))
+    }
+
+    /// Does `body` in a session. Who only waits has nothing to lose, and begins again after an outage of any length.
+    func inSession(_ duration: Duration, _ body: @Sendable (Etcd.Session) async throws -> Void) async throws {
+        while true {
+            do {
+                return try await etcd.withSession(duration) { try await body($0) }
+            } catch {
+                var isOutage = Etcd.isWorthRetrying(error)
+                // Waiting does not make a voter of a learner.
+                if (error as? EtcdClient.EtcdError)?.code == .failedPrecondition { isOutage = false }
+                // A lease that the cluster has ended is lost for good, as with etcd's `etcdctl`.
+                if let lost = error as? Etcd.LeaseLostError { isOutage = lost.wasUnreachable }
+                guard isOutage, !hasHeld.load(ordering: .acquiring) else { throw error }
+            }
+            try await Task.sleep(for: .milliseconds(100))
+        }
+    }
+
+    /// Does `body`. An interruption is the usual end of ``stay(_:)``, and a failure at any time before.
+    func untilInterrupted(_ body: @escaping @Sendable (Interruption) async throws -> Void) async throws {
+        let end: Void? = try await etcdctl.untilInterrupted(body)
+        if end == nil, !isStaying.load(ordering: .acquiring) { throw CancellationError() }
+    }
+
+    /// Shows the key that stands for the holder, and waits until it is cancelled.
+    func stay(_ key: String) async throws {
+        let reply = try await connection.call(.range, isRepeatable: true, .endless) {
+            RangeRequest(key: key.etcdBytes).encode(into: &$0)
+        }
+        guard try reply.message(Fields.RangeResponse.self).has(.kvs) else {
+            throw CommandFailure(.error, "lock lost on init")
+        }
+        isStaying.store(true, ordering: .releasing)
+        try Get.show(reply, connection.output)
+        while true { try await Task.sleep(for: .seconds(3_600)) }
+    }
+}

@@ -1,0 +1,208 @@
+import EtcdBackend
+import EtcdMetrics
+import EtcdRaftMessages
+import EtcdTLS
+import EtcdWriteAheadLog
+import Logging
+import NIOCore
+import NIOPosix
+import Synchronization
+
+/// Carries messages between this member and the others: etcd's peer protocol over HTTP on the peer port.
+///
+/// Everything public may be called on any thread, and no call blocks. What arrives from other members is reported
+/// through ``PeerEvents``, on the transport's event loop or on threads of its own.
+///
+/// All connections to and from members live on one event loop, so their state (`TransportCore`) needs no lock. Other
+/// threads leave their orders in one box. The loop is woken once, however many orders arrive before it empties the box.
+///
+/// Where to read on: `Peer` handles all traffic with one member, `StreamWriter` and `StreamReader` its streams,
+/// `Pipeline` single posts, `SnapshotSender` and `SnapshotReceiver` databases, and `PeerServerConnection` the requests of
+/// other members.
+public final class PeerTransport: Sendable {
+    /// The transport's settings, fixed for its lifetime.
+    public struct Settings: Sendable {
+        public var memberID: UInt64
+        public var clusterID: UInt64
+        /// The version that this member reports to others.
+        public var serverVersion: String
+        /// The oldest version that this member talks to.
+        public var minimumClusterVersion = "3.0.0"
+        /// Where other members reach this one, so that a member that does not know it yet can answer.
+        public var advertisedPeerURLs: [String]
+        /// The election timeout in milliseconds. It limits how long connecting may take.
+        public var electionMilliseconds: Int64
+        /// Where received databases are stored.
+        public var snapshots: SnapshotDirectory
+        public var logger: Logger
+        /// The metrics of the traffic, and of storing received databases.
+        let metrics: NetworkMetrics
+        let diskMetrics: DiskMetrics
+        /// TLS for peers whose URLs ask for it.
+        public var dialler: TLSDialler?
+        /// The address that connections to other members come from; nil for the system's choice.
+        public var localAddress: String?
+        /// How long a stream may be silent before it counts as broken, in milliseconds. etcd allows three of its
+        /// heartbeats.
+        public var readTimeout: Int64 = 5000
+        /// How long a stream may make no progress while bytes wait to be written, in milliseconds.
+        public var writeTimeout: Int64 = 5000
+        /// The most incoming connections at a time. Each member has a handful; the rest are strangers.
+        public var connectionLimit = 1024
+        /// How many received bytes of one source, such as a stream, may wait for the owner. Beyond that, the source is
+        /// not read.
+        public var backlogBytes = PeerBacklog.byteLimit
+
+        package typealias DatabaseCheck = @Sendable (_ path: String, _ index: UInt64) throws -> Void
+        /// Throws unless a received database may be kept. Without it, only the pages of one that has no hash are checked.
+        package var checkDatabase: DatabaseCheck?
+
+        /// The settings of a member of a cluster.
+        public init(
+            memberID: UInt64, clusterID: UInt64, serverVersion: String, advertisedPeerURLs: [String],
+            electionMilliseconds: Int64, snapshots: SnapshotDirectory, logger: Logger, dialler: TLSDialler? = nil,
+            metrics: MemberMetrics = MemberMetrics()
+        ) {
+            self.memberID = memberID
+            self.clusterID = clusterID
+            self.serverVersion = serverVersion
+            self.advertisedPeerURLs = advertisedPeerURLs
+            self.electionMilliseconds = electionMilliseconds
+            self.snapshots = snapshots
+            self.logger = logger
+            self.dialler = dialler
+            self.metrics = metrics.network
+            diskMetrics = metrics.disk
+        }
+    }
+
+    private enum Order: Sendable {
+        case send([Message])
+        case perform(@Sendable (TransportCore) -> Void)
+    }
+
+    private struct Box {
+        var orders: [Order] = []
+        var isLoopWoken = false
+        /// The event loop may be gone, so nothing is put here any more.
+        var isStopped = false
+    }
+
+    private let core: TransportCore
+    private let box = Mutex(Box())
+
+    /// A transport without peers that does not listen yet. It uses one event loop of `group`. If that loop serves
+    /// nothing else, heartbeats do not wait for clients.
+    public init(group: any EventLoopGroup, settings: Settings, events: PeerEvents) {
+        core = TransportCore(loop: group.next(), settings: settings, events: events)
+        core.loop.execute { [core] in core.start() }
+    }
+
+    /// Leaves `order` for the event loop; returns false if the transport has stopped. The loop is woken under the lock,
+    /// so that it is never woken after the transport has stopped.
+    @discardableResult
+    private func put(_ order: Order, isLast: Bool = false) -> Bool {
+        box.withLock { box in
+            if box.isStopped { return false }
+            box.orders.append(order)
+            box.isStopped = isLast
+            if !box.isLoopWoken {
+                box.isLoopWoken = true
+                core.loop.execute { self.drain() }
+            }
+            return true
+        }
+    }
+
+    private func drain() {
+        let orders = box.withLock { box in
+            var taken: [Order] = []
+            swap(&taken, &box.orders)
+            box.isLoopWoken = false
+            return taken
+        }
+        for order in orders {
+            switch order {
+            case .send(let messages): core.send(messages)
+            case .perform(let work): work(core)
+            }
+        }
+        core.flush()
+    }
+
+    /// Serves the peer protocol on the listening socket `descriptor`, which it closes in the end; over TLS when `tls` is
+    /// given.
+    public func accept(from descriptor: CInt, tls: TLSListener? = nil) async throws {
+        let channel = try await core.serverBootstrap(tls).accept(from: descriptor).get()
+        if !put(.perform { $0.listens(on: channel) }) { try await channel.close() }
+    }
+
+    /// Adds the peer `id`, or updates its URLs.
+    public func setPeer(_ id: UInt64, urls: [String]) {
+        put(.perform { $0.setPeer(id, urls: urls) })
+    }
+
+    /// Ends the connections to `id` and refuses it from now on.
+    public func removePeer(_ id: UInt64) {
+        put(
+            .perform {
+                $0.dropPeer(id)
+                $0.removed.insert(id)
+            })
+    }
+
+    /// Ends the connections to all peers except `ids`, without refusing them when they come back.
+    public func keepOnlyPeers(_ ids: Set<UInt64>) {
+        put(.perform { core in for id in core.peers.keys where !ids.contains(id) { core.dropPeer(id) } })
+    }
+
+    /// Sets the ids that are refused because they were removed from the cluster.
+    public func setRemoved(_ ids: Set<UInt64>) {
+        put(.perform { $0.removed = ids })
+    }
+
+    /// Sends each message to the peer that it is for. What cannot be sent is dropped and reported as unreachable.
+    public func send(_ messages: [Message]) {
+        if !messages.isEmpty { put(.send(messages)) }
+    }
+
+    /// Sends a snapshot message and the database that goes with it; ``PeerEvents/snapshotReported`` reports the
+    /// outcome.
+    public func sendSnapshot(_ message: Message, _ database: BackendSnapshot) {
+        put(.perform { $0.sendSnapshot(message, database) })
+    }
+
+    /// Since when the peer `id` has been connected without a break, in milliseconds of the monotonic clock; nil when it
+    /// is not.
+    public func activeSince(_ id: UInt64) -> Int64? { core.board[id]?.activeSince }
+
+    /// Warns of something about a peer that keeps happening, as seldom for each `subject` as the transport's own warnings.
+    package func warn(_ text: String, about subject: String, _ metadata: Logger.Metadata) {
+        put(.perform { $0.warn("\(text)", about: "\(text) \(subject)", metadata) })
+    }
+
+    /// What is known of each peer's connections.
+    public var statuses: [UInt64: PeerStatus] { core.board.all }
+
+    /// Sends `request` to a member. Tries `urls` in order until one answers, each for at most `timeout`.
+    public func request(
+        _ request: PeerRequest, urls: [String], timeout: TimeAmount
+    ) async throws -> PeerResponse {
+        try await withCheckedThrowingContinuation { continuation in
+            let isTaken = put(
+                .perform { core in
+                    core.request(request, urls: urls[...], timeout: timeout) { continuation.resume(with: $0) }
+                })
+            if !isTaken { continuation.resume(throwing: TransportError.stopped) }
+        }
+    }
+
+    /// Ends all connections. Later calls do nothing or fail.
+    public func stop() async {
+        await withCheckedContinuation { continuation in
+            let isFirst = put(
+                .perform { core in core.stop().whenComplete { _ in continuation.resume() } }, isLast: true)
+            if !isFirst { continuation.resume() }
+        }
+    }
+}

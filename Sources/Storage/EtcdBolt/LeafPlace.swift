@@ -1,0 +1,112 @@
+import CEtcdShims
+
+/// Where a key of a bucket was found. The next key is often on the same page and, when keys are read in order, often
+/// right after it. Only for use with one bucket of one transaction.
+public struct LeafPlace {
+    /// The bytes that the processor fetches at once.
+    private static let line = 64
+
+    private var page: PageView?
+    /// The page that was found in its branch but not looked at yet; 0 for none.
+    private var approached: UInt64 = 0
+    /// The separators around either page in the branches above it, nil at the tree's ends: the page has all keys in
+    /// `lower..<upper`.
+    private var lower: ByteView?
+    private var upper: ByteView?
+    /// The element to try first, or -1.
+    private var likely = -1
+    /// The branches above the previous leaf, and its elements: the next leaf is taken to be alike.
+    private var depth = 0
+    private var elements = 0
+
+    /// A place before the first search.
+    public init() {}
+
+    /// Whether `key` belongs on the page. Reads the branch alone, which many keys share and which is therefore in the
+    /// processor's cache.
+    @inline(__always)
+    private func holds(_ key: ByteView) -> Bool {
+        guard page != nil || approached != 0, let lower, let upper else { return false }
+        return lower.compare(key) <= 0 && upper.compare(key) > 0
+    }
+
+    /// Goes to the leaf that has `key` if the bucket has it.
+    @inline(__always)
+    mutating func move(to key: ByteView, in bucket: Bucket) throws(BoltError) {
+        if holds(key) {
+            if page != nil { return }
+            let next = try bucket.space.page(approached)
+            // A damaged tree may be deeper here than elsewhere.
+            if next.isLeaf { return arrive(at: next) }
+        }
+        try descend(to: key, in: bucket, branches: .max)
+    }
+
+    /// See ``Bucket/approach(_:from:)``.
+    mutating func approach(_ key: ByteView, in bucket: Bucket) throws(BoltError) {
+        if approached != 0 {
+            try move(to: key, in: bucket)
+            guard let page, page.count > 0 else { return }
+            likely = expectedIndex(of: key, among: page.count)
+            // The processor follows a longer value by itself.
+            let start = try page.key(likely).start
+            for line in 0..<3 { etcd_prefetch(start + line &* Self.line) }
+        } else if !holds(key) {
+            try descend(to: key, in: bucket, branches: depth)
+            guard approached != 0, approached < bucket.space.pageCount else { return }
+            let start = bucket.space.base + Int(truncatingIfNeeded: approached) &* bucket.space.pageSize
+            etcd_prefetch(start)
+            etcd_prefetch(start + Format.pageHeaderSize + expectedIndex(of: key, among: elements) &* Format.elementSize)
+        }
+    }
+
+    /// Goes from the root to the leaf for `key`, or stops before the page below so many `branches`.
+    private mutating func descend(to key: ByteView, in bucket: Bucket, branches: Int) throws(BoltError) {
+        (page, approached, lower, upper, depth) = (nil, 0, nil, nil, 0)
+        var page = try bucket.space.root(of: bucket.header)
+        while !page.isLeaf {
+            depth &+= 1
+            guard depth < BoltLimit.treeDepth else { throw .damagedPage(id: page.id, defect: .tooDeep) }
+            let (index, isThere) = try page.position(of: key, expectedAt: expectedIndex(of: key, among: page.count))
+            // The last separator that does not sort after the key, or the first.
+            let child = isThere ? index : max(0, index &- 1)
+            lower = try page.key(child)
+            if child &+ 1 < page.count { upper = try page.key(child &+ 1) }
+            if depth == branches {
+                approached = page.child(child)
+                return
+            }
+            page = try bucket.space.page(page.child(child))
+        }
+        arrive(at: page)
+    }
+
+    @inline(__always)
+    private mutating func arrive(at leaf: PageView) {
+        (page, approached, likely, elements) = (leaf, 0, -1, leaf.count)
+    }
+
+    /// The element of the page whose key is `key`.
+    @inline(__always)
+    mutating func element(with key: ByteView) throws(BoltError) -> LeafElement? {
+        guard let page else { return nil }
+        if likely >= 0, likely < page.count, try page.key(likely).compare(key) == 0 {
+            likely &+= 1
+            return try page.leaf(likely &- 1)
+        }
+        let (index, isThere) = try page.position(of: key, expectedAt: expectedIndex(of: key, among: page.count))
+        guard isThere else { return nil }
+        likely = index &+ 1
+        return try page.leaf(index)
+    }
+
+    /// The index of `key` if the keys between the separators are evenly spaced, as revisions nearly are. A search that
+    /// begins there touches few parts of a page, and each part that is not in the processor's cache costs a wait.
+    @inline(__always)
+    private func expectedIndex(of key: ByteView, among count: Int) -> Int {
+        let middle = count &>> 1
+        guard let lower, let upper, lower.count == key.count, upper.count == key.count else { return middle }
+        guard let (first, wanted, end) = lower.numbers(key, upper), first <= wanted, wanted < end else { return middle }
+        return min(count &- 1, Int(Double(wanted &- first) * Double(count) / Double(end &- first)))
+    }
+}

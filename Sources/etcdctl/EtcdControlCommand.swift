@@ -1,7 +1,0 @@
-import EtcdControl
-
-/// The client's command: `etcdctl [command]`.
-@main
-struct EtcdControlCommand {
-    static func main() { Control.run() }
-}

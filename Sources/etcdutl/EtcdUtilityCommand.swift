@@ -1,7 +1,0 @@
-import EtcdUtility
-
-/// The command for etcd's files: `etcdutl [command]`.
-@main
-struct EtcdUtilityCommand {
-    static func main() { Utility.run() }
-}
