@@ -2,20 +2,20 @@
 ///
 /// Begin here. `Partition` splits a `History` into sets of keys that can be checked one by one, `Search` looks for an
 /// order of the operations on each, and `RevisionCheck` checks the revisions of all.
-public struct HistoryCheck: Sendable {
+package struct HistoryCheck: Sendable {
     /// The violations that were found.
-    public var violations: [Violation] = []
+    package var violations: [Violation] = []
     /// Sets of keys for which the search reached its limit.
-    public var undecided: [[String]] = []
+    package var undecided: [[String]] = []
     /// How many sets of keys were searched.
-    public var partitionCount = 0
+    package var partitionCount = 0
 
     /// True when there is an order for all keys and all revisions fit.
-    public var isLinearizable: Bool { violations.isEmpty && undecided.isEmpty }
+    package var isLinearizable: Bool { violations.isEmpty && undecided.isEmpty }
 
     /// Looks for an order of the operations on each set of keys, and checks the revisions of all. `limit` is the most
     /// configurations that the search of one set visits. With `ignoringRevisions` revisions only guide the search.
-    public init(
+    package init(
         _ history: History, limit: Int = Search<Register>.defaultLimit, ignoringRevisions: Bool = false
     ) {
         if !ignoringRevisions { violations = RevisionCheck.violations(in: history) }
@@ -32,11 +32,11 @@ public struct HistoryCheck: Sendable {
 }
 
 /// A promise that a history breaks.
-public enum Violation: Sendable, CustomStringConvertible {
+package enum Violation: Sendable, CustomStringConvertible {
     case noOrder(NoOrder)
     case revision(RevisionViolation)
 
-    public var description: String {
+    package var description: String {
         switch self {
         case .noOrder(let found): found.description
         case .revision(let found): found.description
@@ -44,7 +44,7 @@ public enum Violation: Sendable, CustomStringConvertible {
     }
 
     /// The smallest history known that shows it.
-    public var history: History {
+    package var history: History {
         switch self {
         case .noOrder(let found): found.history
         case .revision(let found): History(found.operations)
@@ -53,19 +53,19 @@ public enum Violation: Sendable, CustomStringConvertible {
 }
 
 /// Operations that cannot be put in any valid order.
-public struct NoOrder: Sendable, CustomStringConvertible {
+package struct NoOrder: Sendable, CustomStringConvertible {
     /// How many operations of the longest order are shown.
     static let shownOperations = 12
 
-    public var keys: [String]
+    package var keys: [String]
     /// The partition's operations that had begun by the time at which the search could not go on. Later ones do not
     /// matter, so this history is not linearizable either.
-    public var history: History
+    package var history: History
     /// The longest order found, and the state that it leads to.
-    public var order: [HistoryOperation]
-    public var state: [String: String?]
+    package var order: [HistoryOperation]
+    package var state: [String: String?]
     /// Operations of which one had to come next, and none could.
-    public var stuck: [HistoryOperation]
+    package var stuck: [HistoryOperation]
 
     init(_ whole: History, _ partition: Partition, _ obstacle: Search<KeyValueObject>.Obstacle) {
         keys = partition.keys
@@ -77,7 +77,7 @@ public struct NoOrder: Sendable, CustomStringConvertible {
             partition.operations.map { whole.operations[$0] }.filter { $0.invoked <= obstacle.time })
     }
 
-    public var description: String {
+    package var description: String {
         var lines = ["no order for the operations on \(keys.sorted().joined(separator: ", "))"]
         lines.append("  the longest order found has \(order.count) operations and ends with")
         lines += order.suffix(Self.shownOperations).map { "    \($0.text)" }

@@ -22,12 +22,12 @@
 /// - Keys and values are single words. Bytes that the format needs (space, `%`, `@`, `=`, `;`, `#`, `'`), control
 ///   characters and non-ASCII bytes are written `%20`; the empty word is `''`, the word nil `%6eil`.
 /// - Lines that are empty or begin with `#` are ignored.
-public struct HistoryTextError: Error, Equatable, CustomStringConvertible {
+package struct HistoryTextError: Error, Equatable, CustomStringConvertible {
     /// Counted from 1.
-    public var line: Int
-    public var reason: String
+    package var line: Int
+    package var reason: String
 
-    public var description: String { "line \(line): \(reason)" }
+    package var description: String { "line \(line): \(reason)" }
 }
 
 extension History {
@@ -37,7 +37,7 @@ extension History {
     static let longestLine = 1 << 20
 
     /// Reads the text. Throws `HistoryTextError`.
-    public init(text: String) throws {
+    package init(text: String) throws {
         var operations: [HistoryOperation] = []
         var isFirst = true
         for (number, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
@@ -54,7 +54,7 @@ extension History {
     }
 
     /// Reads the text's bytes. Throws `HistoryTextError`.
-    public init(bytes: [UInt8]) throws {
+    package init(bytes: [UInt8]) throws {
         guard let text = String(validating: bytes, as: UTF8.self) else {
             throw HistoryTextError(line: 1, reason: "the file is not UTF-8")
         }
@@ -62,7 +62,7 @@ extension History {
     }
 
     /// The text, which reads back as this history.
-    public var text: String {
+    package var text: String {
         var text = Self.heading + "\n"
         for operation in operations { text += operation.text + "\n" }
         return text
@@ -251,7 +251,7 @@ private struct HistoryLine {
 
 extension HistoryOperation {
     /// The operation as a line.
-    public var text: String {
+    package var text: String {
         let times = "\(invoked) \(returned.map(String.init) ?? "-")"
         return "\(encoded(client)) \(times) \(action.text) => \(outcome.text(of: action))"
     }

@@ -3,12 +3,12 @@
 ///
 /// `RevisionCheck` finds these without a search: a pass over the operations in time and one over the changes of each
 /// key.
-public struct RevisionViolation: Sendable, CustomStringConvertible {
-    public var reason: String
+package struct RevisionViolation: Sendable, CustomStringConvertible {
+    package var reason: String
     /// The operations that contradict each other.
-    public var operations: [HistoryOperation]
+    package var operations: [HistoryOperation]
 
-    public var description: String {
+    package var description: String {
         ([reason] + operations.map { "    \($0.text)" }).joined(separator: "\n")
     }
 }

@@ -5,8 +5,8 @@ import EtcdInvariants
 /// The algorithm is Wing and Gong's (1993) with Lowe's memory of configurations (2017): go through the orders depth
 /// first, and never twice through the same set of placed calls with the same state. Calls without an outcome are placed
 /// only directly before an answered call that they matter to, since nothing forces them to be placed at all.
-public struct Search<Object: SequentialObject> {
-    public enum Verdict {
+package struct Search<Object: SequentialObject> {
+    package enum Verdict {
         /// There is an order: indices of calls as they were given. Calls without an outcome that are not in it need not
         /// have taken effect.
         case linearizable(order: [Int])
@@ -16,19 +16,19 @@ public struct Search<Object: SequentialObject> {
     }
 
     /// How far the search got.
-    public struct Obstacle {
+    package struct Obstacle {
         /// The longest order found, as indices of calls.
-        public var order: [Int]
+        package var order: [Int]
         /// The state that it leads to.
-        public var state: Object.State
+        package var state: Object.State
         /// The answered calls of which one had to come next, and none could.
-        public var stuck: [Int]
+        package var stuck: [Int]
         /// The time by which the first of `stuck` had been answered: what happened later does not matter.
-        public var time: Int64
+        package var time: Int64
     }
 
     /// How many configurations are visited before the search gives up: some 200 bytes each.
-    public static var defaultLimit: Int { 2_000_000 }
+    package static var defaultLimit: Int { 2_000_000 }
 
     private let object: Object
     private let limit: Int
@@ -56,7 +56,7 @@ public struct Search<Object: SequentialObject> {
     private var farthest = -1
     private var obstacle: Obstacle?
 
-    public init(_ object: Object, _ calls: [TimedCall<Object>], limit: Int = Search.defaultLimit) {
+    package init(_ object: Object, _ calls: [TimedCall<Object>], limit: Int = Search.defaultLimit) {
         self.object = object
         self.calls = calls
         self.limit = limit
@@ -91,7 +91,7 @@ public struct Search<Object: SequentialObject> {
     }
 
     /// Runs the search to its end.
-    public static func run(
+    package static func run(
         _ object: Object, _ calls: [TimedCall<Object>], limit: Int = Search.defaultLimit
     ) -> Verdict {
         var search = Search(object, calls, limit: limit)

@@ -1,7 +1,7 @@
 /// An object as a single client would see it. A concurrent history is linearizable when its operations can be put in
 /// one order that this object allows and in which an operation that ended before another began also comes before it
 /// (Herlihy and Wing, 1990).
-public protocol SequentialObject {
+package protocol SequentialObject {
     /// All that the object remembers. Two equal states always behave alike.
     associatedtype State: Hashable
     /// What a client requests.
@@ -27,25 +27,25 @@ public protocol SequentialObject {
 }
 
 extension SequentialObject {
-    public func isNeeded(_ call: Call, before next: Call) -> Bool { true }
+    package func isNeeded(_ call: Call, before next: Call) -> Bool { true }
 
-    public func isObservation(_ call: Call, outcome: Outcome) -> Bool { false }
+    package func isObservation(_ call: Call, outcome: Outcome) -> Bool { false }
 }
 
 /// A call with the time at which it was made and the time at which its outcome was known.
-public struct TimedCall<Object: SequentialObject> {
+package struct TimedCall<Object: SequentialObject> {
     /// What was requested.
-    public var call: Object.Call
+    package var call: Object.Call
     /// What was answered; nil when that is unknown, so that the call took effect at some time after it was made or never.
-    public var outcome: Object.Outcome?
+    package var outcome: Object.Outcome?
     /// When the call was made, in any unit.
-    public var invoked: Int64
+    package var invoked: Int64
     /// When the answer came, not before `invoked`. Without an outcome it has no meaning.
-    public var returned: Int64
+    package var returned: Int64
     /// A guess at the place in the order: calls with lower ranks are tried first. It is never trusted.
-    public var rank: Int64
+    package var rank: Int64
 
-    public init(
+    package init(
         _ call: Object.Call, outcome: Object.Outcome?, invoked: Int64, returned: Int64, rank: Int64 = .max
     ) {
         self.call = call

@@ -2,17 +2,17 @@
 ///
 /// Transcripts are the test files of etcd's Raft library. `Transcript` reads one, and `TranscriptGroup` runs its
 /// commands on a group of members in memory.
-public struct Replay {
+package struct Replay {
     /// A command whose output differs.
-    public struct Difference {
+    package struct Difference {
         /// The command's line in the file.
-        public var line: Int
-        public var command: String
-        public var expected: [String]
-        public var actual: [String]
+        package var line: Int
+        package var command: String
+        package var expected: [String]
+        package var actual: [String]
 
         /// The outputs' lines, those that differ marked, from the first difference on.
-        public var summary: String {
+        package var summary: String {
             let same = zip(expected, actual).prefix { $0 == $1 }.count
             let missing = expected.dropFirst(same).prefix(Difference.shownLines).map { "  - \($0)\n" }
             let surplus = actual.dropFirst(same).prefix(Difference.shownLines).map { "  + \($0)\n" }
@@ -22,12 +22,12 @@ public struct Replay {
         private static let shownLines = 12
     }
 
-    public private(set) var differences: [Difference] = []
+    package private(set) var differences: [Difference] = []
     /// The file with the outputs as they are now.
-    public let rewritten: String
+    package let rewritten: String
 
     /// Carries out the transcript with `text`.
-    public init(_ text: String) throws {
+    package init(_ text: String) throws {
         let transcript = try Transcript(text)
         let group = TranscriptGroup()
         var outputs: [[String]] = []

@@ -3,38 +3,38 @@
 /// A command is a line, perhaps with lines of input below it; after a line of four dashes comes its output, up to an
 /// empty line. Output that itself has empty lines has two such lines of dashes before it and two after it. Lines before
 /// a command that are empty or begin with `#` are kept as they are.
-public struct Transcript {
+package struct Transcript {
     /// One command.
-    public struct Step {
+    package struct Step {
         /// The empty lines and comments before the command.
         var prelude: [String]
         /// The command's line in the file, counted from 1.
-        public var line: Int
+        package var line: Int
         /// The command's lines as written. A backslash at the end of a line joins it with the next.
         var source: [String]
         /// The command.
-        public var command: TranscriptCommand
+        package var command: TranscriptCommand
         /// The lines between the command and the dashes.
-        public var input: [String]
+        package var input: [String]
         /// The output's lines.
-        public var expected: [String]
+        package var expected: [String]
     }
 
     /// What is wrong with a file.
-    public struct FormatError: Error, CustomStringConvertible {
-        public var line: Int
-        public var reason: String
-        public var description: String { "line \(line): \(reason)" }
+    package struct FormatError: Error, CustomStringConvertible {
+        package var line: Int
+        package var reason: String
+        package var description: String { "line \(line): \(reason)" }
     }
 
-    public var steps: [Step] = []
+    package var steps: [Step] = []
     /// What follows the last command.
     private var epilogue: [String] = []
 
     private static let separator = "----"
 
     /// Reads the file's `text`.
-    public init(_ text: String) throws {
+    package init(_ text: String) throws {
         var lines = text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
         if lines.last == "" { lines.removeLast() }
         var position = 0
@@ -90,7 +90,7 @@ public struct Transcript {
     }
 
     /// The file's text, with `outputs` instead of the expected output of each command.
-    public func text(with outputs: [[String]]) -> String {
+    package func text(with outputs: [[String]]) -> String {
         var lines: [String] = []
         for (step, output) in zip(steps, outputs) {
             lines += step.prelude + step.source + step.input + [Transcript.separator]

@@ -1,5 +1,5 @@
 /// A command and its arguments, which are words, `key=value` or `key=(value,value)`.
-public struct TranscriptCommand {
+package struct TranscriptCommand {
     /// One argument.
     struct Argument {
         var key: String
@@ -8,7 +8,7 @@ public struct TranscriptCommand {
     }
 
     /// The command's name.
-    public var name: String
+    package var name: String
     var arguments: [Argument]
 
     init(_ text: String, line: Int) throws {

@@ -2,16 +2,16 @@ import EtcdRaft
 import EtcdRaftMessages
 
 /// The group of members that a transcript drives, with the messages on their way between them.
-public final class TranscriptGroup {
+package final class TranscriptGroup {
     var members: [TranscriptMember] = []
     var messages: [Message] = []
     let output = TranscriptOutput()
 
-    public init() {}
+    package init() {}
 
     /// Carries out the command of `step`.
     /// - Returns: Its output, in lines.
-    public func run(_ step: Transcript.Step) -> [String] {
+    package func run(_ step: Transcript.Step) -> [String] {
         output.clear()
         var failure: String?
         do {

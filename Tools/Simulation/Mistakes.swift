@@ -8,7 +8,7 @@ import EtcdWatch
 
 /// What a member could do wrong, and what etcd has done wrong at one time or another. Each breaks a promise, and the simulator
 /// must notice it.
-public enum Mistake: String, CaseIterable, Sendable {
+package enum Mistake: String, CaseIterable, Sendable {
     /// Says that entries are on the disk before they are.
     case acknowledgesBeforeSynchronizing
     /// Commits the index of entries whose effects are not in the database yet.
@@ -47,7 +47,7 @@ public enum Mistake: String, CaseIterable, Sendable {
     case hashesDroppedRecords
 
     /// Without this workload the mistake shows late or never.
-    public var workload: Workload? {
+    package var workload: Workload? {
         switch self {
         case .keepsOldPermissions: .permissions
         case .renewsWithoutQuorum, .revokesAsFormerLeader: .longLeases

@@ -2,14 +2,14 @@ import EtcdBackend
 import EtcdMVCC
 
 /// One run of a cluster from a seed: trouble for a while, then peace, and a look at what is left.
-public struct Simulation {
+package struct Simulation {
     private let seed: UInt64
     private let world: World
     private let faults: Faults
     private let clients: [SimulatedClient]
 
     /// A run that is decided by `seed`; `trace` gets a line for each thing that happens.
-    public init(
+    package init(
         seed: UInt64, settings: SimulationSettings = SimulationSettings(), trace: ((String) -> Void)? = nil
     ) throws {
         self.seed = seed
@@ -31,7 +31,7 @@ public struct Simulation {
     }
 
     /// Runs to the end and says what came of it.
-    public func run() -> SimulationReport {
+    package func run() -> SimulationReport {
         for machine in world.members { machine.start() }
         for client in clients { client.begin() }
         faults.begin()

@@ -1,25 +1,25 @@
 /// What a simulated run is like; everything else follows from the seed.
-public struct SimulationSettings: Sendable {
+package struct SimulationSettings: Sendable {
     /// The members that the cluster begins with.
-    public var members = 3
+    package var members = 3
     /// Machines for members that are added.
-    public var spares = 2
+    package var spares = 2
     /// How long faults and clients go on, in microseconds of simulated time.
-    public var duration: Int64 = 12_000_000
+    package var duration: Int64 = 12_000_000
     /// Clients that read and write registers.
-    public var registerClients = 4
-    public var leaseClients = 2
+    package var registerClients = 4
+    package var leaseClients = 2
     /// Clients whose requests touch many keys.
-    public var bulkClients = 1
-    public var watchClients = 2
+    package var bulkClients = 1
+    package var watchClients = 2
     /// The registers; few, so that clients meet.
-    public var keys = 5
+    package var keys = 5
 
     /// What is tried besides; nil to let the seed choose.
-    public var workloads: Set<Workload>?
+    package var workloads: Set<Workload>?
 
     /// What the members do wrong, for tests that show that it is found.
-    public var mistake: Mistake?
+    package var mistake: Mistake?
 
     /// The election timeout, in microseconds: etcd's default.
     static let electionTimeout: Int64 = 1_000_000
@@ -32,10 +32,10 @@ public struct SimulationSettings: Sendable {
     /// Whether the runs are those of ``ClientSimulation``, which has no other settings.
     package var isOfClients = false
 
-    public init() {}
+    package init() {}
 
     /// These settings with a mistake, and with the workload in which it shows.
-    public func making(_ mistake: Mistake) -> SimulationSettings {
+    package func making(_ mistake: Mistake) -> SimulationSettings {
         var settings = self
         settings.mistake = mistake
         if let workload = mistake.workload { settings.workloads = (workloads ?? []).union([workload]) }

@@ -1,5 +1,5 @@
 /// What clients and operators may do in a run besides reading, writing, leasing and watching. Each run has some of it.
-public enum Workload: String, CaseIterable, Sendable {
+package enum Workload: String, CaseIterable, Sendable {
     /// More requests at once than members admit.
     case crowding
     /// More than the members' quotas allow in their databases.

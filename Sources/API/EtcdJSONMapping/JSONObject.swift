@@ -1,9 +1,9 @@
 /// Reads small JSON objects that have no schema.
-public enum JSONObject {
+package enum JSONObject {
     /// The text of the member `name` of the first JSON value in `json`, as Go's decoder reads it into a structure with
     /// that one field: names match in any case, the last one counts, null is ignored, and what follows the value is not
     /// read. Empty if there is no such member; nil if `json` is something else.
-    public static func text(of name: String, in json: [UInt8]) -> String? {
+    package static func text(of name: String, in json: [UInt8]) -> String? {
         var scanner = JSONScanner()
         var end: Int?
         for (index, byte) in json.enumerated() where end == nil {

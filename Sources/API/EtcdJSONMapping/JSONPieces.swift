@@ -3,7 +3,7 @@ import EtcdWireFormat
 /// Writes a message as JSON while its bytes arrive, so that neither has to be in memory as a whole. The fields must
 /// come in the order of their definition, as this server's long answers have them; only nested messages that are short
 /// enough to wait for may have another order.
-public struct JSONPieces {
+package struct JSONPieces {
     /// Nested messages up to this size are written as a whole. It is more than a key-value pair usually has, and little
     /// enough to wait for.
     private let wholeBytes: Int
@@ -33,7 +33,7 @@ public struct JSONPieces {
 
     /// Takes the next bytes of the message and returns the JSON that is certain by now.
     /// - Throws: ``JSONMappingError`` when the bytes are not a message of the type, or its fields are not in order.
-    public mutating func append(_ piece: [UInt8]) throws(JSONMappingError) -> [UInt8] {
+    package mutating func append(_ piece: [UInt8]) throws(JSONMappingError) -> [UInt8] {
         let bytes = pending.isEmpty ? piece : pending + piece
         var used = 0
         let failure = bytes.withUnsafeBytes { bytes -> JSONMappingError? in
@@ -55,7 +55,7 @@ public struct JSONPieces {
 
     /// The end of the JSON, when the message is whole.
     /// - Throws: ``JSONMappingError`` when it is not.
-    public mutating func finish() throws(JSONMappingError) -> [UInt8] {
+    package mutating func finish() throws(JSONMappingError) -> [UInt8] {
         closeWhatEnded()
         guard pending.isEmpty, open.count == 1 else { throw Self.failure("message ends inside a field") }
         close()

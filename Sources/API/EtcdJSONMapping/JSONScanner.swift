@@ -2,9 +2,9 @@
 /// clients know. Its input may be cut anywhere, so it can follow a stream.
 ///
 /// It keeps one byte for each level of nesting and never recurses.
-public struct JSONScanner: Sendable {
+package struct JSONScanner: Sendable {
     /// What a byte did.
-    public enum Event: Sendable, Equatable {
+    package enum Event: Sendable, Equatable {
         /// The value goes on.
         case goesOn
         /// The value ended with this byte.
@@ -14,8 +14,8 @@ public struct JSONScanner: Sendable {
     }
 
     /// Why the bytes are not a JSON value.
-    public struct Failure: Error, Equatable, CustomStringConvertible {
-        public let description: String
+    package struct Failure: Error, Equatable, CustomStringConvertible {
+        package let description: String
     }
 
     /// The most levels of nesting that Go's decoder accepts.
@@ -39,13 +39,13 @@ public struct JSONScanner: Sendable {
     private var literalPosition = 0
     private var hexadecimalDigits = 0
     /// Whether anything but white space was seen since the last value.
-    public private(set) var isInsideValue = false
+    package private(set) var isInsideValue = false
 
     /// A scanner before a value.
-    public init() {}
+    package init() {}
 
     /// Takes the next byte.
-    public mutating func step(_ byte: UInt8) throws(Failure) -> Event {
+    package mutating func step(_ byte: UInt8) throws(Failure) -> Event {
         if !isInsideValue {
             if Self.isSpace(byte) { return .goesOn }
             isInsideValue = true
@@ -63,7 +63,7 @@ public struct JSONScanner: Sendable {
     }
 
     /// Called when no more bytes come. Returns true if the last byte ended a value, which can only be a number.
-    public mutating func finish() -> Bool {
+    package mutating func finish() -> Bool {
         guard isInsideValue, stack.isEmpty else { return false }
         switch state {
         case .zero, .digits, .fraction, .exponentDigits:

@@ -106,9 +106,9 @@ enum JSONStrings {
 }
 
 /// Text as it is in JSON.
-public enum JSONString {
+package enum JSONString {
     /// `text` in quotes, escaped as Go's encoder does it.
-    public static func quoted(_ text: String) -> String {
+    package static func quoted(_ text: String) -> String {
         var json: [UInt8] = []
         var text = text
         text.withUTF8 { JSONStrings.append(UnsafeRawBufferPointer($0), to: &json) }
@@ -117,9 +117,9 @@ public enum JSONString {
 }
 
 /// Bytes as they are in JSON.
-public enum Base64Value {
+package enum Base64Value {
     /// The bytes of padded or unpadded base64; nil if `text` is not base64.
-    public static func decode(_ text: String) -> [UInt8]? {
+    package static func decode(_ text: String) -> [UInt8]? {
         var letters = Array(text.utf8)
         while letters.count % 4 != 0 { letters.append(UInt8(ascii: "=")) }
         return try? Base64Text.decode(letters)

@@ -45,14 +45,14 @@ struct EnumerationSchema: Sendable {
 /// This module translates them between protobuf's bytes and JSON as etcd's gateway does. Begin with `MessageMapping`,
 /// which has both directions: `JSONWriter` (or `JSONPieces`, for long messages) writes JSON, `JSONScanner` finds where
 /// a JSON value ends, and `JSONReader` reads it.
-public struct Schema: Sendable {
+package struct Schema: Sendable {
     var messages: [MessageSchema] = []
     var enumerations: [EnumerationSchema] = []
     private var messagePlaces: [String: Int] = [:]
     private var methodTypes: [String: (request: Int, response: Int)] = [:]
 
     /// The schema of etcd 3.7.
-    public static let etcd = Schema(schemaText.description)
+    package static let etcd = Schema(schemaText.description)
 
     /// Reads the form that Scripts/generate-json-schema writes.
     init(_ text: String) {
@@ -114,12 +114,12 @@ public struct Schema: Sendable {
     }
 
     /// What is read and written for the method at `path`; nil when there is no such method.
-    public func method(_ path: String) -> MethodMapping? {
+    package func method(_ path: String) -> MethodMapping? {
         methodTypes[path].map { MethodMapping(schema: self, request: $0.request, response: $0.response) }
     }
 
     /// The type with this name.
-    public func type(_ name: String) -> MessageMapping? {
+    package func type(_ name: String) -> MessageMapping? {
         messagePlaces[name].map { MessageMapping(schema: self, type: $0) }
     }
 }
@@ -148,13 +148,13 @@ extension MessageSchema {
 }
 
 /// Translates one message type between protobuf's bytes and JSON.
-public struct MessageMapping: Sendable {
+package struct MessageMapping: Sendable {
     let schema: Schema
     let type: Int
 
     /// The JSON of an encoded message, without white space.
     /// - Throws: ``JSONMappingError`` when the bytes are not a message of this type.
-    public func json(_ message: [UInt8]) throws(JSONMappingError) -> [UInt8] {
+    package func json(_ message: [UInt8]) throws(JSONMappingError) -> [UInt8] {
         try write(message, JSONWriter(schema: schema))
     }
 
@@ -177,20 +177,20 @@ public struct MessageMapping: Sendable {
     }
 
     /// The JSON of a message whose bytes come piece by piece.
-    public func pieces() -> JSONPieces { JSONPieces(schema, type: type) }
+    package func pieces() -> JSONPieces { JSONPieces(schema, type: type) }
 
     /// The encoded message of a JSON value that ``JSONScanner`` accepted.
     /// - Throws: ``JSONMappingError``, worded as Go words it.
-    public func message(_ json: ArraySlice<UInt8>) throws(JSONMappingError) -> [UInt8] {
+    package func message(_ json: ArraySlice<UInt8>) throws(JSONMappingError) -> [UInt8] {
         var reader = JSONReader(schema: schema, bytes: json)
         return try reader.readMessage(type)
     }
 }
 
 /// A method's types.
-public struct MethodMapping: Sendable {
-    public let request: MessageMapping
-    public let response: MessageMapping
+package struct MethodMapping: Sendable {
+    package let request: MessageMapping
+    package let response: MessageMapping
 
     init(schema: Schema, request: Int, response: Int) {
         self.request = MessageMapping(schema: schema, type: request)
@@ -199,6 +199,6 @@ public struct MethodMapping: Sendable {
 }
 
 /// Why JSON cannot be turned into a message, or a message into JSON.
-public struct JSONMappingError: Error, Equatable, CustomStringConvertible {
-    public let description: String
+package struct JSONMappingError: Error, Equatable, CustomStringConvertible {
+    package let description: String
 }

@@ -4,7 +4,7 @@ import EtcdWireFormat
 /// The files of a `FileDescriptorSet`, found by their names and by the symbols that they define.
 ///
 /// Source: google/protobuf/descriptor.proto.
-public struct DescriptorIndex: Sendable {
+package struct DescriptorIndex: Sendable {
     /// One file, as it is sent to a client.
     struct File: Sendable {
         var name = ""
@@ -22,7 +22,7 @@ public struct DescriptorIndex: Sendable {
     private var messages: Set<String> = []
 
     /// The descriptors of all services of an etcd server, and of those of gRPC's own services that it has.
-    public static let services: DescriptorIndex = {
+    package static let services: DescriptorIndex = {
         do throws(WireError) {
             return try DescriptorIndex(decoding: HexadecimalDigits.bytes(of: fileDescriptorSetDigits))
         } catch {
@@ -31,7 +31,7 @@ public struct DescriptorIndex: Sendable {
     }()
 
     /// The files of an encoded `FileDescriptorSet`.
-    public init(decoding set: [UInt8]) throws(WireError) {
+    package init(decoding set: [UInt8]) throws(WireError) {
         try Self.forEachField(set) { (field, bytes) throws(WireError) in
             if field == 1 { try add([UInt8](bytes)) }
         }

@@ -4,9 +4,9 @@ import EtcdWireFormat
 /// differ only in their names. The answers come from `DescriptorIndex`.
 ///
 /// Source: grpc.io, "GRPC Server Reflection Protocol".
-public struct ReflectionStream {
+package struct ReflectionStream {
     /// Why a stream must end.
-    public enum Failure: Error, Equatable {
+    package enum Failure: Error, Equatable {
         /// The bytes are not a request.
         case undecodable
         /// The request has no known question.
@@ -23,7 +23,7 @@ public struct ReflectionStream {
     private var told: Set<String> = []
 
     /// A stream over the descriptors of `index`; `services` are the full names of those that the server has.
-    public init(index: DescriptorIndex, services: [String]) {
+    package init(index: DescriptorIndex, services: [String]) {
         self.index = index
         self.services = services.sorted()
     }
@@ -53,7 +53,7 @@ public struct ReflectionStream {
     }
 
     /// The encoded `ServerReflectionResponse` to an encoded `ServerReflectionRequest`.
-    public mutating func answer(_ request: [UInt8]) throws(Failure) -> [UInt8] {
+    package mutating func answer(_ request: [UInt8]) throws(Failure) -> [UInt8] {
         var host = ""
         var question: Question?
         do throws(WireError) {

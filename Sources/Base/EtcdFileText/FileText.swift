@@ -1,8 +1,8 @@
 /// Reads the text of files that people write, on any system.
-public enum FileText {
+package enum FileText {
     /// Reads UTF-8, or the encoding that a byte order mark names, because editors on Windows also write UTF-16. The
     /// mark is not part of the text. Returns nil if the bytes are not valid text.
-    public static func decode(_ bytes: some Collection<UInt8>) -> String? {
+    package static func decode(_ bytes: some Collection<UInt8>) -> String? {
         if bytes.starts(with: [0xEF, 0xBB, 0xBF]) { return String(validating: bytes.dropFirst(3), as: UTF8.self) }
         let isLittle = bytes.starts(with: [0xFF, 0xFE])
         guard isLittle || bytes.starts(with: [0xFE, 0xFF]) else { return String(validating: bytes, as: UTF8.self) }
@@ -22,7 +22,7 @@ public enum FileText {
     }
 
     /// The first line, counted from 1, that is not UTF-8; nil when there is none.
-    public static func firstBrokenLine(_ bytes: some Collection<UInt8>) -> Int? {
+    package static func firstBrokenLine(_ bytes: some Collection<UInt8>) -> Int? {
         let lines = bytes.split(separator: UInt8(ascii: "\n"), omittingEmptySubsequences: false)
         return lines.firstIndex { String(validating: $0, as: UTF8.self) == nil }.map { $0 + 1 }
     }

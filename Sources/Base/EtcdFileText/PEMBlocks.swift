@@ -5,31 +5,31 @@
 #endif
 
 /// The blocks of a file in PEM (RFC 7468), read as leniently as Go does: lines of any length, and anything between blocks.
-public struct PEMBlocks: Sendable {
+package struct PEMBlocks: Sendable {
     /// One block.
-    public struct Block: Equatable, Sendable {
+    package struct Block: Equatable, Sendable {
         /// The label after `BEGIN`, such as `CERTIFICATE`.
-        public var kind: String
-        public var bytes: [UInt8]
+        package var kind: String
+        package var bytes: [UInt8]
 
         /// A block of these bytes.
-        public init(kind: String, bytes: [UInt8]) {
+        package init(kind: String, bytes: [UInt8]) {
             self.kind = kind
             self.bytes = bytes
         }
 
         /// The block in a form that every library reads.
-        public var text: String {
+        package var text: String {
             let content = Data(bytes).base64EncodedString(options: [.lineLength64Characters, .endLineWithLineFeed])
             return "-----BEGIN \(kind)-----\n\(content)\n-----END \(kind)-----\n"
         }
     }
 
     /// All complete blocks. Those that are not Base64 are left out.
-    public private(set) var blocks: [Block] = []
+    package private(set) var blocks: [Block] = []
 
     /// Reads the blocks in `bytes`, the contents of a file.
-    public init(_ bytes: some Collection<UInt8>) {
+    package init(_ bytes: some Collection<UInt8>) {
         var kind: String?
         var content = ""
         for line in (FileText.decode(bytes) ?? String(decoding: bytes, as: UTF8.self)).split(

@@ -1,11 +1,11 @@
 /// Spans of time as Go writes them, which is how etcd's flags and environment take them.
-public enum GoDuration {
+package enum GoDuration {
     private static let units: [(name: String, nanoseconds: Double)] = [
         ("ns", 1), ("us", 1e3), ("µs", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 60e9), ("h", 3600e9),
     ]
 
     /// The nanoseconds of a text such as `1h30m`, `100ms` or `0`; nil if it is not a span of time or does not fit.
-    public static func nanoseconds(_ text: String) -> Int64? {
+    package static func nanoseconds(_ text: String) -> Int64? {
         var rest = Substring(text)
         let negative = rest.hasPrefix("-")
         if negative || rest.hasPrefix("+") { rest = rest.dropFirst() }

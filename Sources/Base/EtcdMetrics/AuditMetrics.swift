@@ -1,8 +1,8 @@
 /// The audit log, which etcd does not have.
-public final class AuditMetrics: Sendable {
-    public let written: Counter
+package final class AuditMetrics: Sendable {
+    package let written: Counter
     /// Events that came faster than the disk took them, or that it refused.
-    public let dropped: Counter
+    package let dropped: Counter
 
     init(_ registry: Registry) {
         written = registry.counter("etcd_audit_log_written_total", "The total number of events in the audit log.")

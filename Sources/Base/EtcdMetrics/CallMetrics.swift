@@ -4,7 +4,7 @@ import EtcdInvariants
 ///
 /// Every method has its counters from the start, and the server looks them up once. Counting is a relaxed atomic
 /// addition.
-public final class CallMetrics: Sendable {
+package final class CallMetrics: Sendable {
     private let started: Family<Counter>
     private let received: Family<Counter>
     private let sent: Family<Counter>
@@ -36,14 +36,14 @@ public final class CallMetrics: Sendable {
     }
 
     /// The counters of one method.
-    public final class Method: Sendable {
-        public let started: Counter
-        public let received: Counter
-        public let sent: Counter
+    package final class Method: Sendable {
+        package let started: Counter
+        package let received: Counter
+        package let sent: Counter
         /// By the number of gRPC's code.
-        public let handled: [Counter]
+        package let handled: [Counter]
         /// Only with extensive metrics.
-        public let durations: Histogram?
+        package let durations: Histogram?
 
         init(started: Counter, received: Counter, sent: Counter, handled: [Counter], durations: Histogram?) {
             self.started = started
@@ -58,7 +58,7 @@ public final class CallMetrics: Sendable {
     ///   - path: as `/package.Service/Method`.
     ///   - type: `unary`, `client_stream`, `server_stream` or `bidi_stream`.
     ///   - codes: the names of gRPC's codes, by their numbers.
-    public func method(_ path: String, type: String, codes: [String]) -> Method {
+    package func method(_ path: String, type: String, codes: [String]) -> Method {
         let parts = path.split(separator: "/").map(String.init)
         invariant(parts.count == 2, "a method's path has two parts: \(path)")
         let (service, name) = (parts[0], parts[1])

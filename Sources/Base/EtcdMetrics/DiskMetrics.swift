@@ -1,25 +1,25 @@
 /// The log, the backend's file and snapshots: `etcd_disk_…` and `etcd_snap_…`.
-public final class DiskMetrics: Sendable {
-    public let walSync: Histogram
-    public let walWrite: Histogram
-    public let walBytes: Gauge
-    public let backendCommit: Histogram
-    public let backendSnapshot: Histogram
-    public let defragmentation: Histogram
-    public let defragmentationsRunning: Gauge
+package final class DiskMetrics: Sendable {
+    package let walSync: Histogram
+    package let walWrite: Histogram
+    package let walBytes: Gauge
+    package let backendCommit: Histogram
+    package let backendSnapshot: Histogram
+    package let defragmentation: Histogram
+    package let defragmentationsRunning: Gauge
     /// How long commits waited while a defragmentation exchanged the files. etcd has no such metric, because there
     /// everything waits for the whole defragmentation.
-    public let defragmentationPause: Histogram
+    package let defragmentationPause: Histogram
     /// The time to encode a Raft snapshot.
-    public let snapshotEncoding: Histogram
+    package let snapshotEncoding: Histogram
     /// The time to sync its file.
-    public let snapshotSync: Histogram
+    package let snapshotSync: Histogram
     /// The whole time to save it.
-    public let snapshotSave: Histogram
+    package let snapshotSave: Histogram
     /// The time to sync a database that a leader sent.
-    public let sentDatabaseSync: Histogram
+    package let sentDatabaseSync: Histogram
     /// The whole time to receive and save it.
-    public let sentDatabaseSave: Histogram
+    package let sentDatabaseSave: Histogram
 
     init(_ registry: Registry) {
         walSync = registry.histogram(

@@ -6,9 +6,9 @@ import Synchronization
 /// A look-up takes a lock and searches a dictionary, so code that counts often keeps the series. The number of series
 /// is bounded, so that clients cannot fill the memory with label values. Beyond the bound, everything is counted under
 /// `other`.
-public final class Family<Child: AnyObject & Sendable>: Sendable {
+package final class Family<Child: AnyObject & Sendable>: Sendable {
     /// More series than any label of etcd's has in a cluster that etcd recommends.
-    public static var usualLimit: Int { 256 }
+    package static var usualLimit: Int { 256 }
 
     private let names: [String]
     private let limit: Int
@@ -22,7 +22,7 @@ public final class Family<Child: AnyObject & Sendable>: Sendable {
     }
 
     /// The series with these values, in the order of the names; it is made when it is first looked up.
-    public subscript(_ values: String...) -> Child {
+    package subscript(_ values: String...) -> Child {
         invariant(values.count == names.count, "a series has another number of labels than its metric")
         return children.withLock { children in
             if let child = children[values] { return child }
@@ -35,7 +35,7 @@ public final class Family<Child: AnyObject & Sendable>: Sendable {
     }
 
     /// Forgets the series with these values, such as those of a member that was removed.
-    public func remove(_ values: String...) {
+    package func remove(_ values: String...) {
         children.withLock { $0[values] = nil }
     }
 

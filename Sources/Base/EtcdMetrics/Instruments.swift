@@ -2,7 +2,7 @@ import EtcdInvariants
 import Synchronization
 
 /// The type of a metric, as Prometheus' text format names it.
-public enum MetricKind: String, Sendable {
+package enum MetricKind: String, Sendable {
     case counter, gauge, histogram
 }
 
@@ -12,14 +12,14 @@ protocol Instrument: Sendable {
 }
 
 /// A number that only grows. Adding is one relaxed atomic addition.
-public final class Counter: Instrument {
+package final class Counter: Instrument {
     private let number = Cells(1)
 
-    public init() {}
+    package init() {}
 
-    public func add(_ amount: Int = 1) { number.add(UInt64(max(0, amount)), at: 0) }
+    package func add(_ amount: Int = 1) { number.add(UInt64(max(0, amount)), at: 0) }
 
-    public var value: UInt64 { number[0] }
+    package var value: UInt64 { number[0] }
 
     func write(_ name: String, labels: String, to text: inout String) {
         text += "\(name)\(labels.braced) \(Double(value).goText)\n"
@@ -27,18 +27,18 @@ public final class Counter: Instrument {
 }
 
 /// A number that goes up and down.
-public final class Gauge: Instrument {
+package final class Gauge: Instrument {
     private let number = Atomic<Int>(0)
 
-    public init() {}
+    package init() {}
 
-    public func set(_ value: Int) { number.store(value, ordering: .relaxed) }
+    package func set(_ value: Int) { number.store(value, ordering: .relaxed) }
 
-    public func set(_ value: Bool) { set(value ? 1 : 0) }
+    package func set(_ value: Bool) { set(value ? 1 : 0) }
 
-    public func add(_ amount: Int) { number.wrappingAdd(amount, ordering: .relaxed) }
+    package func add(_ amount: Int) { number.wrappingAdd(amount, ordering: .relaxed) }
 
-    public var value: Int { number.load(ordering: .relaxed) }
+    package var value: Int { number.load(ordering: .relaxed) }
 
     func write(_ name: String, labels: String, to text: inout String) {
         text += "\(name)\(labels.braced) \(Double(value).goText)\n"
@@ -47,20 +47,20 @@ public final class Gauge: Instrument {
 
 /// How observed values spread over buckets with given upper bounds. Observing takes no lock: the readers of a histogram
 /// may see the count of an observation before its part of the sum.
-public final class Histogram: Instrument {
+package final class Histogram: Instrument {
     let bounds: [Double]
     /// How many values each bucket has, and behind them the sum of all.
     private let cells: Cells
 
     /// - Parameter bounds: the upper bounds of the buckets, rising; the bucket without a bound is added.
-    public init(bounds: [Double]) {
+    package init(bounds: [Double]) {
         invariant(zip(bounds, bounds.dropFirst()).allSatisfy { $0 < $1 }, "a histogram's bounds do not rise")
         self.bounds = bounds
         cells = Cells(bounds.count + 2)
     }
 
     /// Notes `value`, `times` times.
-    public func observe(_ value: Double, times: Int = 1) {
+    package func observe(_ value: Double, times: Int = 1) {
         guard times > 0 else { return }
         var bucket = 0
         while bucket < bounds.count && value > bounds[bucket] { bucket += 1 }
@@ -69,12 +69,12 @@ public final class Histogram: Instrument {
     }
 
     /// Notes a time, in a histogram whose unit is the second.
-    public func observe(nanoseconds: Int64, times: Int = 1) {
+    package func observe(nanoseconds: Int64, times: Int = 1) {
         observe(Double(max(0, nanoseconds)) / 1e9, times: times)
     }
 
     /// How many values were noted.
-    public var count: UInt64 { (0...bounds.count).reduce(0) { $0 + cells[$1] } }
+    package var count: UInt64 { (0...bounds.count).reduce(0) { $0 + cells[$1] } }
 
     func write(_ name: String, labels: String, to text: inout String) {
         let separator = labels.isEmpty ? "" : ","
@@ -90,9 +90,9 @@ public final class Histogram: Instrument {
 }
 
 /// Bounds of histograms.
-public enum Buckets {
+package enum Buckets {
     /// `count` bounds from `start` on, each `factor` times the one before.
-    public static func exponential(_ start: Double, _ factor: Double, _ count: Int) -> [Double] {
+    package static func exponential(_ start: Double, _ factor: Double, _ count: Int) -> [Double] {
         var bound = start
         return (0..<count).map { _ in
             defer { bound *= factor }
@@ -101,11 +101,11 @@ public enum Buckets {
     }
 
     /// What etcd uses for most waits for a disk: 1 ms to 8.192 s.
-    public static let disk = exponential(0.001, 2, 14)
+    package static let disk = exponential(0.001, 2, 14)
     /// What etcd uses for work in memory: 0.1 ms to 52.4288 s.
-    public static let memory = exponential(0.0001, 2, 20)
+    package static let memory = exponential(0.0001, 2, 20)
     /// The default of Prometheus' clients.
-    public static let usual = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
+    package static let usual = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
 }
 
 extension String {

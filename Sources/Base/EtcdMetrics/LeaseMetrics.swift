@@ -1,10 +1,10 @@
 /// Leases: `etcd_debugging_lease_…`.
-public final class LeaseMetrics: Sendable {
-    public let granted: Counter
-    public let revoked: Counter
-    public let renewed: Counter
+package final class LeaseMetrics: Sendable {
+    package let granted: Counter
+    package let revoked: Counter
+    package let renewed: Counter
     /// The TTLs that were granted, in seconds.
-    public let timesToLive: Histogram
+    package let timesToLive: Histogram
 
     init(_ registry: Registry) {
         let name = "etcd_debugging_lease_"

@@ -3,22 +3,22 @@
 ///
 /// Begin here: the code that counts gets its group from this object. `Counter`, `Gauge` and `Histogram` are the metrics
 /// themselves, and `Family` has those that differ by labels.
-public final class MemberMetrics: Sendable {
-    public let registry = Registry()
-    public let server: ServerMetrics
-    public let disk: DiskMetrics
-    public let network: NetworkMetrics
-    public let store: StoreMetrics
-    public let leases: LeaseMetrics
-    public let calls: CallMetrics
-    public let stages: StageMetrics
-    public let storeV2: StoreV2Metrics
-    public let process: ProcessMetrics
-    public let audit: AuditMetrics
+package final class MemberMetrics: Sendable {
+    package let registry = Registry()
+    package let server: ServerMetrics
+    package let disk: DiskMetrics
+    package let network: NetworkMetrics
+    package let store: StoreMetrics
+    package let leases: LeaseMetrics
+    package let calls: CallMetrics
+    package let stages: StageMetrics
+    package let storeV2: StoreV2Metrics
+    package let process: ProcessMetrics
+    package let audit: AuditMetrics
     private let scrapes: ScrapeMetrics
 
     /// - Parameter extensive: whether the time of each call is noted (etcd's `--metrics=extensive`).
-    public init(extensive: Bool = false) {
+    package init(extensive: Bool = false) {
         server = ServerMetrics(registry)
         disk = DiskMetrics(registry)
         network = NetworkMetrics(registry)
@@ -33,5 +33,5 @@ public final class MemberMetrics: Sendable {
     }
 
     /// All metrics as text, for a request over HTTP.
-    public func scrape() -> String { scrapes.counting { registry.text() } }
+    package func scrape() -> String { scrapes.counting { registry.text() } }
 }

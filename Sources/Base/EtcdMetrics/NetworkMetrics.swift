@@ -1,27 +1,27 @@
 /// The traffic with clients and with other members: `etcd_network_…`. Other members are named by their ids in hexadecimal.
-public final class NetworkMetrics: Sendable {
+package final class NetworkMetrics: Sendable {
     /// Bytes of messages from clients, uncompressed and without framing.
-    public let clientBytesReceived: Counter
-    public let clientBytesSent: Counter
+    package let clientBytesReceived: Counter
+    package let clientBytesSent: Counter
     /// Bytes to each other member.
-    public let peerBytesSent: Family<Counter>
-    public let peerBytesReceived: Family<Counter>
-    public let peerSendFailures: Family<Counter>
-    public let peerReceiveFailures: Family<Counter>
-    public let roundTrips: Family<Histogram>
+    package let peerBytesSent: Family<Counter>
+    package let peerBytesReceived: Family<Counter>
+    package let peerSendFailures: Family<Counter>
+    package let peerReceiveFailures: Family<Counter>
+    package let roundTrips: Family<Histogram>
     /// By this member and the other: 1 while it is connected.
-    public let activePeers: Family<Gauge>
-    public let disconnectedPeers: Family<Counter>
+    package let activePeers: Family<Gauge>
+    package let disconnectedPeers: Family<Counter>
     /// By this member and the other: 1 while it is in the list of members.
-    public let knownPeers: Family<Gauge>
-    public let snapshotsSent: Family<Counter>
-    public let snapshotsBeingSent: Family<Gauge>
-    public let snapshotSendFailures: Family<Counter>
-    public let snapshotSends: Family<Histogram>
-    public let snapshotsReceived: Family<Counter>
-    public let snapshotsBeingReceived: Family<Gauge>
-    public let snapshotReceiveFailures: Family<Counter>
-    public let snapshotReceipts: Family<Histogram>
+    package let knownPeers: Family<Gauge>
+    package let snapshotsSent: Family<Counter>
+    package let snapshotsBeingSent: Family<Gauge>
+    package let snapshotSendFailures: Family<Counter>
+    package let snapshotSends: Family<Histogram>
+    package let snapshotsReceived: Family<Counter>
+    package let snapshotsBeingReceived: Family<Gauge>
+    package let snapshotReceiveFailures: Family<Counter>
+    package let snapshotReceipts: Family<Histogram>
 
     init(_ registry: Registry) {
         let name = "etcd_network_"
@@ -71,14 +71,14 @@ public final class NetworkMetrics: Sendable {
 }
 
 /// The traffic with one other member.
-public final class PeerMetrics: Sendable {
-    public let bytesSent: Counter
-    public let bytesReceived: Counter
-    public let sendFailures: Counter
-    public let receiveFailures: Counter
-    public let roundTrips: Histogram
-    public let active: Gauge
-    public let disconnections: Counter
+package final class PeerMetrics: Sendable {
+    package let bytesSent: Counter
+    package let bytesReceived: Counter
+    package let sendFailures: Counter
+    package let receiveFailures: Counter
+    package let roundTrips: Histogram
+    package let active: Gauge
+    package let disconnections: Counter
 
     init(_ network: NetworkMetrics, _ remote: String, local: String) {
         bytesSent = network.peerBytesSent[remote]
@@ -93,7 +93,7 @@ public final class PeerMetrics: Sendable {
 
 extension NetworkMetrics {
     /// The series of the member `remote`, as `local` sees it; both ids in hexadecimal.
-    public func peer(_ remote: String, local: String) -> PeerMetrics {
+    package func peer(_ remote: String, local: String) -> PeerMetrics {
         PeerMetrics(self, remote, local: local)
     }
 }

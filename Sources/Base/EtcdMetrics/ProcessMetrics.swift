@@ -1,7 +1,7 @@
 import Glibc
 
 /// What the system knows of this process, under the names that every Prometheus client uses, and etcd's own two.
-public final class ProcessMetrics: Sendable {
+package final class ProcessMetrics: Sendable {
     package init(_ registry: Registry) {
         registry.observed("process_cpu_seconds_total", "Total user and system CPU time spent in seconds.", .counter) {
             Self.cpuSeconds
@@ -61,7 +61,7 @@ public final class ProcessMetrics: Sendable {
     }
 
     /// The process's memory in bytes: what it has addresses for, and what is in RAM; nil when the system does not say.
-    public static var memory: (virtual: Int, resident: Int)? {
+    package static var memory: (virtual: Int, resident: Int)? {
         guard let virtual = pages(0), let resident = pages(1) else { return nil }
         let pageBytes = sysconf(Int32(_SC_PAGESIZE))
         return (Int(virtual) * pageBytes, Int(resident) * pageBytes)

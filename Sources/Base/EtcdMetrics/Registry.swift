@@ -4,7 +4,7 @@ import Synchronization
 /// All metrics of a process, by name, and their text in Prometheus' format 0.0.4.
 ///
 /// Source: prometheus.io, "Exposition formats".
-public final class Registry: Sendable {
+package final class Registry: Sendable {
     private struct Metric {
         var help: String
         var kind: MetricKind
@@ -13,40 +13,40 @@ public final class Registry: Sendable {
     }
 
     /// The media type of ``text()``.
-    public static let contentType = "text/plain; version=0.0.4; charset=utf-8"
+    package static let contentType = "text/plain; version=0.0.4; charset=utf-8"
 
     private let metrics = Mutex<[String: Metric]>([:])
 
-    public init() {}
+    package init() {}
 
-    public func counter(_ name: String, _ help: String) -> Counter {
+    package func counter(_ name: String, _ help: String) -> Counter {
         register(Counter(), name, help, .counter)
     }
 
-    public func gauge(_ name: String, _ help: String) -> Gauge {
+    package func gauge(_ name: String, _ help: String) -> Gauge {
         register(Gauge(), name, help, .gauge)
     }
 
-    public func histogram(_ name: String, _ help: String, bounds: [Double]) -> Histogram {
+    package func histogram(_ name: String, _ help: String, bounds: [Double]) -> Histogram {
         register(Histogram(bounds: bounds), name, help, .histogram)
     }
 
     /// Counters that differ by labels. A family without series is not written.
-    public func counters(
+    package func counters(
         _ name: String, _ help: String, labels: [String], limit: Int = Family<Counter>.usualLimit
     ) -> Family<Counter> {
         register(Family(labels, limit: limit) { Counter() }, name, help, .counter)
     }
 
     /// Gauges that differ by labels.
-    public func gauges(
+    package func gauges(
         _ name: String, _ help: String, labels: [String], limit: Int = Family<Gauge>.usualLimit
     ) -> Family<Gauge> {
         register(Family(labels, limit: limit) { Gauge() }, name, help, .gauge)
     }
 
     /// Histograms that differ by labels.
-    public func histograms(
+    package func histograms(
         _ name: String, _ help: String, labels: [String], bounds: [Double],
         limit: Int = Family<Histogram>.usualLimit
     ) -> Family<Histogram> {
@@ -55,14 +55,14 @@ public final class Registry: Sendable {
 
     /// A metric whose value is read when the text is made. `value` is called on any thread, and returns nil if there is
     /// no value now.
-    public func observed(
+    package func observed(
         _ name: String, _ help: String, _ kind: MetricKind = .gauge, _ value: @escaping @Sendable () -> Double?
     ) {
         observed(name, help, kind, labels: []) { value().map { [([], $0)] } ?? [] }
     }
 
     /// A metric whose series are read when the text is made, each with the values of `labels`.
-    public func observed(
+    package func observed(
         _ name: String, _ help: String, _ kind: MetricKind = .gauge, labels: [String],
         _ series: @escaping @Sendable () -> [(labels: [String], value: Double)]
     ) {
@@ -98,10 +98,10 @@ public final class Registry: Sendable {
     }
 
     /// The names of all metrics, whether or not they have series now.
-    public var names: [String] { metrics.withLock { $0.keys.sorted() } }
+    package var names: [String] { metrics.withLock { $0.keys.sorted() } }
 
     /// All metrics, in the order of their names.
-    public func text() -> String {
+    package func text() -> String {
         var text = ""
         for (name, metric) in metrics.withLock({ $0.sorted { $0.key < $1.key } }) {
             var samples = ""

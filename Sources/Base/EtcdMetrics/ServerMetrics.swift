@@ -1,34 +1,34 @@
 /// What a member does as a member: `etcd_server_…`.
-public final class ServerMetrics: Sendable {
+package final class ServerMetrics: Sendable {
     /// Entries whose application took longer than the warning time.
-    public let slowApplies: Counter
-    public let snapshotsBeingApplied: Gauge
-    public let healthSuccesses: Counter
-    public let healthFailures: Counter
+    package let slowApplies: Counter
+    package let snapshotsBeingApplied: Gauge
+    package let healthSuccesses: Counter
+    package let healthFailures: Counter
     /// Checks of `/livez` and `/readyz`: 1 when the last one was good. By kind of request and name of the check.
-    public let healthChecks: Family<Gauge>
+    package let healthChecks: Family<Gauge>
     /// The same checks, by kind, name and `success` or `error`.
-    public let healthCheckTotals: Family<Counter>
-    public let learnerPromotions: Counter
+    package let healthCheckTotals: Family<Counter>
+    package let learnerPromotions: Counter
     /// By reason.
-    public let failedLearnerPromotions: Family<Counter>
+    package let failedLearnerPromotions: Family<Counter>
     /// Client calls by `unary` or `stream` and the client's API version.
-    public let clientRequests: Family<Counter>
+    package let clientRequests: Family<Counter>
     /// Features by name and stage: 1 when switched on.
-    public let features: Family<Gauge>
+    package let features: Family<Gauge>
     /// The time of applying one entry, by `v3` or `v2`, operation and success.
-    public let applyDurations: Family<Histogram>
+    package let applyDurations: Family<Histogram>
     /// The time of a range, by success.
-    public let rangeDurations: Family<Histogram>
+    package let rangeDurations: Family<Histogram>
     /// The time of a request from its arrival to its outcome, by the kind of request and success.
-    public let requestDurations: Family<Histogram>
+    package let requestDurations: Family<Histogram>
     /// Alarms of all members, by member and kind.
-    public let alarms: Family<Gauge>
-    public let streamFailures: Family<Counter>
-    public let watchSends: Histogram
-    public let watchSendsPerEvent: Histogram
-    public let watchControlSends: Histogram
-    public let watchProgressSends: Histogram
+    package let alarms: Family<Gauge>
+    package let streamFailures: Family<Counter>
+    package let watchSends: Histogram
+    package let watchSendsPerEvent: Histogram
+    package let watchControlSends: Histogram
+    package let watchProgressSends: Histogram
 
     init(_ registry: Registry) {
         slowApplies = registry.counter(

@@ -1,16 +1,16 @@
 /// Where the time of a request goes. Noted in batches: all requests that pass a stage together are noted by one
 /// observation.
-public final class StageMetrics: Sendable {
+package final class StageMetrics: Sendable {
     /// From the event loop's turn that brought the request until it is proposed to Raft.
-    public let queue: Histogram
+    package let queue: Histogram
     /// Until a quorum has it on disk and this member knows.
-    public let sync: Histogram
+    package let sync: Histogram
     /// Until it is applied.
-    public let apply: Histogram
+    package let apply: Histogram
     /// Until the answer is on the client's connection.
-    public let reply: Histogram
+    package let reply: Histogram
     /// Of linearizable reads: until the leader is confirmed and what was committed is applied.
-    public let readIndex: Histogram
+    package let readIndex: Histogram
 
     init(_ registry: Registry) {
         let family = registry.histograms(

@@ -1,32 +1,32 @@
 /// Keys, their history and their watchers: `etcd_mvcc_…` and `etcd_debugging_mvcc_…`.
-public final class StoreMetrics: Sendable {
+package final class StoreMetrics: Sendable {
     /// Ranges, those inside transactions and comparisons included.
-    public let ranges: Counter
-    public let puts: Counter
+    package let ranges: Counter
+    package let puts: Counter
     /// Requests to delete, however many keys they matched.
-    public let deletes: Counter
+    package let deletes: Counter
     /// Transactions of more than one operation.
-    public let transactions: Counter
-    public let putBytes: Gauge
-    public let keys: Gauge
-    public let watchers: Gauge
-    public let watchStreams: Gauge
-    public let slowWatchers: Gauge
-    public let events: Counter
-    public let pendingEvents: Gauge
-    public let compactedKeys: Counter
+    package let transactions: Counter
+    package let putBytes: Gauge
+    package let keys: Gauge
+    package let watchers: Gauge
+    package let watchStreams: Gauge
+    package let slowWatchers: Gauge
+    package let events: Counter
+    package let pendingEvents: Gauge
+    package let compactedKeys: Counter
     /// Steps of a compaction in the file, in milliseconds.
-    public let compactionPauses: Histogram
+    package let compactionPauses: Histogram
     /// Whole compactions, in milliseconds.
-    public let compactions: Histogram
+    package let compactions: Histogram
     /// Changes of the index when a compaction is applied, in milliseconds.
-    public let indexCompactionPauses: Histogram
+    package let indexCompactionPauses: Histogram
     /// When the last compaction ended, in seconds of Unix time; 0 when none did since the start.
-    public let lastCompaction: Gauge
+    package let lastCompaction: Gauge
     /// Read transactions of the backend's file that readers hold.
-    public let openReads: Gauge
-    public let hashes: Histogram
-    public let hashesByRevision: Histogram
+    package let openReads: Gauge
+    package let hashes: Histogram
+    package let hashesByRevision: Histogram
 
     init(_ registry: Registry) {
         let name = "etcd_mvcc_"

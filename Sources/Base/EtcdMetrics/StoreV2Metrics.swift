@@ -2,27 +2,27 @@ import Synchronization
 
 /// The version-2 API and its store. These metrics change only while the API is switched on: `etcd_http_…` and
 /// `etcd_debugging_store_…`.
-public final class StoreV2Metrics: Sendable {
+package final class StoreV2Metrics: Sendable {
     /// Requests for keys, except watches, by method; `QGET` is a read that goes through the log.
-    public let received: Family<Counter>
+    package let received: Family<Counter>
     /// Those requests that failed, by method and HTTP status.
-    public let failed: Family<Counter>
+    package let failed: Family<Counter>
     /// The time of those that succeeded, by method.
-    public let durations: Family<Histogram>
+    package let durations: Family<Histogram>
     /// Reads of this member's clients, by `get` and `getRecursive`.
-    public let reads: Family<Counter>
-    public let watchRequests: Counter
+    package let reads: Family<Counter>
+    package let watchRequests: Counter
     private let store = Mutex(Store())
 
     /// What the store itself counts.
-    public struct Store: Sendable {
+    package struct Store: Sendable {
         /// Requests to change something, by the names of their actions.
-        public var changes: [(action: String, count: UInt64)] = []
-        public var expirations: UInt64 = 0
-        public var watchers = 0
+        package var changes: [(action: String, count: UInt64)] = []
+        package var expirations: UInt64 = 0
+        package var watchers = 0
 
         /// Nothing yet.
-        public init() {}
+        package init() {}
     }
 
     init(_ registry: Registry) {
@@ -56,17 +56,17 @@ public final class StoreV2Metrics: Sendable {
     }
 
     /// Takes over what the store counts now.
-    public func note(_ now: Store) { store.withLock { $0 = now } }
+    package func note(_ now: Store) { store.withLock { $0 = now } }
 
     /// A request that is under way.
-    public struct Request: Sendable {
+    package struct Request: Sendable {
         fileprivate let metrics: StoreV2Metrics
         fileprivate let method: String
         /// In nanoseconds of the monotonic clock.
         fileprivate let start: Int64
 
         /// The request was answered at `end`; `failure` is the HTTP status if that was an error.
-        public func ended(at end: Int64, failure: Int?) {
+        package func ended(at end: Int64, failure: Int?) {
             if let failure {
                 metrics.failed[method, "\(failure)"].add()
             } else {
@@ -76,7 +76,7 @@ public final class StoreV2Metrics: Sendable {
     }
 
     /// Counts a request that begins at `start`, in nanoseconds of the monotonic clock.
-    public func begin(_ method: String, at start: Int64) -> Request {
+    package func begin(_ method: String, at start: Int64) -> Request {
         received[method].add()
         return Request(metrics: self, method: method, start: start)
     }

@@ -11,7 +11,7 @@ struct GatewayFailure: Error, CustomStringConvertible {
 
 /// `etcd gateway start`: hands connections on to the members of a cluster, byte for byte. Programs on a machine then need one address
 /// that never changes.
-public enum GatewayCommand {
+package enum GatewayCommand {
     private static let listenAddress = Flag("listen-addr", nil, "127.0.0.1:23790", "listen address")
     private static let domain = Flag("discovery-srv", nil, "", "DNS domain whose SRV records name the endpoints")
     private static let service = Flag("discovery-srv-name", nil, "", "name that tells the domain's clusters apart")

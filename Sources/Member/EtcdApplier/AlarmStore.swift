@@ -3,9 +3,9 @@ import EtcdBackend
 import EtcdWireFormat
 
 /// An alarm of one member, as etcd keeps it in the `alarm` bucket.
-public struct Alarm: Hashable, Sendable, Comparable {
+package struct Alarm: Hashable, Sendable, Comparable {
     /// What is wrong.
-    public enum Kind: UInt64, Sendable {
+    package enum Kind: UInt64, Sendable {
         case none = 0
         /// The backend has reached its quota.
         case noSpace = 1
@@ -13,17 +13,17 @@ public struct Alarm: Hashable, Sendable, Comparable {
         case corrupt = 2
     }
 
-    public var memberID: UInt64
-    public var kind: Kind
+    package var memberID: UInt64
+    package var kind: Kind
 
     /// An alarm of `kind` at `memberID`.
-    public init(memberID: UInt64, kind: Kind) {
+    package init(memberID: UInt64, kind: Kind) {
         self.memberID = memberID
         self.kind = kind
     }
 
     /// By kind, then by member, the order in which etcd lists them.
-    public static func < (left: Alarm, right: Alarm) -> Bool {
+    package static func < (left: Alarm, right: Alarm) -> Bool {
         (left.kind.rawValue, left.memberID) < (right.kind.rawValue, right.memberID)
     }
 
@@ -56,7 +56,7 @@ public struct Alarm: Hashable, Sendable, Comparable {
 extension Alarm.Kind {
     /// The kind that `request` names. A kind that etcd does not have is refused, both before the request enters the log
     /// and when it is applied.
-    public init(_ request: Etcdserverpb_AlarmRequest) throws(EtcdError) {
+    package init(_ request: Etcdserverpb_AlarmRequest) throws(EtcdError) {
         guard let number = UInt64(exactly: request.alarm.rawValue), let kind = Self(rawValue: number) else {
             throw EtcdError(.invalidArgument, "etcdserver: unknown alarm type \(request.alarm.rawValue)")
         }

@@ -18,22 +18,22 @@ import EtcdWireFormat
 /// Begin reading at ``apply(_:now:budget:)``. The `*Application.swift` files apply each kind of request.
 /// ``RequestCheck`` refuses bad requests before they enter the log. ``RangeQuery``, ``TxnQuery`` and ``ReadAnswer``
 /// answer reads, which need no entry.
-public final class Applier {
+package final class Applier {
     /// The result of an entry, for the client that waits for it.
-    public struct Outcome: Sendable {
+    package struct Outcome: Sendable {
         /// The id that the proposer gave the request.
-        public var requestID: UInt64
-        public var reply: Reply
+        package var requestID: UInt64
+        package var reply: Reply
 
         /// The outcome of the request `requestID`.
-        public init(requestID: UInt64, reply: Reply) {
+        package init(requestID: UInt64, reply: Reply) {
             self.requestID = requestID
             self.reply = reply
         }
     }
 
     /// The answer to a request.
-    public enum Reply: Sendable {
+    package enum Reply: Sendable {
         /// The encoded response message.
         case message([UInt8])
         case failure(EtcdError)
@@ -43,47 +43,47 @@ public final class Applier {
         indirect case storeV2(Result<StoreV2Event, StoreV2Error>)
     }
 
-    public let backend: Backend
-    public let store: Store
-    public let lessor: Lessor
+    package let backend: Backend
+    package let store: Store
+    package let lessor: Lessor
     /// Users, roles, and whether permissions are checked.
-    public let auth: AuthStore
+    package let auth: AuthStore
     /// The members according to the applied entries.
-    public internal(set) var cluster: Cluster
+    package internal(set) var cluster: Cluster
     /// Changes of members up to this index are in ``cluster`` already, because it was read from the backend.
     package var membersKnownUpTo: UInt64 = 0
     /// The term that response headers name.
-    public var raftTerm: UInt64 = 0
+    package var raftTerm: UInt64 = 0
 
     /// Whether to make no responses to requests that clients sent to other members. A response can take far more time
     /// and memory than the change itself, and no client of this member waits for it.
-    public var leavesOthersUnanswered = false
+    package var leavesOthersUnanswered = false
     /// Whether the request that is being applied gets a response.
     var answers = true
 
     /// Why this member could not apply an entry the way the others do. It must then stop: whatever it served from now
     /// on would come from a state that no other member has.
-    public private(set) var obstacle: String? {
+    package private(set) var obstacle: String? {
         didSet { noteHalfDone() }
     }
 
     /// The version-2 store, which snapshots carry.
-    public let keyTree: KeyTree
+    package let keyTree: KeyTree
 
     /// Whether a view of the store before each compaction is kept for ``takeCompactedViews()``.
-    public var keepsCompactedViews = false
+    package var keepsCompactedViews = false
     var compactedViews: [(view: StoreView, revision: Int64)] = []
     let memberID: UInt64
     var alarms: AlarmStore
     /// The version of the backend's layout, from 3.6 on.
-    public internal(set) var storageVersion: ClusterVersion?
+    package internal(set) var storageVersion: ClusterVersion?
     /// The index that a snapshot has to reach, because members may join that cannot read all entries up to it; nil once
     /// a snapshot has reached it.
     var snapshotAwaitedAt: UInt64?
     /// The forms in which the log describes the cluster.
-    public internal(set) var clusterForms = ClusterForms()
+    package internal(set) var clusterForms = ClusterForms()
     /// Gets the time that each entry took; nil costs nothing.
-    public var observer: (any ApplyObserver)?
+    package var observer: (any ApplyObserver)?
     /// When the previous entry was applied, or the batch began. The next entry is timed from here, so that each costs
     /// one reading of the clock.
     private var observedUntil: Int64 = 0
@@ -101,7 +101,7 @@ public final class Applier {
     private var movedChanges = 0
 
     /// An applier over what the backend holds.
-    public init(
+    package init(
         backend: Backend, store: Store, lessor: Lessor, cluster: Cluster, keyTree: KeyTree, memberID: UInt64
     ) throws(BackendError) {
         self.keyTree = keyTree
@@ -121,47 +121,47 @@ public final class Applier {
     }
 
     /// The cluster's version in `backend`, which may come from entries after the newest snapshot.
-    public static func storedVersion(_ backend: Backend) throws(BackendError) -> ClusterVersion? {
+    package static func storedVersion(_ backend: Backend) throws(BackendError) -> ClusterVersion? {
         guard let text = try backend.get(.cluster, versionKey) else { return nil }
         return ClusterVersion(String(decoding: text, as: UTF8.self))
     }
 
     /// The alarms that are raised.
-    public var raisedAlarms: [Alarm] { alarms.list(.none) }
+    package var raisedAlarms: [Alarm] { alarms.list(.none) }
 
     /// Whether writes are refused because a member's data is known to be damaged.
-    public var isCorrupt: Bool { alarms.isCorrupt }
+    package var isCorrupt: Bool { alarms.isCorrupt }
 
     /// Whether writes are refused for lack of space.
-    public var isOutOfSpace: Bool { alarms.isOutOfSpace }
+    package var isOutOfSpace: Bool { alarms.isOutOfSpace }
 
     /// The commits since the last call, in order, for the watchers.
-    public func takeCommits() -> [Commit] {
+    package func takeCommits() -> [Commit] {
         guard !commits.isEmpty else { return [] }
         defer { commits.removeAll() }
         return commits
     }
 
     /// The number of operations since the last call.
-    public func takeCounts() -> OperationCounts {
+    package func takeCounts() -> OperationCounts {
         defer { counts = OperationCounts() }
         return counts
     }
 
     /// The store before each compaction since the last call, and the revision that was compacted at.
-    public func takeCompactedViews() -> [(view: StoreView, revision: Int64)] {
+    package func takeCompactedViews() -> [(view: StoreView, revision: Int64)] {
         guard !compactedViews.isEmpty else { return [] }
         defer { compactedViews = [] }
         return compactedViews
     }
 
     /// Begins to time entries. Call it before each batch, and again after any other work in between.
-    public func beginObserving() {
+    package func beginObserving() {
         if let observer { observedUntil = observer.now }
     }
 
     /// How far ``apply(_:now:budget:)`` has come.
-    public enum Progress {
+    package enum Progress {
         /// The entry is applied. The outcome is nil when no client can be waiting for it.
         case applied(Outcome?)
         /// The entry is applied in part, and nothing of it is visible yet. Pass it again, before any other entry, to
@@ -171,11 +171,11 @@ public final class Applier {
 
     /// Whether an entry is applied in part. Until it is applied whole, views of the store show the state before it, the
     /// backend begins no commit, and no other entry may be applied.
-    public var isWithinEntry: Bool { unfinished != nil }
+    package var isWithinEntry: Bool { unfinished != nil }
 
     /// Applies an entry that carries a request, however long it takes. `now` is in milliseconds of the monotonic clock
     /// that leases use.
-    public func apply(_ entry: Entry, now: Int64) -> Outcome? {
+    package func apply(_ entry: Entry, now: Int64) -> Outcome? {
         var budget = Int.max
         guard case .applied(let outcome) = apply(entry, now: now, budget: &budget) else {
             invariantFailure("an entry is applied whole when nothing limits it")
@@ -187,7 +187,7 @@ public final class Applier {
     /// keys, and the work done is taken off it.
     ///
     /// A restart replays entries that the backend already holds. They change only what the backend does not keep.
-    public func apply(_ entry: Entry, now: Int64, budget: inout Int) -> Progress {
+    package func apply(_ entry: Entry, now: Int64, budget: inout Int) -> Progress {
         invariant(entry.type == .normal, "a configuration change came to the applier as a request")
         let isNew = entry.index > backend.consistentIndex
         if !isWithinEntry { budget -= 1 }
@@ -305,7 +305,7 @@ public final class Applier {
     }
 
     /// Records that `entry` has been applied, even if it changed nothing.
-    public func noteApplied(_ entry: Entry) {
+    package func noteApplied(_ entry: Entry) {
         if entry.index > backend.consistentIndex { backend.setConsistentIndex(entry.index, term: entry.term) }
     }
 

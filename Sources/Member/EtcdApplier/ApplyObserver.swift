@@ -2,22 +2,22 @@ import EtcdAPI
 import EtcdWireFormat
 
 /// The operations of applied entries and answered ranges, counted as etcd does for its metrics.
-public struct OperationCounts: Sendable, Equatable {
+package struct OperationCounts: Sendable, Equatable {
     /// Single reads: ranges (inside transactions, too), comparisons, and a write's reads of the previous version.
-    public var ranges = 0
-    public var puts = 0
+    package var ranges = 0
+    package var puts = 0
     /// Delete requests, each counted once however many keys it deletes, and each key deleted with a revoked lease.
-    public var deletes = 0
+    package var deletes = 0
     /// Transactions of the store with more than one read or write.
-    public var transactions = 0
+    package var transactions = 0
     /// Bytes of keys and values that were put.
-    public var putBytes = 0
-    public var leasesRevoked = 0
+    package var putBytes = 0
+    package var leasesRevoked = 0
     /// The TTLs of the leases that were granted, in seconds.
-    public var grantedTTLs: [Int64] = []
+    package var grantedTTLs: [Int64] = []
 
     /// All counts at zero.
-    public init() {}
+    package init() {}
 
     /// The reads and writes. A transaction of the store counts only when it makes more than one.
     var operations: Int { ranges + puts + deletes }
@@ -28,14 +28,14 @@ public struct OperationCounts: Sendable, Equatable {
     }
 
     /// Whether there is nothing to report.
-    public var isEmpty: Bool {
+    package var isEmpty: Bool {
         operations == 0 && transactions == 0 && leasesRevoked == 0 && grantedTTLs.isEmpty
     }
 }
 
 /// Times the application of entries, on the applier's thread. The clock is read once at the beginning of a batch and
 /// once for each entry, because the end of one entry is the beginning of the next.
-public protocol ApplyObserver: AnyObject {
+package protocol ApplyObserver: AnyObject {
     /// The monotonic clock, in nanoseconds.
     var now: Int64 { get }
     /// The request `request` of kind `kind` was applied with this result.

@@ -6,16 +6,16 @@ import SwiftProtobuf
 
 /// The encoded responses of the Auth service. A member makes them when it applies an entry or, for reads, once it has
 /// applied everything that was committed.
-public enum AuthAnswers {
+package enum AuthAnswers {
     /// The response to every change: a header alone.
-    public static func done(_ header: ResponseHeader) throws(EtcdError) -> [UInt8] {
+    package static func done(_ header: ResponseHeader) throws(EtcdError) -> [UInt8] {
         var writer = WireWriter()
         KeyValueResponse.encodeHeaderOnly(header, into: &writer)
         return writer.bytes
     }
 
     /// The answer to a login.
-    public static func token(_ token: String, _ header: ResponseHeader) throws(EtcdError) -> [UInt8] {
+    package static func token(_ token: String, _ header: ResponseHeader) throws(EtcdError) -> [UInt8] {
         var response = Etcdserverpb_AuthenticateResponse()
         response.header = Etcdserverpb_ResponseHeader(header)
         response.token = token
@@ -23,7 +23,7 @@ public enum AuthAnswers {
     }
 
     /// Whether auth is enabled, and its revision.
-    public static func status(_ state: AuthState, _ header: ResponseHeader) throws(EtcdError) -> [UInt8] {
+    package static func status(_ state: AuthState, _ header: ResponseHeader) throws(EtcdError) -> [UInt8] {
         var response = Etcdserverpb_AuthStatusResponse()
         response.header = Etcdserverpb_ResponseHeader(header)
         response.enabled = state.isEnabled
@@ -32,7 +32,7 @@ public enum AuthAnswers {
     }
 
     /// The roles of a user.
-    public static func user(
+    package static func user(
         _ name: String, _ state: AuthState, _ header: ResponseHeader
     ) throws(EtcdError) -> [UInt8] {
         guard let user = state.user(name) else { throw .userNotFound }
@@ -43,7 +43,7 @@ public enum AuthAnswers {
     }
 
     /// The names of all users.
-    public static func users(_ state: AuthState, _ header: ResponseHeader) throws(EtcdError) -> [UInt8] {
+    package static func users(_ state: AuthState, _ header: ResponseHeader) throws(EtcdError) -> [UInt8] {
         var response = Etcdserverpb_AuthUserListResponse()
         response.header = Etcdserverpb_ResponseHeader(header)
         response.users = state.userNames.map { String(decoding: $0, as: UTF8.self) }
@@ -51,7 +51,7 @@ public enum AuthAnswers {
     }
 
     /// The permissions of a role. The role `root` has all of them, whatever is stored.
-    public static func role(
+    package static func role(
         _ name: String, _ state: AuthState, _ header: ResponseHeader
     ) throws(EtcdError) -> [UInt8] {
         guard let role = state.role(name) else { throw .roleNotFound }
@@ -69,7 +69,7 @@ public enum AuthAnswers {
     }
 
     /// The names of all roles.
-    public static func roles(_ state: AuthState, _ header: ResponseHeader) throws(EtcdError) -> [UInt8] {
+    package static func roles(_ state: AuthState, _ header: ResponseHeader) throws(EtcdError) -> [UInt8] {
         var response = Etcdserverpb_AuthRoleListResponse()
         response.header = Etcdserverpb_ResponseHeader(header)
         response.roles = state.roleNames.map { String(decoding: $0, as: UTF8.self) }

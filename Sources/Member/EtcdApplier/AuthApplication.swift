@@ -9,7 +9,7 @@ import SwiftProtobuf
 /// Users, roles and logins, and whether a request may be applied at all.
 extension Applier {
     /// Checks the permissions of `caller` against the users and roles as of the applied entries.
-    public func authorisation(of caller: Caller) -> Authorisation {
+    package func authorisation(of caller: Caller) -> Authorisation {
         Authorisation(auth.state, caller: caller) { [lessor] id in
             (try? lessor.keys(of: id)).map { Array($0) } ?? []
         }
@@ -168,7 +168,7 @@ extension Applier {
 
 extension Permission {
     /// The permission in a request.
-    public init(_ message: Authpb_Permission) {
+    package init(_ message: Authpb_Permission) {
         self.init(
             Kind(rawValue: Int32(truncatingIfNeeded: message.permType.rawValue)), key: [UInt8](message.key),
             rangeEnd: [UInt8](message.rangeEnd))

@@ -111,13 +111,13 @@ extension Applier {
 
     /// Whether a snapshot is needed: the log holds entries that members of the cluster's version may not know, or the
     /// backend's storage version is above the cluster's version.
-    public var needsSnapshot: Bool {
+    package var needsSnapshot: Bool {
         guard let version = cluster.version else { return false }
         return snapshotAwaitedAt != nil || (storageVersion ?? .minimum) > version
     }
 
     /// Records that a snapshot at `index` is saved, so that entries up to there will not be read again.
-    public func snapshotSaved(at index: UInt64) {
+    package func snapshotSaved(at index: UInt64) {
         guard let version = cluster.version, index >= snapshotAwaitedAt ?? 0 else { return }
         snapshotAwaitedAt = nil
         guard let storageVersion, storageVersion > version else { return }
@@ -125,7 +125,7 @@ extension Applier {
     }
 
     /// The storage version as etcd reports it: 3.5 when the file names none, as before 3.6.
-    public var toldStorageVersion: ClusterVersion { storageVersion ?? .clusterRequests }
+    package var toldStorageVersion: ClusterVersion { storageVersion ?? .clusterRequests }
 
     private func setStorageVersion(_ version: ClusterVersion?) {
         storageVersion = version
@@ -137,7 +137,7 @@ extension Applier {
     }
 
     /// Stores Raft's configuration, by which etcd, since 3.5, recognises the version of a file.
-    public func save(_ confState: ConfState) { Self.save(confState, in: backend) }
+    package func save(_ confState: ConfState) { Self.save(confState, in: backend) }
 
     /// Stores Raft's configuration in `backend`.
     package static func save(_ confState: ConfState, in backend: Backend) {

@@ -5,7 +5,7 @@ import EtcdMembership
 ///
 /// A joining member may be unable to read entries that are already in the log. It gets a snapshot instead, which every
 /// release reads.
-public struct ClusterForms: Sendable {
+package struct ClusterForms: Sendable {
     /// The last entry with a request of the version-2 API, or 0. Members of 3.7 exit at such an entry.
     private var lastStoreV2: UInt64 = 0
     /// The last entry with one of the requests that came with 3.5, or 0. Members of 3.4 exit at such an entry.
@@ -13,10 +13,10 @@ public struct ClusterForms: Sendable {
     /// The form in which the cluster's version was last set.
     private var versionForm = ClusterRequest.Form.own
     /// Entries up to this one must not be sent to a joining member.
-    public private(set) var lastUnreadable: UInt64 = 0
+    package private(set) var lastUnreadable: UInt64 = 0
 
     /// The form that all members can read while the cluster's version is `version`.
-    public func form(for version: ClusterVersion?) -> ClusterRequest.Form {
+    package func form(for version: ClusterVersion?) -> ClusterRequest.Form {
         guard let version, version > .minimum else {
             // Some members have not started yet, and may run any release. The form in which the version was set suits
             // those that run; until one is set, the form of current releases is used.

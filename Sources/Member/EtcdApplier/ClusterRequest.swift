@@ -9,9 +9,9 @@ import SwiftProtobuf
 ///
 /// Since 3.5 etcd has dedicated requests for this, at which members of 3.4 exit. Members of 3.4 read requests of the
 /// version-2 API instead, at which members of 3.7 exit.
-public enum ClusterRequest {
+package enum ClusterRequest {
     /// How an entry encodes such a request.
-    public enum Form: Sendable {
+    package enum Form: Sendable {
         /// As a dedicated request.
         case own
         /// As a request of the version-2 API.
@@ -30,7 +30,7 @@ public enum ClusterRequest {
     static let versionPath = "/0/version"
 
     /// The entry under `id` in `form`.
-    public func entry(id: UInt64, as form: Form) -> [UInt8] {
+    package func entry(id: UInt64, as form: Form) -> [UInt8] {
         if form == .storeV2 { return storeV2Entry(id: id) }
         switch self {
         case .attributes(let memberID, let attributes):

@@ -24,7 +24,7 @@ extension Applier {
     }
 
     /// Whether all members of the cluster's version keep lease checkpoints over a restart.
-    public var clusterPersistsCheckpoints: Bool { cluster.version.map { $0 >= Self.persistentCheckpoints } ?? false }
+    package var clusterPersistsCheckpoints: Bool { cluster.version.map { $0 >= Self.persistentCheckpoints } ?? false }
 
     func checkpointLeases(_ bytes: UnsafeRawBufferPointer, now: Int64) throws(EtcdError) -> [UInt8] {
         let request: Etcdserverpb_LeaseCheckpointRequest = try message(bytes)
@@ -70,7 +70,7 @@ extension Applier {
 
 extension EtcdError {
     /// The error that a client gets when the lessor refuses.
-    public init(_ error: LeaseError) {
+    package init(_ error: LeaseError) {
         switch error {
         case .leaseNotFound, .leaseExpired: self = .leaseNotFound
         case .leaseExists: self = .leaseExists

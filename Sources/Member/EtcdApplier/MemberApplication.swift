@@ -8,7 +8,7 @@ import SwiftProtobuf
 /// Applies Raft's configuration changes to the list of members.
 extension Applier {
     /// Carries out a configuration change. The entry counts as applied even when the change is refused.
-    public func applyConfigurationChange(
+    package func applyConfigurationChange(
         _ change: ConfigurationChange, entry: Entry
     ) -> Result<Cluster.Effect, Cluster.Refusal> {
         defer { noteApplied(entry) }
@@ -33,7 +33,7 @@ extension Applier {
 
     /// The members that the backend lists. After a start they are known before the log is replayed, which ``cluster``
     /// needs.
-    public var storedMembers: [Member] {
+    package var storedMembers: [Member] {
         let records = (try? backend.all(.members)) ?? []
         return records.compactMap { MemberJSON.member($0.value) }
     }
@@ -81,7 +81,7 @@ extension Applier {
 
 extension Etcdserverpb_ResponseHeader {
     /// `header` as a generated message.
-    public init(_ header: ResponseHeader) {
+    package init(_ header: ResponseHeader) {
         self.init()
         clusterID = header.clusterID
         memberID = header.memberID

@@ -8,7 +8,7 @@ import EtcdWireFormat
 ///
 /// For a range in key order it holds the next key, and 8 bytes for each leased pair when values are not wanted. For a
 /// sorted or filtered range it holds 48 bytes for each pair. Used by one thread at a time.
-public final class PiecewiseRange: @unchecked Sendable {
+package final class PiecewiseRange: @unchecked Sendable {
     /// How many pairs one step looks at: a few milliseconds of work at most, so that other calls get their turn.
     static let pairsPerStep = 8_192
 
@@ -16,11 +16,11 @@ public final class PiecewiseRange: @unchecked Sendable {
     private let view: StoreView
     private let end: [UInt8]
     /// How many pairs the whole range has, whatever the limit and the filters leave of it.
-    public let count: Int64
+    package let count: Int64
     /// Whether the limit left pairs out. Known once ``prepare()`` has returned true.
-    public private(set) var more: Bool
+    package private(set) var more: Bool
     /// The bytes of all pairs in the answer, once ``prepare()`` has returned true.
-    public private(set) var length = 0
+    package private(set) var length = 0
 
     /// How many pairs ``prepare()`` has yet to look at, and where they begin.
     private var unseen: Int
@@ -49,7 +49,7 @@ public final class PiecewiseRange: @unchecked Sendable {
     }
 
     /// Throws when the store refuses the range, for example because its revision is compacted.
-    public init(_ request: RangeRequest, on view: StoreView) throws(EtcdError) {
+    package init(_ request: RangeRequest, on view: StoreView) throws(EtcdError) {
         self.request = request
         self.view = view
         // One key is the range up to the next possible key.
@@ -80,12 +80,12 @@ public final class PiecewiseRange: @unchecked Sendable {
     }
 
     /// Bytes of memory that are held between the calls.
-    public var heldBytes: Int {
+    package var heldBytes: Int {
         (candidates?.count ?? 0) * MemoryLayout<Candidate>.stride + leases.count * MemoryLayout<Int64>.stride
     }
 
     /// Measures part of the range, or sorts it. Returns true when that is done.
-    public func prepare() throws(EtcdError) -> Bool { try prepare(pairs: Self.pairsPerStep) }
+    package func prepare() throws(EtcdError) -> Bool { try prepare(pairs: Self.pairsPerStep) }
 
     func prepare(pairs: Int) throws(EtcdError) -> Bool {
         var left = min(unseen, pairs)
@@ -127,7 +127,7 @@ public final class PiecewiseRange: @unchecked Sendable {
 
     /// Appends pairs to `piece` as long as it stays within `limit` bytes; an empty piece gets at least one. Returns
     /// false when there are no more. Call it only after ``prepare()`` has returned true.
-    public func write(to piece: inout WireWriter, until limit: Int) throws(EtcdError) -> Bool {
+    package func write(to piece: inout WireWriter, until limit: Int) throws(EtcdError) -> Bool {
         if let candidates {
             while nextCandidate < candidates.count {
                 let candidate = candidates[nextCandidate]

@@ -4,9 +4,9 @@ import EtcdMVCC
 import EtcdWireFormat
 
 /// Answers range requests. Stored pairs are copied into the response as they are.
-public enum RangeQuery {
+package enum RangeQuery {
     /// The encoded `RangeResponse`. The revision in its header is the view's.
-    public static func run(
+    package static func run(
         _ request: RangeRequest, on view: StoreView, header: ResponseHeader
     ) throws(EtcdError) -> [UInt8] {
         try answer(request, on: view, header: header)
@@ -14,7 +14,7 @@ public enum RangeQuery {
 
     /// The encoded `RangeResponse`, or nil when it has several pairs and they take more than `most` bytes; use
     /// ``ReadAnswer`` then. The revision in its header is the view's.
-    public static func run(
+    package static func run(
         _ request: RangeRequest, on view: StoreView, header: ResponseHeader, upTo most: Int
     ) throws(EtcdError) -> [UInt8]? {
         try answer(request, on: view, header: header, upTo: most)
@@ -153,10 +153,10 @@ public enum RangeQuery {
 
 extension RangeRequest {
     /// The end of the range as the store takes it: nil for one key.
-    public var end: [UInt8]? { rangeEnd.isEmpty ? nil : rangeEnd }
+    package var end: [UInt8]? { rangeEnd.isEmpty ? nil : rangeEnd }
 
     /// Whether pairs must be filtered, or sorted by something other than the ascending key.
-    public var needsWholeRange: Bool { sortsAll || sortTarget != .key }
+    package var needsWholeRange: Bool { sortsAll || sortTarget != .key }
 
     /// Whether the whole range must be seen before the limit applies. Ascending keys are the store's own order.
     var sortsAll: Bool {
@@ -175,7 +175,7 @@ extension RangeRequest {
 
 extension RangeResponseWriter {
     /// Adds `pair`, without its value when only keys are wanted.
-    public mutating func append(_ pair: RawKeyValue, keysOnly: Bool) {
+    package mutating func append(_ pair: RawKeyValue, keysOnly: Bool) {
         // Pairs are checked when they are written and read. One that still does not decode is sent as it is.
         if keysOnly, let view = try? KeyValueView(pair.encoded) {
             appendWithoutValue(view)
@@ -187,7 +187,7 @@ extension RangeResponseWriter {
 
 extension EtcdError {
     /// The error that a client gets when the store refuses.
-    public init(_ error: StoreError) {
+    package init(_ error: StoreError) {
         switch error {
         case .compacted: self = .compacted
         case .futureRevision: self = .futureRevision

@@ -7,7 +7,7 @@ import EtcdWireFormat
 /// then written in pieces.
 ///
 /// It holds its view until it is released. Used by one thread at a time.
-public final class ReadAnswer: @unchecked Sendable {
+package final class ReadAnswer: @unchecked Sendable {
     private enum Layout {
         case range(PiecewiseRange)
         case txn(Transaction)
@@ -33,14 +33,14 @@ public final class ReadAnswer: @unchecked Sendable {
     private var parts: [Part] = []
     private var nextPart = 0
     /// What a transaction reads, for metrics.
-    public private(set) var counts = OperationCounts()
+    package private(set) var counts = OperationCounts()
     /// The size of the whole response in bytes, once ``prepare()`` has returned true.
-    public private(set) var length = 0
+    package private(set) var length = 0
     /// How many bytes ``nextPiece(_:)`` has yet to return.
-    public private(set) var unwritten = 0
+    package private(set) var unwritten = 0
 
     /// The response to `request`. The revision in its header is the view's. Throws when the store refuses the request.
-    public init(_ request: RangeRequest, on view: StoreView, header: ResponseHeader) throws(EtcdError) {
+    package init(_ request: RangeRequest, on view: StoreView, header: ResponseHeader) throws(EtcdError) {
         let range = try PiecewiseRange(request, on: view)
         self.header = header.at(view.currentRevision)
         layout = .range(range)
@@ -49,7 +49,7 @@ public final class ReadAnswer: @unchecked Sendable {
     }
 
     /// The answer to `request`, which only reads; see ``init(_:on:header:)-(RangeRequest,_,_)``.
-    public init(_ request: TxnRequest, on view: StoreView, header: ResponseHeader) throws(EtcdError) {
+    package init(_ request: TxnRequest, on view: StoreView, header: ResponseHeader) throws(EtcdError) {
         var execution = TxnExecution(request, on: view)
         try execution.check(request, on: view) { _ in true }
         counts.ranges = execution.takeReads()
@@ -84,10 +84,10 @@ public final class ReadAnswer: @unchecked Sendable {
     }
 
     /// Bytes of memory that the answer holds besides its view.
-    public var heldBytes: Int { ranges.reduce(0) { $0 + $1.heldBytes } }
+    package var heldBytes: Int { ranges.reduce(0) { $0 + $1.heldBytes } }
 
     /// Measures for a few milliseconds. Returns true when the length is known.
-    public func prepare() throws(EtcdError) -> Bool { try prepare(pairs: PiecewiseRange.pairsPerStep) }
+    package func prepare() throws(EtcdError) -> Bool { try prepare(pairs: PiecewiseRange.pairsPerStep) }
 
     package func prepare(pairs: Int) throws(EtcdError) -> Bool {
         if let range = unmeasured.last, try range.prepare(pairs: pairs) { unmeasured.removeLast() }
@@ -105,7 +105,7 @@ public final class ReadAnswer: @unchecked Sendable {
 
     /// The next bytes: about `limit` of them, a single pair that is longer, or what is left. Throws when the store
     /// turns out to be damaged; the response cannot be completed then.
-    public func nextPiece(_ limit: Int) throws(EtcdError) -> [UInt8] {
+    package func nextPiece(_ limit: Int) throws(EtcdError) -> [UInt8] {
         var writer = WireWriter(capacity: min(limit, unwritten) + 64)
         parts: while writer.bytes.count < limit, nextPart < parts.count {
             switch parts[nextPart] {

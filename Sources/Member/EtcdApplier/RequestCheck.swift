@@ -1,32 +1,32 @@
 import EtcdAPI
 
 /// The checks that etcd makes of a request before it looks at the store.
-public enum RequestCheck {
-    public static func check(_ request: RangeRequest) throws(EtcdError) {
+package enum RequestCheck {
+    package static func check(_ request: RangeRequest) throws(EtcdError) {
         if request.key.isEmpty { throw .emptyKey }
         if case .unrecognized = request.sortOrder { throw .invalidSortOption }
         if case .unrecognized = request.sortTarget { throw .invalidSortOption }
     }
 
-    public static func check(_ request: PutRequest) throws(EtcdError) {
+    package static func check(_ request: PutRequest) throws(EtcdError) {
         if request.key.isEmpty { throw .emptyKey }
         if request.ignoreValue && !request.value.isEmpty { throw .valueProvided }
         if request.ignoreLease && request.lease != 0 { throw .leaseProvided }
     }
 
-    public static func check(_ request: PutRequestView) throws(EtcdError) {
+    package static func check(_ request: PutRequestView) throws(EtcdError) {
         if request.key.isEmpty { throw .emptyKey }
         if request.ignoreValue && !request.value.isEmpty { throw .valueProvided }
         if request.ignoreLease && request.lease != 0 { throw .leaseProvided }
     }
 
-    public static func check(_ request: DeleteRangeRequest) throws(EtcdError) {
+    package static func check(_ request: DeleteRangeRequest) throws(EtcdError) {
         if request.key.isEmpty { throw .emptyKey }
     }
 
     /// Checks a transaction. No list of comparisons or operations may be longer than `limit`; a nested transaction may
     /// only use what its parent's longest list leaves of it.
-    public static func check(_ request: TxnRequest, limit: Int) throws(EtcdError) {
+    package static func check(_ request: TxnRequest, limit: Int) throws(EtcdError) {
         try checkOperations(request, limit: limit)
         _ = try writes(of: request.success)
         _ = try writes(of: request.failure)

@@ -2,17 +2,17 @@ import EtcdAPI
 
 /// etcd's estimate of the space that a request takes, which is checked against the quota before the request is written.
 /// A request that costs nothing passes whatever the quota says.
-public enum RequestCost {
+package enum RequestCost {
     /// Added to each put for what is stored besides key and value.
     private static let putOverhead = 256
     /// The cost of each lease.
-    public static let leaseGrant = 64
+    package static let leaseGrant = 64
 
     /// The cost of a put.
-    public static func put(key: Int, value: Int) -> Int { putOverhead + key + value }
+    package static func put(key: Int, value: Int) -> Int { putOverhead + key + value }
 
     /// The cost of the more expensive branch of a transaction, nested puts included.
-    public static func txn(_ request: TxnRequest) -> Int {
+    package static func txn(_ request: TxnRequest) -> Int {
         max(branch(request.success, nested: true), branch(request.failure, nested: true))
     }
 

@@ -318,15 +318,15 @@ extension Compare {
 }
 
 /// A transaction that only reads, answered from a view without a log entry.
-public enum TxnQuery {
+package enum TxnQuery {
     /// Whether `request` writes nothing, whichever branches it takes.
-    public static func isReadOnly(_ request: TxnRequest) -> Bool { TxnExecution.isReadOnly(request) }
+    package static func isReadOnly(_ request: TxnRequest) -> Bool { TxnExecution.isReadOnly(request) }
 
     /// Whether this member may answer `request` from its own state, without asking the others.
-    public static func isSerializable(_ request: TxnRequest) -> Bool { TxnExecution.isSerializable(request) }
+    package static func isSerializable(_ request: TxnRequest) -> Bool { TxnExecution.isSerializable(request) }
 
     /// The encoded `TxnResponse`; its reads are added to `counts`.
-    public static func run(
+    package static func run(
         _ request: TxnRequest, on view: StoreView, header: ResponseHeader, counts: inout OperationCounts
     ) throws(EtcdError) -> [UInt8] {
         let before = counts

@@ -1,5 +1,5 @@
 /// What an applied entry did to users and roles, or why it did nothing, for a log of such changes.
-public enum AuthEvent: Equatable, Sendable {
+package enum AuthEvent: Equatable, Sendable {
     case enabled
     case alreadyEnabled
     case disabled
@@ -25,7 +25,7 @@ public enum AuthEvent: Equatable, Sendable {
 
 /// Follows the changes of users, roles and permissions. It is called on the thread that applies entries, in their
 /// order, and must not block it.
-public protocol AuthObserver: Sendable {
+package protocol AuthObserver: Sendable {
     func noted(_ event: AuthEvent)
     /// `state` is in effect from now on.
     func published(_ state: AuthState)

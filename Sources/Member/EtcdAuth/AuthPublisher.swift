@@ -1,7 +1,7 @@
 import Synchronization
 
 /// Keeps the tokens of logged-in clients. It is called as entries are applied, while other threads look tokens up.
-public protocol TokenKeeper: Sendable {
+package protocol TokenKeeper: Sendable {
     /// A login of `user` was applied: `token` is valid from `now` on, in milliseconds of the leases' clock.
     func assign(_ token: String, user: String, now: Int64)
     /// The tokens of `user` are no longer valid.
@@ -11,15 +11,15 @@ public protocol TokenKeeper: Sendable {
 }
 
 /// Holds the newest ``AuthState`` for all threads. The owner of the state machine replaces it as it applies entries.
-public final class AuthPublisher: Sendable {
+package final class AuthPublisher: Sendable {
     private let enabled: Atomic<Bool>
     private let state: Mutex<AuthState>
     /// Where simple tokens are kept; nil with JSON Web Tokens or without a token provider, and in tests.
-    public let tokens: (any TokenKeeper)?
+    package let tokens: (any TokenKeeper)?
     private let observer: (any AuthObserver)?
 
     /// A publisher of the empty state.
-    public init(tokens: (any TokenKeeper)? = nil, observer: (any AuthObserver)? = nil) {
+    package init(tokens: (any TokenKeeper)? = nil, observer: (any AuthObserver)? = nil) {
         self.tokens = tokens
         self.observer = observer
         enabled = Atomic(false)
@@ -27,13 +27,13 @@ public final class AuthPublisher: Sendable {
     }
 
     /// Whether permissions are checked. When they are not, this test is all that auth costs a call.
-    public var isEnabled: Bool { enabled.load(ordering: .relaxed) }
+    package var isEnabled: Bool { enabled.load(ordering: .relaxed) }
 
     /// The newest state.
-    public var latest: AuthState { state.withLock { $0 } }
+    package var latest: AuthState { state.withLock { $0 } }
 
     /// Shows `new` to all threads.
-    public func publish(_ new: AuthState) {
+    package func publish(_ new: AuthState) {
         state.withLock { $0 = new }
         enabled.store(new.isEnabled, ordering: .releasing)
         observer?.published(new)

@@ -2,11 +2,11 @@ import EtcdAPI
 import Synchronization
 
 /// The users, the roles and whether auth is enabled, at one auth revision. It never changes, so any thread may use it.
-public final class AuthState: Sendable {
+package final class AuthState: Sendable {
     /// Whether permissions are checked.
-    public let isEnabled: Bool
+    package let isEnabled: Bool
     /// Counts every change of users and roles.
-    public let revision: UInt64
+    package let revision: UInt64
     let users: [[UInt8]: User]
     let roles: [[UInt8]: Role]
     /// The auth revisions since which users have had their passwords, for those whose passwords have changed since
@@ -23,7 +23,7 @@ public final class AuthState: Sendable {
     }
 
     /// The access that a request needs to keys.
-    public enum Access: Sendable {
+    package enum Access: Sendable {
         case read
         case write
     }
@@ -41,19 +41,19 @@ public final class AuthState: Sendable {
     }
 
     /// No users, no roles, and auth disabled.
-    public static let empty = AuthState(isEnabled: false, revision: 0, users: [:], roles: [:])
+    package static let empty = AuthState(isEnabled: false, revision: 0, users: [:], roles: [:])
 
     /// The user `name`.
-    public func user(_ name: String) -> User? { users[Array(name.utf8)] }
+    package func user(_ name: String) -> User? { users[Array(name.utf8)] }
 
     /// The role `name`.
-    public func role(_ name: String) -> Role? { roles[Array(name.utf8)] }
+    package func role(_ name: String) -> Role? { roles[Array(name.utf8)] }
 
     /// The names of all users in the order of their bytes.
-    public var userNames: [[UInt8]] { users.keys.sorted { $0.lexicographicallyPrecedes($1) } }
+    package var userNames: [[UInt8]] { users.keys.sorted { $0.lexicographicallyPrecedes($1) } }
 
     /// The names of all roles in the order of their bytes.
-    public var roleNames: [[UInt8]] { roles.keys.sorted { $0.lexicographicallyPrecedes($1) } }
+    package var roleNames: [[UInt8]] { roles.keys.sorted { $0.lexicographicallyPrecedes($1) } }
 
     /// Whether both have the same of what is stored.
     package func hasSameRecords(as other: AuthState) -> Bool {
@@ -64,7 +64,7 @@ public final class AuthState: Sendable {
 
     /// Refuses `caller` when it may not read or write `key`, or the range up to `rangeEnd`, which is empty for the key
     /// alone and a zero byte for all keys from it on.
-    public func check(
+    package func check(
         _ caller: Caller, _ access: Access, _ key: [UInt8], _ rangeEnd: [UInt8] = []
     ) throws(EtcdError) {
         guard isEnabled else { return }
@@ -82,14 +82,14 @@ public final class AuthState: Sendable {
 
     /// Refuses a caller that is not a user: one without credentials, and one whose certificate or old token names a
     /// user that does not exist.
-    public func requireUser(_ caller: Caller) throws(EtcdError) {
+    package func requireUser(_ caller: Caller) throws(EtcdError) {
         guard isEnabled else { return }
         if caller.user.isEmpty { throw .userEmpty }
         if user(caller.user) == nil { throw .permissionDenied }
     }
 
     /// Refuses a caller without the root role.
-    public func requireRoot(_ caller: Caller) throws(EtcdError) {
+    package func requireRoot(_ caller: Caller) throws(EtcdError) {
         guard isEnabled else { return }
         if caller.user.isEmpty { throw .userEmpty }
         guard let user = user(caller.user) else { throw .userNotFound }
@@ -97,24 +97,24 @@ public final class AuthState: Sendable {
     }
 
     /// Whether `caller` has the root role, or auth is disabled.
-    public func isRoot(_ caller: Caller) -> Bool {
+    package func isRoot(_ caller: Caller) -> Bool {
         guard isEnabled else { return true }
         return user(caller.user)?.isRoot ?? false
     }
 
     /// The auth revision since which the user `name` has had its password, or the first one for which that is known.
-    public func passwordRevision(of name: String) -> UInt64 {
+    package func passwordRevision(of name: String) -> UInt64 {
         passwordRevisions[Array(name.utf8)] ?? passwordsKnownSince
     }
 
     /// Whether this state came after `other`. Enabling auth is the only change that does not raise the revision.
-    public func isNewer(than other: AuthState) -> Bool {
+    package func isNewer(than other: AuthState) -> Bool {
         revision > other.revision || revision == other.revision && isEnabled && !other.isEnabled
     }
 
     /// Whether the user `name` has the same password and permissions here as in `earlier`, so that nothing it does has
     /// to be checked again.
-    public func treatsAlike(_ name: String, as earlier: AuthState) -> Bool {
+    package func treatsAlike(_ name: String, as earlier: AuthState) -> Bool {
         if self === earlier { return true }
         guard isEnabled, earlier.isEnabled, let now = user(name), let before = earlier.user(name) else { return false }
         return now.passwordHash == before.passwordHash && now.isRoot == before.isRoot
@@ -122,7 +122,7 @@ public final class AuthState: Sendable {
     }
 
     /// Whether `caller` was granted `role`.
-    public func hasRole(_ caller: Caller, _ role: String) -> Bool {
+    package func hasRole(_ caller: Caller, _ role: String) -> Bool {
         user(caller.user)?.roles.contains(Array(role.utf8)) ?? false
     }
 

@@ -9,18 +9,18 @@ import EtcdWireFormat
 ///
 /// The store is synchronous and owned by the thread that applies entries. Each change makes a new ``AuthState`` and
 /// publishes it through ``AuthPublisher``. ``Authorisation`` checks requests against such a state.
-public final class AuthStore {
+package final class AuthStore {
     private static let enabledKey = Array("authEnabled".utf8)
     private static let revisionKey = Array("authRevision".utf8)
 
     /// The users and roles according to the applied entries.
-    public private(set) var state: AuthState
+    package private(set) var state: AuthState
     /// Where other threads see them.
-    public private(set) var publisher: AuthPublisher
+    package private(set) var publisher: AuthPublisher
     private let backend: Backend
 
     /// The users and roles in `backend`. They are not shown through `publisher` until ``publish()``.
-    public init(backend: Backend, publisher: AuthPublisher = AuthPublisher()) throws(BackendError) {
+    package init(backend: Backend, publisher: AuthPublisher = AuthPublisher()) throws(BackendError) {
         self.backend = backend
         self.publisher = publisher
         var users: [[UInt8]: User] = [:]
@@ -59,11 +59,11 @@ public final class AuthStore {
     }
 
     /// Shows the state to other threads; called once this state machine is the one in use.
-    public func publish() { publisher.publish(state) }
+    package func publish() { publisher.publish(state) }
 
     /// Shows the state through `publisher` from now on. If that showed an older one, as after a leader's snapshot, all
     /// tokens are invalidated, because the skipped entries may have invalidated some of them.
-    public func publish(through publisher: AuthPublisher) {
+    package func publish(through publisher: AuthPublisher) {
         if publisher.latest.revision != state.revision { publisher.tokens?.invalidateAll() }
         self.publisher = publisher
         publish()
@@ -72,7 +72,7 @@ public final class AuthStore {
     // MARK: On and off
 
     /// Enables auth: permissions are checked from now on. The user root must exist and have the role root.
-    public func enable() throws(EtcdError) {
+    package func enable() throws(EtcdError) {
         if state.isEnabled { return publisher.note(.alreadyEnabled) }
         guard let root = state.users[User.root] else { throw .rootUserNotExist }
         guard root.isRoot else { throw .rootRoleNotExist }
@@ -82,7 +82,7 @@ public final class AuthStore {
     }
 
     /// Disables auth, and invalidates all tokens.
-    public func disable() {
+    package func disable() {
         guard state.isEnabled else { return }
         backend.put(.auth, Self.enabledKey, [0])
         publisher.tokens?.invalidateAll()
@@ -94,13 +94,13 @@ public final class AuthStore {
 
     /// Refuses a name that is too long for a key of the backend's file. Members of etcd exit at an entry with such a
     /// name, now and at every start, so none may get into the log.
-    public static func checkLength(of name: some Collection<UInt8>) throws(EtcdError) {
+    package static func checkLength(of name: some Collection<UInt8>) throws(EtcdError) {
         guard name.count > BoltLimit.keySize else { return }
         throw EtcdError(.invalidArgument, "etcdserver: name is longer than \(BoltLimit.keySize) bytes")
     }
 
     /// Adds a user with a hashed password, or one that has none.
-    public func addUser(_ name: [UInt8], passwordHash: [UInt8], hasNoPassword: Bool) throws(EtcdError) {
+    package func addUser(_ name: [UInt8], passwordHash: [UInt8], hasNoPassword: Bool) throws(EtcdError) {
         if name.isEmpty { throw .userEmpty }
         try Self.checkLength(of: name)
         guard state.users[name] == nil else { throw .userAlreadyExists }
@@ -111,7 +111,7 @@ public final class AuthStore {
     }
 
     /// Removes a user and its tokens. The user root cannot be removed while auth is enabled.
-    public func deleteUser(_ name: [UInt8]) throws(EtcdError) {
+    package func deleteUser(_ name: [UInt8]) throws(EtcdError) {
         if state.isEnabled && name == User.root {
             publisher.note(.rootUserKept)
             throw .invalidAuthManagement
@@ -128,7 +128,7 @@ public final class AuthStore {
     }
 
     /// Changes a user's password and invalidates its tokens. A user without password keeps having none.
-    public func changePassword(_ name: [UInt8], passwordHash: [UInt8]) throws(EtcdError) {
+    package func changePassword(_ name: [UInt8], passwordHash: [UInt8]) throws(EtcdError) {
         guard var user = state.users[name] else { throw .userNotFound }
         user.passwordHash = user.hasNoPassword ? [] : passwordHash
         invalidateTokens(of: name)
@@ -138,7 +138,7 @@ public final class AuthStore {
 
     /// Grants a role to a user. The role root need not exist. Granting a role that the user already has changes
     /// nothing.
-    public func grantRole(_ role: [UInt8], to name: [UInt8]) throws(EtcdError) {
+    package func grantRole(_ role: [UInt8], to name: [UInt8]) throws(EtcdError) {
         guard var user = state.users[name] else { throw .userNotFound }
         guard role == Role.root || state.roles[role] != nil else { throw .roleNotFound }
         if user.roles.contains(role) {
@@ -153,7 +153,7 @@ public final class AuthStore {
     }
 
     /// Revokes a role from a user. The user root keeps the role root while auth is enabled.
-    public func revokeRole(_ role: [UInt8], from name: [UInt8]) throws(EtcdError) {
+    package func revokeRole(_ role: [UInt8], from name: [UInt8]) throws(EtcdError) {
         if state.isEnabled && name == User.root && role == Role.root {
             publisher.note(.rootRoleNotRevoked)
             throw .invalidAuthManagement
@@ -171,7 +171,7 @@ public final class AuthStore {
     // MARK: Roles
 
     /// Adds a role without permissions.
-    public func addRole(_ name: [UInt8]) throws(EtcdError) {
+    package func addRole(_ name: [UInt8]) throws(EtcdError) {
         if name.isEmpty { throw .roleEmpty }
         try Self.checkLength(of: name)
         guard state.roles[name] == nil else { throw .roleAlreadyExists }
@@ -180,7 +180,7 @@ public final class AuthStore {
     }
 
     /// Removes a role, from its users, too. The role root cannot be removed while auth is enabled.
-    public func deleteRole(_ name: [UInt8]) throws(EtcdError) {
+    package func deleteRole(_ name: [UInt8]) throws(EtcdError) {
         if state.isEnabled && name == Role.root {
             publisher.note(.rootRoleKept)
             throw .invalidAuthManagement
@@ -201,7 +201,7 @@ public final class AuthStore {
     }
 
     /// Grants a permission to a role, in place of one that it has for the same range.
-    public func grantPermission(_ permission: Permission, to name: [UInt8]) throws(EtcdError) {
+    package func grantPermission(_ permission: Permission, to name: [UInt8]) throws(EtcdError) {
         guard var role = state.roles[name] else { throw .roleNotFound }
         // etcd looks only at the first permission for the key, so a second range from the same key is added again each
         // time.
@@ -219,7 +219,7 @@ public final class AuthStore {
     }
 
     /// Revokes a role's permission for a range.
-    public func revokePermission(
+    package func revokePermission(
         key: [UInt8], rangeEnd: [UInt8], from name: [UInt8]
     ) throws(EtcdError) {
         guard var role = state.roles[name] else { throw .roleNotFound }
@@ -233,7 +233,7 @@ public final class AuthStore {
     // MARK: Logins
 
     /// Records that `name` has logged in with `token`. The password was checked before it was proposed.
-    public func authenticate(_ name: String, token: String, now: Int64) throws(EtcdError) {
+    package func authenticate(_ name: String, token: String, now: Int64) throws(EtcdError) {
         guard state.isEnabled else { throw .authNotEnabled }
         guard let user = state.user(name), !user.hasNoPassword else { throw .authFailed }
         publisher.tokens?.assign(token, user: name, now: now)

@@ -4,35 +4,35 @@ import EtcdAPI
 /// every nested transaction, and every key that is attached to a lease that it uses.
 ///
 /// Members check a request before they propose it or read, and again when they apply it.
-public struct Authorisation {
+package struct Authorisation {
     let state: AuthState
     let caller: Caller
     let keysOfLease: (Int64) -> [[UInt8]]
 
     /// Checks for `caller` against the permissions of `state`. `keysOfLease` returns the keys attached to a lease, none
     /// for a lease that does not exist.
-    public init(_ state: AuthState, caller: Caller, keysOfLease: @escaping (Int64) -> [[UInt8]]) {
+    package init(_ state: AuthState, caller: Caller, keysOfLease: @escaping (Int64) -> [[UInt8]]) {
         self.state = state
         self.caller = caller
         self.keysOfLease = keysOfLease
     }
 
-    public func check(_ request: RangeRequest) throws(EtcdError) {
+    package func check(_ request: RangeRequest) throws(EtcdError) {
         try state.check(caller, .read, request.key, request.rangeEnd)
     }
 
-    public func check(_ request: PutRequest) throws(EtcdError) {
+    package func check(_ request: PutRequest) throws(EtcdError) {
         try state.check(caller, .write, request.key)
         try checkLease(request.lease)
         if request.prevKV { try state.check(caller, .read, request.key) }
     }
 
-    public func check(_ request: DeleteRangeRequest) throws(EtcdError) {
+    package func check(_ request: DeleteRangeRequest) throws(EtcdError) {
         try state.check(caller, .write, request.key, request.rangeEnd)
         if request.prevKV { try state.check(caller, .read, request.key, request.rangeEnd) }
     }
 
-    public func check(_ request: TxnRequest) throws(EtcdError) {
+    package func check(_ request: TxnRequest) throws(EtcdError) {
         for comparison in request.compare { try state.check(caller, .read, comparison.key, comparison.rangeEnd) }
         for operation in request.success { try check(operation) }
         for operation in request.failure { try check(operation) }
@@ -49,7 +49,7 @@ public struct Authorisation {
     }
 
     /// A caller that attaches a key to a lease, or revokes the lease, must be allowed to write all keys attached to it.
-    public func checkLease(_ id: Int64) throws(EtcdError) {
+    package func checkLease(_ id: Int64) throws(EtcdError) {
         if id == 0 { return }
         // Root may do so, whatever its auth revision is.
         if state.isRoot(caller) { return }
@@ -57,7 +57,7 @@ public struct Authorisation {
     }
 
     /// A caller that asks for a lease's keys must be allowed to read them.
-    public func checkReading(ofLease id: Int64) throws(EtcdError) {
+    package func checkReading(ofLease id: Int64) throws(EtcdError) {
         if state.isRoot(caller) { return }
         for key in keysOfLease(id) { try state.check(caller, .read, key) }
     }
@@ -65,7 +65,7 @@ public struct Authorisation {
 
 extension TxnRequest {
     /// The leases that puts name, in whichever branch.
-    public var leases: Set<Int64> {
+    package var leases: Set<Int64> {
         var found: Set<Int64> = []
         for operation in success + failure {
             switch operation {

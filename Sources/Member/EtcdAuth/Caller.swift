@@ -1,17 +1,17 @@
 /// The sender of a request: the user that its token or certificate names, and the auth revision at which that held.
 ///
 /// A proposal carries both in its header, and every member checks them again when it applies it.
-public struct Caller: Hashable, Sendable {
-    public var user: String
+package struct Caller: Hashable, Sendable {
+    package var user: String
     /// 0 for a caller that has not logged in.
-    public var revision: UInt64
+    package var revision: UInt64
 
     /// The caller `user`, known at `revision`.
-    public init(user: String, revision: UInt64) {
+    package init(user: String, revision: UInt64) {
         self.user = user
         self.revision = revision
     }
 
     /// A caller that has not logged in.
-    public static let nobody = Caller(user: "", revision: 0)
+    package static let nobody = Caller(user: "", revision: 0)
 }

@@ -1,24 +1,24 @@
 import EtcdWireFormat
 
 /// What a role may do with a range of keys (`authpb.Permission`).
-public struct Permission: Hashable, Sendable {
+package struct Permission: Hashable, Sendable {
     /// Reading, writing, or both. etcd stores any other number, too, but it allows nothing.
-    public struct Kind: RawRepresentable, Hashable, Sendable {
-        public var rawValue: Int32
+    package struct Kind: RawRepresentable, Hashable, Sendable {
+        package var rawValue: Int32
 
         /// The kind of this number.
-        public init(rawValue: Int32) { self.rawValue = rawValue }
+        package init(rawValue: Int32) { self.rawValue = rawValue }
 
-        public static let read = Kind(rawValue: 0)
-        public static let write = Kind(rawValue: 1)
-        public static let readWrite = Kind(rawValue: 2)
+        package static let read = Kind(rawValue: 0)
+        package static let write = Kind(rawValue: 1)
+        package static let readWrite = Kind(rawValue: 2)
 
         /// Whether it allows reading.
-        public var reads: Bool { self == .read || self == .readWrite }
+        package var reads: Bool { self == .read || self == .readWrite }
         /// Whether it allows writing.
-        public var writes: Bool { self == .write || self == .readWrite }
+        package var writes: Bool { self == .write || self == .readWrite }
         /// The name in etcd's definitions; empty for a number that has none.
-        public var name: String {
+        package var name: String {
             switch self {
             case .read: "READ"
             case .write: "WRITE"
@@ -28,23 +28,23 @@ public struct Permission: Hashable, Sendable {
         }
     }
 
-    public var kind: Kind
-    public var key: [UInt8]
+    package var kind: Kind
+    package var key: [UInt8]
     /// The end of the range: empty for the one key, a zero byte for all keys from ``key`` on.
-    public var rangeEnd: [UInt8]
+    package var rangeEnd: [UInt8]
 
     /// The end of a range that has none.
-    public static let openEnd: [UInt8] = [0]
+    package static let openEnd: [UInt8] = [0]
 
     /// A permission for `key`, or for the range up to `rangeEnd`.
-    public init(_ kind: Kind, key: [UInt8], rangeEnd: [UInt8] = []) {
+    package init(_ kind: Kind, key: [UInt8], rangeEnd: [UInt8] = []) {
         self.kind = kind
         self.key = key
         self.rangeEnd = rangeEnd
     }
 
     /// Whether the range has any key at all, and is written as etcd requires.
-    public var isValid: Bool {
+    package var isValid: Bool {
         if key.isEmpty { return false }
         return rangeEnd.isEmpty || rangeEnd == Self.openEnd || key.lexicographicallyPrecedes(rangeEnd)
     }

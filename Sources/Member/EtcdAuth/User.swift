@@ -2,20 +2,20 @@ import EtcdWireFormat
 
 /// A user as it is kept in the bucket `authUsers` (`authpb.User`). Names are bytes here: two spellings of one letter are
 /// two names, as in Go.
-public struct User: Equatable, Sendable {
-    public var name: [UInt8]
+package struct User: Equatable, Sendable {
+    package var name: [UInt8]
     /// The bcrypt hash of the password; empty for a user that logs in by certificate alone.
-    public var passwordHash: [UInt8]
+    package var passwordHash: [UInt8]
     /// The roles in the order of their bytes.
-    public var roles: [[UInt8]]
+    package var roles: [[UInt8]]
     /// Whether the user has no password and cannot log in with one.
-    public var hasNoPassword: Bool
+    package var hasNoPassword: Bool
 
     /// The one user that can enable auth.
-    public static let root = Array("root".utf8)
+    package static let root = Array("root".utf8)
 
     /// A user without roles.
-    public init(name: [UInt8], passwordHash: [UInt8], hasNoPassword: Bool) {
+    package init(name: [UInt8], passwordHash: [UInt8], hasNoPassword: Bool) {
         self.name = name
         self.passwordHash = passwordHash
         self.hasNoPassword = hasNoPassword
@@ -23,10 +23,10 @@ public struct User: Equatable, Sendable {
     }
 
     /// Whether the user may do everything.
-    public var isRoot: Bool { roles.contains(Role.root) }
+    package var isRoot: Bool { roles.contains(Role.root) }
 
     /// The user in `bytes`.
-    public init(decoding bytes: UnsafeRawBufferPointer) throws(WireError) {
+    package init(decoding bytes: UnsafeRawBufferPointer) throws(WireError) {
         self.init(name: [], passwordHash: [], hasNoPassword: false)
         var reader = WireReader(bytes)
         while let tag = try reader.next() {
@@ -51,7 +51,7 @@ public struct User: Equatable, Sendable {
 
     /// The user as etcd writes it. The options are written even when they are empty, because members of etcd read them
     /// without checking that they are there.
-    public var encoded: [UInt8] {
+    package var encoded: [UInt8] {
         var writer = WireWriter()
         writer.bytes(1, name)
         writer.bytes(2, passwordHash)
@@ -64,22 +64,22 @@ public struct User: Equatable, Sendable {
 }
 
 /// A role as it is kept in the bucket `authRoles` (`authpb.Role`).
-public struct Role: Equatable, Sendable {
-    public var name: [UInt8]
+package struct Role: Equatable, Sendable {
+    package var name: [UInt8]
     /// In the order of their keys' bytes.
-    public var permissions: [Permission]
+    package var permissions: [Permission]
 
     /// The role that may do everything, whatever its permissions.
-    public static let root = Array("root".utf8)
+    package static let root = Array("root".utf8)
 
     /// A role without permissions.
-    public init(name: [UInt8]) {
+    package init(name: [UInt8]) {
         self.name = name
         permissions = []
     }
 
     /// The role in `bytes`.
-    public init(decoding bytes: UnsafeRawBufferPointer) throws(WireError) {
+    package init(decoding bytes: UnsafeRawBufferPointer) throws(WireError) {
         self.init(name: [])
         var reader = WireReader(bytes)
         while let tag = try reader.next() {
@@ -92,7 +92,7 @@ public struct Role: Equatable, Sendable {
     }
 
     /// The role as etcd writes it.
-    public var encoded: [UInt8] {
+    package var encoded: [UInt8] {
         var writer = WireWriter()
         writer.bytes(1, name)
         for permission in permissions { writer.alwaysBytes(2, permission.encoded) }

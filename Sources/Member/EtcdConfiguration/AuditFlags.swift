@@ -15,14 +15,14 @@ extension MemberConfiguration {
 }
 
 /// The audit log.
-public struct AuditSettings: Equatable, Sendable {
+package struct AuditSettings: Equatable, Sendable {
     /// Where it is written; nil when it is not.
-    public var path: String?
+    package var path: String?
     /// Whether keys are recorded as hashes.
-    public var hashesKeys: Bool
-    public var sample: Int
-    public var fileBytes: Int
-    public var files: Int
+    package var hashesKeys: Bool
+    package var sample: Int
+    package var fileBytes: Int
+    package var files: Int
 
     init(_ settings: Settings) {
         let text = settings.text("audit-log-path")

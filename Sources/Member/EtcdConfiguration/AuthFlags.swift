@@ -10,13 +10,13 @@ extension MemberConfiguration {
 }
 
 /// Tokens and passwords of users.
-public struct AuthSettings: Equatable, Sendable {
+package struct AuthSettings: Equatable, Sendable {
     /// The kind of token and its options, as they were given.
-    public var token: String
+    package var token: String
     /// How many seconds a simple token is valid.
-    public var tokenTTLSeconds: Int64
+    package var tokenTTLSeconds: Int64
     /// The cost of bcrypt hashes; as in etcd, a value outside 4 to 31 counts as 10.
-    public var bcryptCost: Int
+    package var bcryptCost: Int
 
     init(_ settings: Settings) {
         token = settings.text("auth-token")

@@ -1,10 +1,10 @@
 /// A cipher suite of TLS by the name that it has in Go, which is how etcd's flag names it.
-public struct CipherSuite: Equatable, Sendable {
+package struct CipherSuite: Equatable, Sendable {
     /// As registered with IANA.
-    public var number: UInt16
+    package var number: UInt16
 
     /// The suite of this name; nil when Go has none.
-    public init?(named name: String) {
+    package init?(named name: String) {
         guard let number = Self.numbers[name] else { return nil }
         self.number = number
     }

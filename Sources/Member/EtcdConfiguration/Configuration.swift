@@ -6,90 +6,90 @@ import EtcdMembership
 /// ``parse(arguments:environment:readFile:)`` reads it. The flags are defined in groups (`Definitions.swift`).
 /// `CommandLineReading`, `EnvironmentReading` and `FileReading` put the given values into `Settings`, and this type and
 /// its parts take them from there.
-public struct MemberConfiguration: Sendable {
-    public var name: String
-    public var dataDirectory: String
+package struct MemberConfiguration: Sendable {
+    package var name: String
+    package var dataDirectory: String
     /// The directory of the write-ahead log, if it has a disk of its own.
-    public var walDirectory: String
-    public var listenClientURLs: [ServiceURL]
-    public var advertiseClientURLs: [String]
-    public var listenPeerURLs: [ServiceURL]
-    public var initialAdvertisePeerURLs: [String]
+    package var walDirectory: String
+    package var listenClientURLs: [ServiceURL]
+    package var advertiseClientURLs: [String]
+    package var listenPeerURLs: [ServiceURL]
+    package var initialAdvertisePeerURLs: [String]
     /// The initial cluster as it was given. An existing member does not need it, so it may be invalid.
-    public var initialClusterText: String
-    public var initialClusterToken: String
-    public var initialClusterState: ClusterState
+    package var initialClusterText: String
+    package var initialClusterToken: String
+    package var initialClusterState: ClusterState
     /// Whether an existing member becomes the only one of its cluster.
-    public var forcesNewCluster: Bool
+    package var forcesNewCluster: Bool
     /// Applied entries between two snapshots.
-    public var snapshotCount: UInt64
+    package var snapshotCount: UInt64
     /// Entries kept in memory behind a snapshot for members that are slightly behind.
-    public var snapshotCatchUpEntries: UInt64
+    package var snapshotCatchUpEntries: UInt64
     /// Snapshot files, and databases sent by leaders, that are kept; 0 keeps all.
-    public var maxSnapshots: Int
+    package var maxSnapshots: Int
     /// Segments of the write-ahead log that are kept; 0 keeps all.
-    public var maxWALs: Int
-    public var heartbeatMilliseconds: Int
-    public var electionMilliseconds: Int
+    package var maxWALs: Int
+    package var heartbeatMilliseconds: Int
+    package var electionMilliseconds: Int
     /// Whether the first election comes earlier than an election timeout when the peers are connected.
-    public var advancesFirstElection: Bool
-    public var preVote: Bool
+    package var advancesFirstElection: Bool
+    package var preVote: Bool
     /// Whether changes of the members that would put the quorum at risk are refused.
-    public var strictReconfigurationCheck: Bool
+    package var strictReconfigurationCheck: Bool
     /// The learners that the cluster may have; the same on all members.
-    public var maximumLearners: Int
+    package var maximumLearners: Int
     /// The largest backend file in bytes; a negative number means no limit.
-    public var quotaBackendBytes: Int64
-    public var maxTxnOperations: Int
-    public var maxRequestBytes: Int
-    public var autoCompaction: AutoCompaction
-    public var backendBatchMilliseconds: Int
-    public var backendBatchLimit: Int
-    public var compaction: CompactionSettings
+    package var quotaBackendBytes: Int64
+    package var maxTxnOperations: Int
+    package var maxRequestBytes: Int
+    package var autoCompaction: AutoCompaction
+    package var backendBatchMilliseconds: Int
+    package var backendBatchLimit: Int
+    package var compaction: CompactionSettings
     /// The megabytes that a defragmentation at the start must free to be done; 0 never defragments.
-    public var bootstrapDefragmentationMegabytes: Int
+    package var bootstrapDefragmentationMegabytes: Int
     /// The time between two progress notifications to a watcher that gets nothing else.
-    public var watchProgressMilliseconds: Int64
+    package var watchProgressMilliseconds: Int64
     /// The time between two checks of a downgrade.
-    public var downgradeCheckMilliseconds: Int64
+    package var downgradeCheckMilliseconds: Int64
     /// Whether the process's memory is kept out of swap.
-    public var locksMemory: Bool
+    package var locksMemory: Bool
     /// Whether files are never synchronised, which loses data when the machine stops.
-    public var unsafeNoFsync: Bool
+    package var unsafeNoFsync: Bool
     /// Only HTTP is served here. If there are such URLs, `listenClientURLs` serve only gRPC.
-    public var listenClientHTTPURLs: [ServiceURL]
-    public var sockets: SocketOptions
-    public var grpc: GRPCSettings
-    public var http: HTTPSettings
-    public var peerTimeouts: PeerTimeouts
-    public var clientTLS: TransportSecurity
-    public var peerTLS: TransportSecurity
-    public var tlsPolicy: TLSPolicy
-    public var auth: AuthSettings
-    public var discovery: DiscoverySettings
-    public var v2: V2Settings
-    public var corruptionChecks: CorruptionChecks
-    public var leaseCheckpoints: LeaseCheckpoints
-    public var features: FeatureGates
-    public var monitoring: MonitoringSettings
-    public var tracing: TracingSettings
-    public var logging: LoggingSettings
-    public var audit: AuditSettings
+    package var listenClientHTTPURLs: [ServiceURL]
+    package var sockets: SocketOptions
+    package var grpc: GRPCSettings
+    package var http: HTTPSettings
+    package var peerTimeouts: PeerTimeouts
+    package var clientTLS: TransportSecurity
+    package var peerTLS: TransportSecurity
+    package var tlsPolicy: TLSPolicy
+    package var auth: AuthSettings
+    package var discovery: DiscoverySettings
+    package var v2: V2Settings
+    package var corruptionChecks: CorruptionChecks
+    package var leaseCheckpoints: LeaseCheckpoints
+    package var features: FeatureGates
+    package var monitoring: MonitoringSettings
+    package var tracing: TracingSettings
+    package var logging: LoggingSettings
+    package var audit: AuditSettings
     /// What the log is to say about where the configuration came from.
-    public var notes: [ConfigurationNote]
+    package var notes: [ConfigurationNote]
 
     /// Whether the initial cluster is being made or joined.
-    public enum ClusterState: String, Sendable {
+    package enum ClusterState: String, Sendable {
         case new, existing
     }
 
     /// The least severe log lines that are written.
-    public enum LogLevel: String, Sendable, CaseIterable {
+    package enum LogLevel: String, Sendable, CaseIterable {
         case debug, info, warn, error, panic, fatal
     }
 
     /// What is compacted automatically.
-    public enum AutoCompaction: Equatable, Sendable {
+    package enum AutoCompaction: Equatable, Sendable {
         case off
         /// Keeps the history of this many milliseconds.
         case periodic(milliseconds: Int64)
@@ -98,10 +98,10 @@ public struct MemberConfiguration: Sendable {
     }
 
     /// The longest configuration file, in bytes. A longer one is refused.
-    public static let longestFile = FileReading.longest
+    package static let longestFile = FileReading.longest
 
     /// What the command line asks for.
-    public enum Request: Sendable {
+    package enum Request: Sendable {
         case run(MemberConfiguration)
         case showVersion
         case showHelp
@@ -109,7 +109,7 @@ public struct MemberConfiguration: Sendable {
 
     /// Reads the command line (without the program's name), the environment, and the file that one of them names.
     /// - Parameter readFile: the text of the file at a path, or the reason why there is none.
-    public static func parse(
+    package static func parse(
         arguments: [String], environment: [String: String],
         readFile: (String) -> Result<String, InvalidConfiguration> = {
             .failure(InvalidConfiguration("open \($0): no such file or directory"))
@@ -272,7 +272,7 @@ public struct MemberConfiguration: Sendable {
     }
 
     /// The members that a new cluster starts with.
-    public func initialCluster() throws(InvalidConfiguration) -> InitialCluster {
+    package func initialCluster() throws(InvalidConfiguration) -> InitialCluster {
         do throws(InitialCluster.Invalid) {
             return try InitialCluster(parsing: initialClusterText)
         } catch {
@@ -282,7 +282,7 @@ public struct MemberConfiguration: Sendable {
 
     /// Throws unless the initial cluster has this member, with the URLs that it advertises. etcd checks this before it
     /// makes a new data directory.
-    public func checkInitialCluster(_ comparison: URLComparison = URLComparison()) throws(InvalidConfiguration) {
+    package func checkInitialCluster(_ comparison: URLComparison = URLComparison()) throws(InvalidConfiguration) {
         let listed = try ownInitialPeerURLs()
         let advertised = initialAdvertisePeerURLs.sorted()
         guard let difference = comparison.difference(advertised, listed) else { return }
@@ -300,7 +300,7 @@ public struct MemberConfiguration: Sendable {
     }
 
     /// The peer URLs of this member in the initial cluster, which must name it.
-    public func ownInitialPeerURLs() throws(InvalidConfiguration) -> [String] {
+    package func ownInitialPeerURLs() throws(InvalidConfiguration) -> [String] {
         guard let own = try initialCluster().peerURLs.first(where: { $0.name == name }) else {
             throw InvalidConfiguration("couldn't find local name \"\(name)\" in the initial cluster configuration")
         }

@@ -1,7 +1,7 @@
 import EtcdFlags
 
 /// Something that the log is to say about how a member was configured.
-public enum ConfigurationNote: Equatable, Sendable {
+package enum ConfigurationNote: Equatable, Sendable {
     /// All values come from this file.
     case fileLoaded(String)
     /// An environment variable that set a flag.

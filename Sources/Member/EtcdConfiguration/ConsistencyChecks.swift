@@ -1,18 +1,18 @@
 import EtcdFlags
 
 /// When members compare their data, so that damage in one of them is found.
-public struct CorruptionChecks: Equatable, Sendable {
+package struct CorruptionChecks: Equatable, Sendable {
     /// Whether the member compares before it serves clients.
-    public var initial: Bool
+    package var initial: Bool
     /// How often the leader compares all members at the current revision, in milliseconds; 0 is never.
-    public var periodMilliseconds: Int64
+    package var periodMilliseconds: Int64
     /// Whether members keep a hash of their data at each compaction, and the leader compares those hashes.
-    public var compactions: Bool
+    package var compactions: Bool
     /// How often the leader compares those hashes, in milliseconds.
-    public var compactionsMilliseconds: Int64
+    package var compactionsMilliseconds: Int64
 
     /// The checks that these values describe.
-    public init(initial: Bool, periodMilliseconds: Int64, compactions: Bool, compactionsMilliseconds: Int64) {
+    package init(initial: Bool, periodMilliseconds: Int64, compactions: Bool, compactionsMilliseconds: Int64) {
         self.initial = initial
         self.periodMilliseconds = periodMilliseconds
         self.compactions = compactions
@@ -21,16 +21,16 @@ public struct CorruptionChecks: Equatable, Sendable {
 }
 
 /// The remaining TTL of long leases in the log.
-public struct LeaseCheckpoints: Equatable, Sendable {
+package struct LeaseCheckpoints: Equatable, Sendable {
     /// Whether they are recorded; nil leaves it to the cluster's version.
-    public var recorded: Bool?
+    package var recorded: Bool?
     /// Whether they survive a restart even if the cluster's version does not require it.
-    public var persisted: Bool
+    package var persisted: Bool
     /// The time between two of them in milliseconds, where the simulator wants it shorter than a server.
     package var interval: Int64?
 
     /// The checkpoints that these values describe.
-    public init(recorded: Bool?, persisted: Bool) {
+    package init(recorded: Bool?, persisted: Bool) {
         self.recorded = recorded
         self.persisted = persisted
     }

@@ -4,7 +4,7 @@ import EtcdMembership
 extension MemberConfiguration {
     /// Whether the member listens on all addresses and advertises the default, `localhost`, which is of no use to other
     /// machines.
-    public var wantsDefaultHost: Bool { wantsDefaultPeerHost || wantsDefaultClientHost }
+    package var wantsDefaultHost: Bool { wantsDefaultPeerHost || wantsDefaultClientHost }
 
     private var wantsDefaultPeerHost: Bool {
         initialAdvertisePeerURLs == [Self.peerURL] && listenPeerURLs.first?.host == Self.everywhere
@@ -18,7 +18,7 @@ extension MemberConfiguration {
 
     /// Advertises `defaultHost`, with the ports that the member listens on, instead of such a `localhost`. If the
     /// initial cluster is only this member, it is changed too.
-    public mutating func advertise(defaultHost: String) {
+    package mutating func advertise(defaultHost: String) {
         if wantsDefaultPeerHost, let port = listenPeerURLs.first?.port {
             let url = "http://\(defaultHost):\(port)"
             initialAdvertisePeerURLs = [url]

@@ -22,7 +22,7 @@ extension MemberConfiguration {
     static var definitions: [FlagDefinition] { groups.flatMap(\.flags) + ignoredFlags }
 
     /// How the command is used.
-    public static let usage = """
+    package static let usage = """
         Usage:
 
           etcd [flags]
@@ -42,7 +42,7 @@ extension MemberConfiguration {
         """
 
     /// The text that `--help` shows of the flags.
-    public static var help: String {
+    package static var help: String {
         var text = ""
         for group in groups {
             text += "\n\(group.title):\n"

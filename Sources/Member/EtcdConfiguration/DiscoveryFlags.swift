@@ -58,20 +58,20 @@ extension FlagDefinition {
 }
 
 /// How the members of a new cluster find each other, if no initial cluster is given.
-public struct DiscoverySettings: Equatable, Sendable {
+package struct DiscoverySettings: Equatable, Sendable {
     /// The v2 discovery URL with the cluster's token; empty for none.
-    public var url: String
+    package var url: String
     /// The HTTP proxy on the way to it; empty for none.
-    public var proxy: String
+    package var proxy: String
     /// The domain with the SRV records; empty for none.
-    public var srvDomain: String
+    package var srvDomain: String
     /// The suffix of the SRV service's name, without its dash; empty for none.
-    public var srvName: String
+    package var srvName: String
     /// The v3 discovery service; nil for none.
-    public var service: DiscoveryService?
+    package var service: DiscoveryService?
 
     /// Whether any of the three ways is used.
-    public var isUsed: Bool { !url.isEmpty || !srvDomain.isEmpty || service != nil }
+    package var isUsed: Bool { !url.isEmpty || !srvDomain.isEmpty || service != nil }
 
     init(_ settings: Settings) {
         url = settings.text("discovery")
@@ -103,28 +103,28 @@ public struct DiscoverySettings: Equatable, Sendable {
 }
 
 /// The v3 discovery service: an etcd cluster that keeps lists of other clusters' members.
-public struct DiscoveryService: Equatable, Sendable {
-    public var endpoints: [String]
-    public var token: String
-    public var dialTimeoutMilliseconds: Int64
-    public var requestTimeoutMilliseconds: Int64
-    public var keepaliveMilliseconds: Int64
-    public var keepaliveTimeoutMilliseconds: Int64
+package struct DiscoveryService: Equatable, Sendable {
+    package var endpoints: [String]
+    package var token: String
+    package var dialTimeoutMilliseconds: Int64
+    package var requestTimeoutMilliseconds: Int64
+    package var keepaliveMilliseconds: Int64
+    package var keepaliveTimeoutMilliseconds: Int64
     /// Whether it is reached without TLS.
-    public var isInsecure: Bool
+    package var isInsecure: Bool
     /// Whether its certificate is accepted without a check.
-    public var skipsVerification: Bool
-    public var certificateFile: String
-    public var keyFile: String
-    public var trustedCAFile: String
+    package var skipsVerification: Bool
+    package var certificateFile: String
+    package var keyFile: String
+    package var trustedCAFile: String
     /// The name that its certificate must be for; empty for the endpoint's.
-    public var serverName: String
+    package var serverName: String
     /// A token instead of a user, never to be shown; empty for none.
-    public var jsonWebToken: String
+    package var jsonWebToken: String
     /// The user's name; empty for none.
-    public var user: String
+    package var user: String
     /// Never to be shown.
-    public var password: String
+    package var password: String
 
     init(_ settings: Settings) {
         endpoints = settings.list("discovery-endpoints")

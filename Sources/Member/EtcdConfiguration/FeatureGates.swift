@@ -2,7 +2,7 @@ import EtcdFlags
 import EtcdInvariants
 
 /// Features that are switched on and off: `--feature-gates=Name=true,…` from etcd 3.6 on, experimental flags before.
-public struct FeatureGates: Equatable, Sendable {
+package struct FeatureGates: Equatable, Sendable {
     /// The default of a feature, and its stage.
     private struct Feature {
         enum Stage {
@@ -30,7 +30,7 @@ public struct FeatureGates: Equatable, Sendable {
     private static let stages: [String: Feature.Stage] = ["AllAlpha": .alpha, "AllBeta": .beta]
 
     /// The given values, by the feature's name.
-    public private(set) var values: [String: Bool] = [:]
+    package private(set) var values: [String: Bool] = [:]
 
     init(_ settings: Settings) {
         if let value = settings.value(of: "feature-gates") {
@@ -88,17 +88,17 @@ public struct FeatureGates: Equatable, Sendable {
     }
 
     /// All features and the gates that switch a whole stage, in the order of their names, with etcd's names of the stages.
-    public var all: [(name: String, stage: String, isOn: Bool)] {
+    package var all: [(name: String, stage: String, isOn: Bool)] {
         let features = Self.known.map { ($0.key, $0.value.stage, values[$0.key] ?? $0.value.isOn) }
         let gates = Self.stages.map { ($0.key, $0.value, values[$0.key] ?? false) }
         return (features + gates).sorted { $0.0 < $1.0 }.map { ($0.0, $0.1 == .alpha ? "ALPHA" : "BETA", $0.2) }
     }
 
     /// The given value; nil if there is none.
-    public subscript(name: String) -> Bool? { values[name] }
+    package subscript(name: String) -> Bool? { values[name] }
 
     /// Whether the feature is on: as given, or else as in etcd.
-    public func isOn(_ name: String) -> Bool {
+    package func isOn(_ name: String) -> Bool {
         guard let feature = Self.known[name] else { invariantFailure("the feature \(name) is not known") }
         return values[name] ?? feature.isOn
     }

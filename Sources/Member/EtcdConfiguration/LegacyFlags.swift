@@ -35,9 +35,9 @@ extension MemberConfiguration {
 }
 
 /// The v2 API.
-public struct V2Settings: Equatable, Sendable {
+package struct V2Settings: Equatable, Sendable {
     /// Whether it is served.
-    public var isEnabled: Bool
+    package var isEnabled: Bool
 
     init(_ settings: Settings) {
         isEnabled = settings.isOn("enable-v2")

@@ -32,15 +32,15 @@ extension MemberConfiguration {
 }
 
 /// What gRPC connections of clients may do.
-public struct GRPCSettings: Equatable, Sendable {
+package struct GRPCSettings: Equatable, Sendable {
     /// The shortest allowed time between two pings.
-    public var keepaliveMinimumMilliseconds: Int64
+    package var keepaliveMinimumMilliseconds: Int64
     /// Silence after which the server probes a connection; 0 is never.
-    public var keepaliveIntervalMilliseconds: Int64
+    package var keepaliveIntervalMilliseconds: Int64
     /// How long it waits for the answer; 0 for no limit.
-    public var keepaliveTimeoutMilliseconds: Int64
+    package var keepaliveTimeoutMilliseconds: Int64
     /// Streams that each connection may have open.
-    public var maximumConcurrentStreams: UInt32
+    package var maximumConcurrentStreams: UInt32
 
     init(_ settings: Settings) {
         keepaliveMinimumMilliseconds = settings.milliseconds("grpc-keepalive-min-time")
@@ -51,11 +51,11 @@ public struct GRPCSettings: Equatable, Sendable {
 }
 
 /// Options of listening sockets.
-public struct SocketOptions: Equatable, Sendable {
+package struct SocketOptions: Equatable, Sendable {
     /// Whether several sockets may listen at one port.
-    public var reusesPort: Bool
+    package var reusesPort: Bool
     /// Whether a port in TIME_WAIT may be bound again.
-    public var reusesAddress: Bool
+    package var reusesAddress: Bool
 
     init(_ settings: Settings) {
         reusesPort = settings.isOn("socket-reuse-port")
@@ -64,14 +64,14 @@ public struct SocketOptions: Equatable, Sendable {
 }
 
 /// Time limits of the connections between members.
-public struct PeerTimeouts: Equatable, Sendable {
+package struct PeerTimeouts: Equatable, Sendable {
     /// etcd's least; smaller values are raised to it.
     private static let leastMilliseconds: Int64 = 5000
 
     /// Silence after which a stream is given up.
-    public var readMilliseconds: Int64
+    package var readMilliseconds: Int64
     /// The longest time for a write.
-    public var writeMilliseconds: Int64
+    package var writeMilliseconds: Int64
 
     init(_ settings: Settings) {
         readMilliseconds = max(Self.leastMilliseconds, settings.milliseconds("raft-read-timeout"))
@@ -105,7 +105,7 @@ enum URLRules {
 extension MemberConfiguration {
     /// The first address among the advertised peer URLs that others can reach: neither a name, nor loopback, nor
     /// unspecified. nil when there is none.
-    public var localAddress: String? {
+    package var localAddress: String? {
         for text in initialAdvertisePeerURLs {
             guard let url = try? ServiceURL(parsing: text), url.scheme == .http || url.scheme == .https else {
                 continue

@@ -1,5 +1,5 @@
 /// How a log file is rotated: etcd's `--log-rotation-config-json`.
-public struct LogRotation: Equatable, Sendable {
+package struct LogRotation: Equatable, Sendable {
     /// Why a text is not such a configuration.
     struct Invalid: Error {
         var reason: String
@@ -9,15 +9,15 @@ public struct LogRotation: Equatable, Sendable {
         #"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}"#
 
     /// The size in megabytes at which a new file begins; 0 is 100.
-    public var maximumMegabytes = 100
+    package var maximumMegabytes = 100
     /// How many days an old file is kept; 0 is never.
-    public var maximumAgeDays = 0
+    package var maximumAgeDays = 0
     /// How many old files are kept; 0 keeps all.
-    public var maximumBackups = 0
+    package var maximumBackups = 0
     /// Whether the names of old files carry the local time.
-    public var usesLocalTime = false
+    package var usesLocalTime = false
     /// Whether old files are compressed.
-    public var compresses = false
+    package var compresses = false
 
     /// More megabytes, days or files than anyone needs, and few enough that calculations with them do not overflow.
     private static let greatest = 1_000_000_000

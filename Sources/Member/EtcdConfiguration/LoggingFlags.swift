@@ -23,25 +23,25 @@ extension MemberConfiguration {
 }
 
 /// Which log lines are written, and where.
-public struct LoggingSettings: Equatable, Sendable {
+package struct LoggingSettings: Equatable, Sendable {
     /// One place where lines go.
-    public enum Output: Equatable, Sendable {
+    package enum Output: Equatable, Sendable {
         case standardError, standardOutput, journal
         case file(String)
     }
 
     /// The form of a line.
-    public enum Format: String, Sendable {
+    package enum Format: String, Sendable {
         case json, console
     }
 
-    public var level: MemberConfiguration.LogLevel
-    public var format: Format
-    public var outputs: [Output]
+    package var level: MemberConfiguration.LogLevel
+    package var format: Format
+    package var outputs: [Output]
     /// How the one file is rotated; nil when it is not.
-    public var rotation: LogRotation?
+    package var rotation: LogRotation?
     /// Whether only some of very many similar lines are written.
-    public var isSampled: Bool
+    package var isSampled: Bool
 
     init(_ settings: Settings) {
         level = Self.level(settings)

@@ -55,11 +55,11 @@ extension MemberConfiguration {
 }
 
 /// Physical compaction of the store.
-public struct CompactionSettings: Equatable, Sendable {
+package struct CompactionSettings: Equatable, Sendable {
     /// How many revisions one batch deletes; nil if not given, and then the server chooses small batches.
-    public var batchLimit: Int?
+    package var batchLimit: Int?
     /// The pause between two batches; nil if not given.
-    public var sleepMilliseconds: Int64?
+    package var sleepMilliseconds: Int64?
 
     init(_ settings: Settings) {
         let limit: Int = settings.number("compaction-batch-limit")

@@ -37,18 +37,18 @@ extension MemberConfiguration {
 }
 
 /// Metrics and warnings.
-public struct MonitoringSettings: Equatable, Sendable {
+package struct MonitoringSettings: Equatable, Sendable {
     /// Whether histograms of gRPC calls are kept (`--metrics=extensive`).
-    public var isExtensive: Bool
+    package var isExtensive: Bool
     /// Where `/metrics` and `/health` are served besides the client URLs.
-    public var listenURLs: [ServiceURL]
+    package var listenURLs: [ServiceURL]
     /// The time to apply a request above which a line warns.
-    public var slowApplyMilliseconds: Int64 {
+    package var slowApplyMilliseconds: Int64 {
         get { slowApplyNanoseconds / 1_000_000 }
         set { slowApplyNanoseconds = newValue * 1_000_000 }
     }
     /// The time of a unary call above which a line warns.
-    public var slowCallMilliseconds: Int64 {
+    package var slowCallMilliseconds: Int64 {
         get { slowCallNanoseconds / 1_000_000 }
         set { slowCallNanoseconds = newValue * 1_000_000 }
     }

@@ -53,29 +53,29 @@ extension MemberConfiguration {
 }
 
 /// TLS of one kind of listener: the files, and what is required of clients.
-public struct TransportSecurity: Equatable, Sendable {
-    public var certificateFile: String
-    public var keyFile: String
+package struct TransportSecurity: Equatable, Sendable {
+    package var certificateFile: String
+    package var keyFile: String
     /// The certificate used where this member is the client; the other one when empty.
-    public var clientCertificateFile: String
-    public var clientKeyFile: String
-    public var trustedCAFile: String
-    public var revocationListFile: String
-    public var requiresClientCertificate: Bool
+    package var clientCertificateFile: String
+    package var clientKeyFile: String
+    package var trustedCAFile: String
+    package var revocationListFile: String
+    package var requiresClientCertificate: Bool
     /// A client's certificate must have one of these common names; any if empty.
-    public var allowedCommonNames: [String]
+    package var allowedCommonNames: [String]
     /// A client's certificate must have one of these names; any if empty.
-    public var allowedHostnames: [String]
+    package var allowedHostnames: [String]
     /// Whether the address of a client is not compared with its certificate.
-    public var skipsClientSANVerification: Bool
+    package var skipsClientSANVerification: Bool
     /// Whether a certificate is made at the start.
-    public var isAutomatic: Bool
+    package var isAutomatic: Bool
 
     /// Whether no certificate is given.
-    public var isEmpty: Bool { certificateFile.isEmpty && keyFile.isEmpty }
+    package var isEmpty: Bool { certificateFile.isEmpty && keyFile.isEmpty }
 
     /// No TLS.
-    public init() {
+    package init() {
         (certificateFile, keyFile, clientCertificateFile, clientKeyFile) = ("", "", "", "")
         (trustedCAFile, revocationListFile) = ("", "")
         (allowedCommonNames, allowedHostnames) = ([], [])
@@ -115,22 +115,22 @@ public struct TransportSecurity: Equatable, Sendable {
 }
 
 /// What all TLS connections of a member have in common.
-public struct TLSPolicy: Equatable, Sendable {
+package struct TLSPolicy: Equatable, Sendable {
     /// A version of TLS that may be asked for.
-    public enum Version: String, Sendable, Comparable {
+    package enum Version: String, Sendable, Comparable {
         case tls12 = "TLS1.2"
         case tls13 = "TLS1.3"
 
-        public static func < (left: Self, right: Self) -> Bool { left.rawValue < right.rawValue }
+        package static func < (left: Self, right: Self) -> Bool { left.rawValue < right.rawValue }
     }
 
     /// Names as Go's crypto/tls has them, in the order of preference; the library's choice when empty.
-    public var cipherSuites: [String]
-    public var minimumVersion: Version
+    package var cipherSuites: [String]
+    package var minimumVersion: Version
     /// nil for the highest that there is.
-    public var maximumVersion: Version?
+    package var maximumVersion: Version?
     /// How many years certificates made at the start are valid.
-    public var selfSignedValidityYears: Int
+    package var selfSignedValidityYears: Int
 
     init(_ settings: Settings) {
         cipherSuites = settings.list("cipher-suites")
@@ -162,17 +162,17 @@ public struct TLSPolicy: Equatable, Sendable {
 }
 
 /// Which HTTP requests of clients are answered.
-public struct HTTPSettings: Equatable, Sendable {
+package struct HTTPSettings: Equatable, Sendable {
     /// Origins that are allowed; all if the list has `*` or is empty.
-    public var allowedOrigins: [String]
+    package var allowedOrigins: [String]
     /// Names that the `Host` of a request without TLS may have; all if the list has `*` or is empty.
-    public var allowedHosts: [String]
+    package var allowedHosts: [String]
     /// Whether the JSON gateway is served.
-    public var servesGateway: Bool
+    package var servesGateway: Bool
     /// Whether its errors have the form that they have since etcd 3.6.
-    public var hasNewGatewayErrors: Bool
+    package var hasNewGatewayErrors: Bool
     /// Whether `/debug/pprof` is enabled.
-    public var servesProfiles: Bool
+    package var servesProfiles: Bool
 
     init(_ settings: Settings) {
         allowedOrigins = settings.list("cors")

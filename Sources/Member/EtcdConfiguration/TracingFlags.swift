@@ -17,15 +17,15 @@ extension MemberConfiguration {
 }
 
 /// Spans sent to a collector.
-public struct TracingSettings: Equatable, Sendable {
-    public var isEnabled: Bool
+package struct TracingSettings: Equatable, Sendable {
+    package var isEnabled: Bool
     /// The collector's host and port.
-    public var address: String
-    public var serviceName: String
+    package var address: String
+    package var serviceName: String
     /// Empty for none.
-    public var instanceID: String
+    package var instanceID: String
     /// How many of a million requests are traced if their clients say nothing about tracing, from 0 to 1,000,000.
-    public var samplesPerMillion: Int
+    package var samplesPerMillion: Int
 
     init(_ settings: Settings) {
         isEnabled = settings.isOn("enable-distributed-tracing")

@@ -7,17 +7,17 @@ import EtcdRaftMessages
 import EtcdWriteAheadLog
 
 /// The paths of a member's files.
-public struct MemberPaths: Sendable {
-    public var wal: String
-    public var snapshots: String
-    public var database: String { "\(snapshots)/db" }
+package struct MemberPaths: Sendable {
+    package var wal: String
+    package var snapshots: String
+    package var database: String { "\(snapshots)/db" }
     /// The directory that contains the files, except a log that is elsewhere.
-    public var member: String
+    package var member: String
     /// The directory that the member was given.
-    public let data: String
+    package let data: String
 
     /// The paths that `configuration` names.
-    public init(_ configuration: MemberConfiguration) {
+    package init(_ configuration: MemberConfiguration) {
         data = configuration.dataDirectory
         member = "\(data)/member"
         snapshots = "\(member)/snap"
@@ -28,51 +28,51 @@ public struct MemberPaths: Sendable {
 /// A member's data directory, opened or newly made: its log, its snapshots and its database, which belong together.
 ///
 /// No other process can use the directory while this is open, because the database is locked.
-public struct DataDirectory {
+package struct DataDirectory {
     /// What the directory is opened with.
-    public struct Surroundings {
-        public var disk: any Disk
+    package struct Surroundings {
+        package var disk: any Disk
         /// Called once when another process holds the database, with the path of the lock.
-        public var waitingForLock: (String) -> Void
+        package var waitingForLock: (String) -> Void
         /// How the write-ahead log is kept; a simulated disk wants smaller segments.
-        public var logOptions = WriteAheadLog.Options()
+        package var logOptions = WriteAheadLog.Options()
         package var thresholds = StoreThresholds()
 
-        public init(disk: any Disk, waitingForLock: @escaping (String) -> Void) {
+        package init(disk: any Disk, waitingForLock: @escaping (String) -> Void) {
             self.disk = disk
             self.waitingForLock = waitingForLock
         }
     }
 
-    public var paths: MemberPaths
-    public var snapshots: SnapshotDirectory
+    package var paths: MemberPaths
+    package var snapshots: SnapshotDirectory
     /// Whether the directory was new.
-    public var isNew: Bool
+    package var isNew: Bool
     /// Whether the database was defragmented, which the configuration asks for if that frees enough space.
-    public var isDefragmented: Bool
+    package var isDefragmented: Bool
     package var restored: RestoredLog
     package var stateMachine: StateMachineFiles
     /// The database, with everything that was applied.
     package var applier: Applier
 
-    public var log: WriteAheadLog { restored.log }
-    public var memberID: UInt64 { restored.memberID }
-    public var clusterID: UInt64 { restored.clusterID }
+    package var log: WriteAheadLog { restored.log }
+    package var memberID: UInt64 { restored.memberID }
+    package var clusterID: UInt64 { restored.clusterID }
     /// The newest snapshot; empty when there is none.
-    public var snapshot: Snapshot { restored.snapshot }
+    package var snapshot: Snapshot { restored.snapshot }
     /// The Raft state that was written last: term, vote and commit index.
-    public var hardState: HardState { restored.hardState }
+    package var hardState: HardState { restored.hardState }
     /// The log's entries after the snapshot.
-    public var entries: [Entry] { restored.entries }
+    package var entries: [Entry] { restored.entries }
     /// The members to connect to until the log names them: the others of the initial cluster, or those of the cluster
     /// that is joined.
-    public var firstPeers: [Member] { restored.firstPeers.filter { $0.id != memberID } }
+    package var firstPeers: [Member] { restored.firstPeers.filter { $0.id != memberID } }
     /// What was found damaged, repaired or changed while the directory was opened, in words.
-    public var notes: [String] { restored.notes }
+    package var notes: [String] { restored.notes }
 
     /// Whether the data directory that `configuration` names contains a member. The flags about the initial cluster
     /// then have no effect.
-    public static func exists(_ configuration: MemberConfiguration, on disk: any Disk) -> Bool {
+    package static func exists(_ configuration: MemberConfiguration, on disk: any Disk) -> Bool {
         WriteAheadLog.exists(disk: disk, directory: MemberPaths(configuration).wal)
     }
 
@@ -82,7 +82,7 @@ public struct DataDirectory {
     ///   - joined: the cluster that a new member joins, and which of its members it is; nil for a member of a new
     ///     cluster.
     ///   - comparison: how names among URLs are resolved.
-    public static func open(
+    package static func open(
         _ configuration: MemberConfiguration, _ surroundings: Surroundings,
         joining joined: (cluster: RunningCluster, own: Member)? = nil,
         comparison: URLComparison = URLComparison()

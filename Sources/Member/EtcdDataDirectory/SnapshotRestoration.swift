@@ -12,21 +12,21 @@ import EtcdWriteAheadLog
 
 /// Makes the data directory of a new cluster's member from a saved snapshot. Each member of the cluster gets its own directory from
 /// the same file.
-public struct SnapshotRestoration {
+package struct SnapshotRestoration {
     /// The path of the snapshot: a database, as a rule with its checksum behind it.
-    public var snapshot: String
+    package var snapshot: String
     /// Whether the checksum must be there and fit. A database that was copied from a data directory has none.
-    public var checksIntegrity = true
+    package var checksIntegrity = true
     /// How far the store's revision is raised. Clients that saw later revisions than the snapshot's then never see one go back. What
     /// is older counts as compacted, so that their watches end and their caches are read anew.
-    public var revisionBump: Int64 = 0
+    package var revisionBump: Int64 = 0
     /// How names among the peer URLs are resolved.
     package var comparison = URLComparison()
     /// Told how many bytes of how many have been copied.
-    public var progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
+    package var progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
 
     /// The restoration of the snapshot at this path.
-    public init(snapshot: String) {
+    package init(snapshot: String) {
         self.snapshot = snapshot
     }
 
@@ -37,7 +37,7 @@ public struct SnapshotRestoration {
     private static let highestRevision = Int64.max - (1 << 48)
 
     /// Makes the data directory that `configuration` names, which must be empty or absent. After an error it is so again.
-    public func restore(_ configuration: MemberConfiguration, on disk: any Disk) throws(StartError) {
+    package func restore(_ configuration: MemberConfiguration, on disk: any Disk) throws(StartError) {
         try explaining("") { try configuration.checkInitialCluster(comparison) }
         let paths = MemberPaths(configuration)
         let present = try? disk.list(paths.data)

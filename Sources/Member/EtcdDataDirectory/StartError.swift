@@ -3,11 +3,11 @@ import EtcdMVCC
 import EtcdMembership
 
 /// Why a member cannot start, in one line for the person who starts it.
-public struct StartError: Error, CustomStringConvertible {
-    public var description: String
+package struct StartError: Error, CustomStringConvertible {
+    package var description: String
 
     /// An error that reads `description`.
-    public init(_ description: String) {
+    package init(_ description: String) {
         self.description = description
     }
 

@@ -10,8 +10,8 @@ import EtcdStoreV2
 import EtcdWriteAheadLog
 
 /// Why a leader's snapshot could not become this member's state, in one line.
-public struct SnapshotInstallationError: Error, CustomStringConvertible {
-    public var description: String
+package struct SnapshotInstallationError: Error, CustomStringConvertible {
+    package var description: String
 
     package init(description: String) {
         self.description = description
@@ -20,9 +20,9 @@ public struct SnapshotInstallationError: Error, CustomStringConvertible {
 
 /// A state machine that was opened for ``MemberCore/appended(_:restored:)``. It is passed from one thread to another
 /// once.
-public final class RestoredState: @unchecked Sendable {
+package final class RestoredState: @unchecked Sendable {
     /// The index of its snapshot.
-    public let index: UInt64
+    package let index: UInt64
     package let applier: Applier
 
     package init(index: UInt64, applier: Applier) {
@@ -33,7 +33,7 @@ public final class RestoredState: @unchecked Sendable {
 
 /// Where a member's state machine is on the disk, and how it is opened: at the start, and again when a leader's
 /// snapshot replaces it.
-public struct StateMachineFiles: Sendable {
+package struct StateMachineFiles: Sendable {
     private let disk: any Disk
     private let snapshots: SnapshotDirectory
     private let database: String
@@ -122,7 +122,7 @@ public struct StateMachineFiles: Sendable {
 
     /// Opens the state machine that came with `snapshot`, which the log has already recorded. Any thread may call this.
     /// From the beginning of the call on, the old database must not be committed to or defragmented.
-    public func restore(
+    package func restore(
         _ snapshot: Snapshot, publisher: StorePublisher
     ) throws(SnapshotInstallationError) -> RestoredState {
         let index = snapshot.metadata.index

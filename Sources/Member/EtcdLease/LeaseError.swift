@@ -1,5 +1,5 @@
 /// Why a lease operation was refused.
-public enum LeaseError: Error, Equatable, Sendable, CustomStringConvertible {
+package enum LeaseError: Error, Equatable, Sendable, CustomStringConvertible {
     /// No lease has this id.
     case leaseNotFound(Int64)
     /// The id is already taken.
@@ -11,7 +11,7 @@ public enum LeaseError: Error, Equatable, Sendable, CustomStringConvertible {
     /// The lease has run out and waits for its revoke to be applied.
     case leaseExpired(Int64)
 
-    public var description: String {
+    package var description: String {
         switch self {
         case .leaseNotFound(let id): "lease \(hexadecimal(id)) not found"
         case .leaseExists(let id): "lease \(hexadecimal(id)) already exists"

@@ -3,7 +3,7 @@ import EtcdWireFormat
 /// Where a ``Lessor`` keeps its leases: bucket `lease`, under ``LeaseRecord/key(of:)``.
 ///
 /// The calls happen while an entry is applied, and belong in the same write batch as the entry's changes to keys.
-public protocol LeaseStorage: AnyObject {
+package protocol LeaseStorage: AnyObject {
     /// Stores the record of lease `id`, in place of an earlier one.
     func put(id: Int64, record: [UInt8])
     /// Removes the record of lease `id`.
@@ -11,28 +11,28 @@ public protocol LeaseStorage: AnyObject {
 }
 
 /// A lease as it is stored on disk: etcd's message `leasepb.Lease`.
-public struct LeaseRecord: Equatable, Sendable {
+package struct LeaseRecord: Equatable, Sendable {
     /// The lease's id, never 0.
-    public var id: Int64
+    package var id: Int64
     /// The granted TTL in seconds.
-    public var ttl: Int64
+    package var ttl: Int64
     /// The TTL that was left at the last checkpoint in seconds, 0 when there was none.
-    public var remainingTTL: Int64
+    package var remainingTTL: Int64
 
     /// A record of these values.
-    public init(id: Int64, ttl: Int64, remainingTTL: Int64 = 0) {
+    package init(id: Int64, ttl: Int64, remainingTTL: Int64 = 0) {
         self.id = id
         self.ttl = ttl
         self.remainingTTL = remainingTTL
     }
 
     /// The 8 bytes, big-endian, under which the record of `id` is stored.
-    public static func key(of id: Int64) -> [UInt8] {
+    package static func key(of id: Int64) -> [UInt8] {
         withUnsafeBytes(of: id.bigEndian) { [UInt8]($0) }
     }
 
     /// The record as protobuf.
-    public func encoded() -> [UInt8] {
+    package func encoded() -> [UInt8] {
         var writer = WireWriter(capacity: 24)
         writer.int64(1, id)
         writer.int64(2, ttl)
@@ -41,7 +41,7 @@ public struct LeaseRecord: Equatable, Sendable {
     }
 
     /// Reads a stored record, which may hold anything.
-    public init(key: [UInt8], value: [UInt8]) throws(LeaseRecordError) {
+    package init(key: [UInt8], value: [UInt8]) throws(LeaseRecordError) {
         guard key.count == 8 else { throw LeaseRecordError(key: key, reason: .keyLength) }
         self.init(id: 0, ttl: 0)
         if let damage = value.withUnsafeBytes({ read($0) }) {
@@ -73,9 +73,9 @@ public struct LeaseRecord: Equatable, Sendable {
 }
 
 /// What is wrong with a record in bucket `lease`, and the key of that record.
-public struct LeaseRecordError: Error, Equatable, Sendable, CustomStringConvertible {
+package struct LeaseRecordError: Error, Equatable, Sendable, CustomStringConvertible {
     /// The kinds of damage.
-    public enum Reason: Equatable, Sendable {
+    package enum Reason: Equatable, Sendable {
         /// The key is not 8 bytes long.
         case keyLength
         /// The value is not a protobuf message.
@@ -91,17 +91,17 @@ public struct LeaseRecordError: Error, Equatable, Sendable, CustomStringConverti
     }
 
     /// The key of the record.
-    public var key: [UInt8]
+    package var key: [UInt8]
     /// What is wrong.
-    public var reason: Reason
+    package var reason: Reason
 
     /// An error of kind `reason` under `key`.
-    public init(key: [UInt8], reason: Reason) {
+    package init(key: [UInt8], reason: Reason) {
         self.key = key
         self.reason = reason
     }
 
-    public var description: String {
+    package var description: String {
         let digits = Array("0123456789abcdef".utf8)
         let shown = key.prefix(16).flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }
         let name = String(decoding: shown, as: UTF8.self) + (key.count > 16 ? "…" : "")

@@ -11,7 +11,7 @@ struct LeasedKey: Hashable {
 ///
 /// Most leases have a key or two, for which a plain array takes the least memory. For many keys a set is used, because
 /// detaching all of them one by one from an array would take quadratic time.
-public struct LeasedKeys: Sequence {
+package struct LeasedKeys: Sequence {
     /// The most keys that are kept as an array.
     private static let arrayLimit = 8
 
@@ -19,7 +19,7 @@ public struct LeasedKeys: Sequence {
     private var many: Set<LeasedKey>?
 
     /// The number of keys.
-    public var count: Int { many?.count ?? few.count }
+    package var count: Int { many?.count ?? few.count }
 
     /// Adds a key that is not there yet.
     mutating func insert(_ key: LeasedKey) {
@@ -44,7 +44,7 @@ public struct LeasedKeys: Sequence {
     }
 
     /// Calls `body` with each key, in no particular order; the pointer is valid during the call.
-    public func forEachUnordered(_ body: (UnsafeRawBufferPointer) -> Void) {
+    package func forEachUnordered(_ body: (UnsafeRawBufferPointer) -> Void) {
         if let many {
             for key in many { key.bytes.withUnsafeBytes(body) }
         } else {
@@ -53,7 +53,7 @@ public struct LeasedKeys: Sequence {
     }
 
     /// The keys in byte order.
-    public func sorted() -> [[UInt8]] {
+    package func sorted() -> [[UInt8]] {
         let keys = many.map { $0.map(\.bytes) } ?? few.map(\.bytes)
         guard let first = keys.first else { return [] }
         // The keys of a lease mostly have a common prefix. The eight bytes after it, as a number, order nearly all of
@@ -80,7 +80,7 @@ public struct LeasedKeys: Sequence {
     }
 
     /// Visits the keys one by one, in no particular order.
-    public func makeIterator() -> AnyIterator<[UInt8]> {
+    package func makeIterator() -> AnyIterator<[UInt8]> {
         if let many {
             var keys = many.makeIterator()
             return AnyIterator { keys.next()?.bytes }

@@ -11,14 +11,14 @@ import EtcdInvariants
 ///
 /// This is the place to begin reading the module. `LessorExpiry.swift` has what only the primary does, and
 /// `LessorCheckpoint.swift` the recording of remaining TTLs.
-public final class Lessor {
+package final class Lessor {
     /// The largest TTL that can be granted, in seconds, as in etcd.
-    public static let maximumTTL: Int64 = 9_000_000_000
+    package static let maximumTTL: Int64 = 9_000_000_000
     /// The most leases that should be revoked in a second; expiries of a new primary are spread to stay below it.
-    public static let revokesPerSecond = 1000
+    package static let revokesPerSecond = 1000
 
     /// The most checkpoints that should be recorded in a second.
-    public static let checkpointsPerSecond = 1000
+    package static let checkpointsPerSecond = 1000
 
     /// A lease. The row of a revoked lease is used again.
     struct Row {
@@ -36,7 +36,7 @@ public final class Lessor {
     static let forever = Int64.max
 
     /// What this lessor was made with.
-    public let configuration: LeaseConfiguration
+    package let configuration: LeaseConfiguration
     private let storage: any LeaseStorage
     var rows: [Row] = []
     private var freeSlots: [Int32] = []
@@ -48,7 +48,7 @@ public final class Lessor {
     /// How many checkpoints of a lease this primary has handed out that are not applied yet.
     var handedOut: [Int64: Int] = [:]
     /// Whether this lessor decides about expiry.
-    public internal(set) var isPrimary = false
+    package internal(set) var isPrimary = false
     /// How often this lessor has become the primary.
     var office: UInt32 = 0
     /// When it last became the primary, and the extra time that it then gave all leases.
@@ -56,26 +56,26 @@ public final class Lessor {
     /// The planning of expiries that is still to be done since then; nil when it is complete.
     var planning: ExpiryPlanning?
     /// Whether the remaining TTL of long leases is recorded through the log (etcd's feature `LeaseCheckpoint`).
-    public var recordsCheckpoints = false {
+    package var recordsCheckpoints = false {
         didSet { if recordsCheckpoints != oldValue { planCheckpoints() } }
     }
 
     /// A lessor without leases that is not the primary.
-    public init(configuration: LeaseConfiguration, storage: any LeaseStorage) {
+    package init(configuration: LeaseConfiguration, storage: any LeaseStorage) {
         self.configuration = configuration
         self.storage = storage
     }
 
     /// The number of leases.
-    public var count: Int { slots.count }
+    package var count: Int { slots.count }
 
     /// Whether there is a lease `id`.
-    public func contains(_ id: Int64) -> Bool { slots[id] != nil }
+    package func contains(_ id: Int64) -> Bool { slots[id] != nil }
 
     /// Replaces all leases by the stored `records`, without keys and without expiry.
     ///
     /// The keys are attached one by one as the store finds them; ``promote(extend:now:)`` sets the expiries.
-    public func restore(_ records: some Sequence<(key: [UInt8], value: [UInt8])>) throws(LeaseRecordError) {
+    package func restore(_ records: some Sequence<(key: [UInt8], value: [UInt8])>) throws(LeaseRecordError) {
         rows = []
         freeSlots = []
         slots = [:]
@@ -91,7 +91,7 @@ public final class Lessor {
     ///
     /// The caller has chosen the id: 0 means none and is refused.
     @discardableResult
-    public func grant(id: Int64, ttl: Int64, now: Int64) throws(LeaseError) -> Int64 {
+    package func grant(id: Int64, ttl: Int64, now: Int64) throws(LeaseError) -> Int64 {
         guard id != 0 else { throw .leaseNotFound(id) }
         guard ttl <= Self.maximumTTL else { throw .ttlTooLarge(ttl) }
         guard slots[id] == nil else { throw .leaseExists(id) }
@@ -105,14 +105,14 @@ public final class Lessor {
     /// Ends a lease and returns its keys in order, for the store to delete in one revision.
     ///
     /// The keys are no longer attached when this returns.
-    public func revoke(id: Int64) throws(LeaseError) -> [[UInt8]] {
+    package func revoke(id: Int64) throws(LeaseError) -> [[UInt8]] {
         let keys = try keys(of: id).sorted()
         end(id: id)
         return keys
     }
 
     /// Ends a lease whose keys are deleted, or will be before anything else happens.
-    public func end(id: Int64) {
+    package func end(id: Int64) {
         guard let slot = slots.removeValue(forKey: id) else { return }
         rows[Int(slot)].id = 0
         rows[Int(slot)].keys = LeasedKeys()
@@ -123,14 +123,14 @@ public final class Lessor {
     }
 
     /// The keys of a lease as they are now.
-    public func keys(of id: Int64) throws(LeaseError) -> LeasedKeys {
+    package func keys(of id: Int64) throws(LeaseError) -> LeasedKeys {
         guard let slot = slots[id] else { throw .leaseNotFound(id) }
         return rows[Int(slot)].keys
     }
 
     /// Attaches `key` to lease `id`, and detaches it from `earlier`, the lease that it was attached to before, 0 for
     /// none.
-    public func attach(id: Int64, key: [UInt8], earlier: Int64 = 0) throws(LeaseError) {
+    package func attach(id: Int64, key: [UInt8], earlier: Int64 = 0) throws(LeaseError) {
         guard let slot = slots[id] else { throw .leaseNotFound(id) }
         if earlier == id { return }
         if earlier != 0 { detach(key: key, from: earlier) }
@@ -138,13 +138,13 @@ public final class Lessor {
     }
 
     /// Detaches `key` from lease `id`, if it is attached to it.
-    public func detach(key: [UInt8], from id: Int64) {
+    package func detach(key: [UInt8], from id: Int64) {
         guard let slot = slots[id] else { return }
         rows[Int(slot)].keys.remove(LeasedKey(bytes: key))
     }
 
     /// The TTLs of a lease and, when `keys` asks for them, its keys.
-    public func timeToLive(id: Int64, now: Int64, keys: Bool) throws(LeaseError) -> LeaseTimeToLive {
+    package func timeToLive(id: Int64, now: Int64, keys: Bool) throws(LeaseError) -> LeaseTimeToLive {
         guard let slot = slots[id] else { throw .leaseNotFound(id) }
         let row = rows[Int(slot)]
         let remaining = isPrimary ? max(0, expiry(of: row) - now) / 1000 : row.ttl
@@ -152,7 +152,7 @@ public final class Lessor {
     }
 
     /// All leases, the one that expires first at the front.
-    public func leases() -> [Int64] {
+    package func leases() -> [Int64] {
         // In the order of the rows, which is nearly that of the grants, there is little to sort.
         var isFree = [Bool](repeating: false, count: rows.count)
         for slot in freeSlots { isFree[Int(slot)] = true }
@@ -188,16 +188,16 @@ public final class Lessor {
 }
 
 /// The times of a lease as a lessor knows them.
-public struct LeaseTimeToLive: Equatable, Sendable {
+package struct LeaseTimeToLive: Equatable, Sendable {
     /// The TTL that was granted, in seconds.
-    public var grantedTTL: Int64
+    package var grantedTTL: Int64
     /// The whole seconds left; the granted TTL when the lessor is not the primary and knows no expiry.
-    public var remainingTTL: Int64
+    package var remainingTTL: Int64
     /// The attached keys in order; empty when they were not asked for.
-    public var keys: [[UInt8]]
+    package var keys: [[UInt8]]
 
     /// The times of a lease, in seconds, and its keys.
-    public init(grantedTTL: Int64, remainingTTL: Int64, keys: [[UInt8]]) {
+    package init(grantedTTL: Int64, remainingTTL: Int64, keys: [[UInt8]]) {
         self.grantedTTL = grantedTTL
         self.remainingTTL = remainingTTL
         self.keys = keys

@@ -2,14 +2,14 @@
 // lease its full term again.
 
 /// A remaining TTL to be recorded through the log.
-public struct LeaseCheckpoint: Equatable, Sendable {
+package struct LeaseCheckpoint: Equatable, Sendable {
     /// The lease.
-    public var id: Int64
+    package var id: Int64
     /// The seconds left, rounded up.
-    public var remainingTTL: Int64
+    package var remainingTTL: Int64
 
     /// A checkpoint of lease `id` with `remainingTTL` seconds left.
-    public init(id: Int64, remainingTTL: Int64) {
+    package init(id: Int64, remainingTTL: Int64) {
         self.id = id
         self.remainingTTL = remainingTTL
     }
@@ -18,7 +18,7 @@ public struct LeaseCheckpoint: Equatable, Sendable {
 extension Lessor {
     /// The checkpoints that are due, at most `limit` of them (one log entry's worth). If they do not get into the log,
     /// they must go to ``postpone(_:now:)``.
-    public func dueCheckpoints(now: Int64, limit: Int = 1000) -> [LeaseCheckpoint] {
+    package func dueCheckpoints(now: Int64, limit: Int = 1000) -> [LeaseCheckpoint] {
         var due: [LeaseCheckpoint] = []
         let interval = max(1, configuration.checkpointInterval)
         // Most leases have been renewed since they were last looked at, and are only postponed. This limits how many
@@ -46,7 +46,7 @@ extension Lessor {
     }
 
     /// Plans `checkpoints`, which did not get into the log, for later.
-    public func postpone(_ checkpoints: [LeaseCheckpoint], now: Int64) {
+    package func postpone(_ checkpoints: [LeaseCheckpoint], now: Int64) {
         for checkpoint in checkpoints {
             noteArrival(of: checkpoint.id)
             if let slot = slots[checkpoint.id] { scheduleCheckpoint(slot, now: now) }
@@ -60,13 +60,13 @@ extension Lessor {
     }
 
     /// When a checkpoint is due, in milliseconds and not before `now`; nil when none is planned.
-    public func nextCheckpoint(now: Int64) -> Int64? {
+    package func nextCheckpoint(now: Int64) -> Int64? {
         checkpoints.first.map { max($0.deadline, now) }
     }
 
     /// Applies a checkpoint from the log: records the remaining TTL (0 clears it), on disk too when it `persists`. An
     /// unknown lease is ignored, because it may have been revoked since.
-    public func checkpoint(id: Int64, remainingTTL: Int64, persists: Bool = true, now: Int64) {
+    package func checkpoint(id: Int64, remainingTTL: Int64, persists: Bool = true, now: Int64) {
         if remainingTTL > 0 { noteArrival(of: id) }
         guard let slot = slots[id] else { return }
         rows[Int(slot)].remainingTTL = min(max(0, remainingTTL), Self.maximumTTL)

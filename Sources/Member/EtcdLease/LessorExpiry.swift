@@ -1,14 +1,14 @@
 // The part of the lessor that only the primary uses: renewal, expiry, and becoming the primary.
 
 /// The result of renewing a lease.
-public struct LeaseRenewal: Equatable, Sendable {
+package struct LeaseRenewal: Equatable, Sendable {
     /// The TTL that the lease has again, in seconds.
-    public var ttl: Int64
+    package var ttl: Int64
     /// Whether the lease has a checkpoint in the log, which must be cleared through the log, too (a remaining TTL of 0).
-    public var clearsCheckpoint: Bool
+    package var clearsCheckpoint: Bool
 
     /// A renewal to `ttl` seconds.
-    public init(ttl: Int64, clearsCheckpoint: Bool) {
+    package init(ttl: Int64, clearsCheckpoint: Bool) {
         self.ttl = ttl
         self.clearsCheckpoint = clearsCheckpoint
     }
@@ -23,7 +23,7 @@ extension Lessor {
     ///
     /// A lease that has run out is refused even when its revoke is not applied yet: clients may already have seen it
     /// end.
-    public func renew(id: Int64, now: Int64) throws(LeaseError) -> LeaseRenewal {
+    package func renew(id: Int64, now: Int64) throws(LeaseError) -> LeaseRenewal {
         guard isPrimary else { throw .notPrimary }
         guard let slot = slots[id] else { throw .leaseNotFound(id) }
         let row = rows[Int(slot)]
@@ -37,7 +37,7 @@ extension Lessor {
     ///
     /// Leases that would run out together are spread: no second sees more than three quarters of the revoke rate. For
     /// this each lease must be looked at. This call does so for `limit` of them, and ``plan(limit:)`` continues.
-    public func promote(extend: Int64, now: Int64, limit: Int = .max) {
+    package func promote(extend: Int64, now: Int64, limit: Int = .max) {
         expiries.removeAll()
         checkpoints.removeAll()
         handedOut.removeAll()
@@ -49,7 +49,7 @@ extension Lessor {
     }
 
     /// Makes this lessor one that only follows the log: no lease expires here any more.
-    public func demote() {
+    package func demote() {
         isPrimary = false
         planning = nil
         expiries.removeAll()
@@ -59,10 +59,10 @@ extension Lessor {
 
     /// Whether there are leases whose expiry is not planned yet. Until it is, they can be renewed and queried like all
     /// others, but they do not expire.
-    public var isPlanning: Bool { planning != nil }
+    package var isPlanning: Bool { planning != nil }
 
     /// Plans for at most `limit` more leases, and returns how many it has looked at.
-    public func plan(limit: Int) -> Int {
+    package func plan(limit: Int) -> Int {
         guard var planning else { return 0 }
         self.planning = nil
         let start = planning.next
@@ -80,7 +80,7 @@ extension Lessor {
     /// At most `limit` leases that have run out, the earliest first, for their revokes to be proposed.
     ///
     /// A lease is handed out again after the retry interval for as long as its revoke is not applied.
-    public func expired(now: Int64, limit: Int) -> [Int64] {
+    package func expired(now: Int64, limit: Int) -> [Int64] {
         var ids: [Int64] = []
         let retry = now.adding(milliseconds: max(1, configuration.revokeRetryInterval))
         while ids.count < limit, let first = expiries.first, first.deadline <= now {
@@ -92,7 +92,7 @@ extension Lessor {
 
     /// When ``expired(now:limit:)`` will have something to return, in milliseconds and not before `now`; nil while
     /// nothing can run out.
-    public func nextExpiry(now: Int64) -> Int64? {
+    package func nextExpiry(now: Int64) -> Int64? {
         expiries.first.map { max($0.deadline, now) }
     }
 

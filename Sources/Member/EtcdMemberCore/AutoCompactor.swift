@@ -3,7 +3,7 @@ import EtcdConfiguration
 /// Decides which revision to compact without being asked.
 ///
 /// Pure: the owner passes in the time and the store's revision, and carries out the compactions.
-public struct AutoCompactor: Sendable {
+package struct AutoCompactor: Sendable {
     /// As in etcd, the periodic mode compacts once per window, or every hour if the window is longer.
     private static let longestInterval: Int64 = 3_600_000
     /// The revision is sampled this often between two compactions; with fewer samples the window would be coarse.
@@ -20,7 +20,7 @@ public struct AutoCompactor: Sendable {
     private var compactedAt: Int64?
 
     /// A compactor that keeps the revisions that `mode` asks for.
-    public init(_ mode: MemberConfiguration.AutoCompaction) {
+    package init(_ mode: MemberConfiguration.AutoCompaction) {
         self.init(mode, checkInterval: Self.revisionInterval)
     }
 
@@ -31,7 +31,7 @@ public struct AutoCompactor: Sendable {
 
     /// The revision to compact at now, if any. Only the leader gets one; other members just take samples. `now` is in
     /// milliseconds.
-    public mutating func due(now: Int64, revision: Int64, isLeader: Bool) -> Int64? {
+    package mutating func due(now: Int64, revision: Int64, isLeader: Bool) -> Int64? {
         let interval: Int64
         switch mode {
         case .off: return nil

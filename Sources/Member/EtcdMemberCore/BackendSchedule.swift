@@ -10,24 +10,24 @@ import EtcdRaftMessages
 /// Only one commit or replacement of the database is under way at a time. The owner of a ``MemberCore`` also owns a
 /// schedule, carries out its work on another thread, and reports when that is done. `Waiter` is whatever the owner
 /// keeps for a request that waits for a commit.
-public struct BackendSchedule<Waiter> {
+package struct BackendSchedule<Waiter> {
     /// What makes a commit due, and a snapshot with it.
-    public struct Limits: Sendable {
+    package struct Limits: Sendable {
         /// A commit begins when this many operations are pending.
-        public var operations: Int
+        package var operations: Int
         /// The longest time that an operation is pending, in milliseconds, unless the disk takes longer.
-        public var milliseconds: Int64
+        package var milliseconds: Int64
         /// Entries applied between two snapshots.
-        public var snapshotCount: UInt64
+        package var snapshotCount: UInt64
 
-        public init(operations: Int, milliseconds: Int64, snapshotCount: UInt64) {
+        package init(operations: Int, milliseconds: Int64, snapshotCount: UInt64) {
             self.operations = operations
             self.milliseconds = milliseconds
             self.snapshotCount = snapshotCount
         }
 
         /// What the flags `backend-batch-limit`, `backend-batch-interval` and `snapshot-count` say.
-        public init(_ configuration: MemberConfiguration) {
+        package init(_ configuration: MemberConfiguration) {
             operations = configuration.backendBatchLimit
             milliseconds = Int64(configuration.backendBatchMilliseconds)
             snapshotCount = configuration.snapshotCount
@@ -35,7 +35,7 @@ public struct BackendSchedule<Waiter> {
     }
 
     /// What the owner does when ``beginIfDue(_:now:)`` begins a commit.
-    public enum Beginning {
+    package enum Beginning {
         /// Run the job, make and save the snapshot if one is planned, and call ``finishCommit(_:of:)``.
         case commit(CommitJob, SnapshotPlan?)
         /// Nothing was pending, so these waiters need not wait.
@@ -43,7 +43,7 @@ public struct BackendSchedule<Waiter> {
     }
 
     /// What to do next with a message that the log has written.
-    public enum Written {
+    package enum Written {
         /// Pass the message to the core (``MemberCore/appended(_:restored:)``).
         case tell(Message)
         /// Open this snapshot (``StateMachineFiles/restore(_:publisher:)``), then pass the message that
@@ -73,7 +73,7 @@ public struct BackendSchedule<Waiter> {
     private var told = 0
 
     /// A schedule that starts at `now`, in milliseconds like all times here.
-    public init(_ limits: Limits, now: Int64) {
+    package init(_ limits: Limits, now: Int64) {
         self.limits = limits
         dueAt = now
     }
@@ -81,13 +81,13 @@ public struct BackendSchedule<Waiter> {
     // MARK: Commits
 
     /// Whether a commit is under way.
-    public var isCommitting: Bool { work == .committing }
+    package var isCommitting: Bool { work == .committing }
 
     /// Whether neither a commit nor a replacement of the database is under way.
-    public var isIdle: Bool { work == .none }
+    package var isIdle: Bool { work == .none }
 
     /// When a commit becomes due by time alone; `Int64.max` if none will.
-    public func deadline(of core: MemberCore) -> Int64 {
+    package func deadline(of core: MemberCore) -> Int64 {
         mayBegin(core) && core.applier.backend.pendingOperations > 0 ? dueAt : .max
     }
 
@@ -95,16 +95,16 @@ public struct BackendSchedule<Waiter> {
     private func mayBegin(_ core: MemberCore) -> Bool { work == .none && !core.applier.isWithinEntry }
 
     /// Asks for a commit as soon as one may begin, without waiting until it is due.
-    public mutating func want() { isWanted = true }
+    package mutating func want() { isWanted = true }
 
     /// Keeps `waiter` until everything applied by now is committed.
-    public mutating func await(_ waiter: Waiter) {
+    package mutating func await(_ waiter: Waiter) {
         waiting.append(waiter)
         isWanted = true
     }
 
     /// Begins a commit if one is due or was asked for. Call this at the end of every turn.
-    public mutating func beginIfDue(_ core: MemberCore, now: Int64) -> Beginning? {
+    package mutating func beginIfDue(_ core: MemberCore, now: Int64) -> Beginning? {
         guard mayBegin(core) else { return nil }
         let backend = core.applier.backend
         let pending = backend.pendingOperations
@@ -131,7 +131,7 @@ public struct BackendSchedule<Waiter> {
 
     /// The commit of `job` is done. Returns its waiters. If a snapshot was made with the commit, the owner now has the
     /// log record it, and then calls ``snapshotSaved()``. ``nextWritten()`` may have something new.
-    public mutating func finishCommit(_ job: CommitJob, of core: MemberCore) -> [Waiter] {
+    package mutating func finishCommit(_ job: CommitJob, of core: MemberCore) -> [Waiter] {
         invariant(work == .committing, "a commit is finished that was not begun")
         work = .none
         core.applier.backend.finishCommit(job)
@@ -142,12 +142,12 @@ public struct BackendSchedule<Waiter> {
     }
 
     /// The log has recorded the latest snapshot, or it is known that it never will.
-    public mutating func snapshotSaved() { isSnapshotting = false }
+    package mutating func snapshotSaved() { isSnapshotting = false }
 
     // MARK: What the log has written
 
     /// The log has written `messages`.
-    public mutating func noteWritten(_ messages: [Message]) {
+    package mutating func noteWritten(_ messages: [Message]) {
         if told == written.count {
             written = messages
             told = 0
@@ -158,7 +158,7 @@ public struct BackendSchedule<Waiter> {
 
     /// What to do next with what the log has written; nil if nothing can be done now. A snapshot waits for the commit
     /// that is under way, and so do the messages behind it. Everything else in the member goes on.
-    public mutating func nextWritten() -> Written? {
+    package mutating func nextWritten() -> Written? {
         guard work != .restoring, told < written.count else { return nil }
         if let snapshot = written[told].snapshot, !snapshot.isEmpty {
             guard work == .none else { return nil }
@@ -169,7 +169,7 @@ public struct BackendSchedule<Waiter> {
     }
 
     /// The snapshot that ``nextWritten()`` returned is open. Returns the message that it came in.
-    public mutating func finishRestoration() -> Message {
+    package mutating func finishRestoration() -> Message {
         invariant(work == .restoring, "a snapshot was opened that nobody wanted")
         work = .none
         return takeWritten()

@@ -6,12 +6,12 @@ import EtcdMembership
 extension MemberCore {
     /// The cluster's version; nil until a leader has decided it. Nothing may be written that members of this version
     /// cannot read.
-    public var clusterVersion: ClusterVersion? { applier.cluster.version }
+    package var clusterVersion: ClusterVersion? { applier.cluster.version }
 
     /// Proposes this member's name and client URLs, and returns the request's id. Once applied, they are in
     /// ``Applier/cluster``.
     @discardableResult
-    public func publish(_ attributes: PublishedAttributes, now: Int64) -> UInt64 {
+    package func publish(_ attributes: PublishedAttributes, now: Int64) -> UInt64 {
         propose(.attributes(memberID: settings.memberID, attributes), for: clusterVersion, now: now)
     }
 
@@ -25,7 +25,7 @@ extension MemberCore {
     ///
     /// Returns the proposed version.
     @discardableResult
-    public func decideClusterVersion(_ servers: [ClusterVersion?], now: Int64) -> ClusterVersion? {
+    package func decideClusterVersion(_ servers: [ClusterVersion?], now: Int64) -> ClusterVersion? {
         guard isLeader else { return nil }
         let next = VersionDecision.next(
             cluster: clusterVersion, servers: servers, target: applier.cluster.downgradeTarget)
@@ -39,7 +39,7 @@ extension MemberCore {
     }
 
     /// The log entry with the request id `id` that starts a downgrade to `target`; nil ends the one under way.
-    public func downgradeEntry(_ target: ClusterVersion?, id: UInt64) -> [UInt8] {
+    package func downgradeEntry(_ target: ClusterVersion?, id: UInt64) -> [UInt8] {
         let own = applier.cluster.members[settings.memberID]
         let published = PublishedAttributes(name: own?.name ?? "", clientURLs: own?.clientURLs ?? [])
         return ClusterRequest.downgrade(DowngradeState(target: target), memberID: settings.memberID, published)
@@ -48,7 +48,7 @@ extension MemberCore {
 
     /// Checks that the cluster may be downgraded to the version that `text` names, with the errors of
     /// `Maintenance.Downgrade`.
-    public func checkDowngrade(to text: String) throws(EtcdError) -> ClusterVersion {
+    package func checkDowngrade(to text: String) throws(EtcdError) -> ClusterVersion {
         guard let target = ClusterVersion(text, isLenient: true) else { throw .wrongDowngradeVersionFormat }
         guard let version = clusterVersion else { throw .clusterVersionUnavailable }
         guard version.canGoBack(to: target) else { throw .invalidDowngradeTargetVersion }

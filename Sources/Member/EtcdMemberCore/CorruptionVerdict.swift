@@ -1,16 +1,16 @@
 import EtcdMVCC
 
 /// What a member reported about its data.
-public struct MemberHash: Equatable, Sendable {
-    public var memberID: UInt64
-    public var hash: UInt32
+package struct MemberHash: Equatable, Sendable {
+    package var memberID: UInt64
+    package var hash: UInt32
     /// The compacted revision that the hash started from.
-    public var compactRevision: Int64
+    package var compactRevision: Int64
     /// The member's revision when it was asked.
-    public var currentRevision: Int64
+    package var currentRevision: Int64
 
     /// A member's answer.
-    public init(memberID: UInt64, hash: UInt32, compactRevision: Int64, currentRevision: Int64) {
+    package init(memberID: UInt64, hash: UInt32, compactRevision: Int64, currentRevision: Int64) {
         self.memberID = memberID
         self.hash = hash
         self.compactRevision = compactRevision
@@ -20,16 +20,16 @@ public struct MemberHash: Equatable, Sendable {
 
 /// Finds damaged data by the hashes of several members. Two hashes are comparable only if they start from the same
 /// compacted revision.
-public enum CorruptionVerdict {
+package enum CorruptionVerdict {
     /// The members whose data differs from `own`, hashed at the same revision. A member checks this before it serves.
-    public static func differing(from own: RevisionHash, _ peers: [MemberHash]) -> [UInt64] {
+    package static func differing(from own: RevisionHash, _ peers: [MemberHash]) -> [UInt64] {
         peers.filter { $0.compactRevision == own.compactRevision && !own.matches($0.hash) }.map(\.memberID)
     }
 
     /// The member whose data must be wrong; nil if there is none. Before this, the leader hashed its data (`before`),
     /// asked its peers for their hashes at the same revision, confirmed that it still leads, and hashed again
     /// (`after`).
-    public static func wrongMember(
+    package static func wrongMember(
         leader: UInt64, before: RevisionHash, after: RevisionHash, _ peers: [MemberHash]
     ) -> UInt64? {
         if before.revision == after.revision && before.compactRevision == after.compactRevision
@@ -46,7 +46,7 @@ public enum CorruptionVerdict {
     }
 
     /// The result of comparing the hashes of one compaction.
-    public enum Compaction: Equatable, Sendable {
+    package enum Compaction: Equatable, Sendable {
         /// All members have the leader's hash.
         case equal
         /// The members that could be compared have the leader's hash; the others may differ.
@@ -58,7 +58,7 @@ public enum CorruptionVerdict {
     }
 
     /// Compares the leader's hash of a compaction with those of all `peers`; nil is a member that gave no hash.
-    public static func compaction(
+    package static func compaction(
         leader: UInt64, _ own: RevisionHash, peers: [MemberHash?]
     ) -> Compaction {
         var members: [UInt32: [UInt64]] = [own.hash: [leader]]

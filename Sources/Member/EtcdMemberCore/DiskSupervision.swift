@@ -2,7 +2,7 @@ import EtcdRaft
 import EtcdRaftMessages
 
 /// An event on the log's disk that an operator should know about.
-public enum DiskNotice: Equatable, Sendable {
+package enum DiskNotice: Equatable, Sendable {
     /// No write has finished for this many milliseconds.
     case stalled(milliseconds: Int64)
     /// The leader asks another member to lead, because of the leader's own disk.
@@ -18,12 +18,12 @@ public enum DiskNotice: Equatable, Sendable {
 extension MemberCore {
     /// The disk refused a read, or a write, after which nothing more is durable here. The member must stop. A leader
     /// hands over first, in the next turns; the member may stop once ``isLeader`` is false.
-    public func diskFailed(now: Int64) {
+    package func diskFailed(now: Int64) {
         watchdog.failed(now: now)
     }
 
     /// Whether ``diskFailed(now:)`` was called.
-    public var diskHasFailed: Bool { watchdog.hasFailed }
+    package var diskHasFailed: Bool { watchdog.hasFailed }
 
     /// Whether no write has finished for a long time.
     var diskIsSilent: Bool { diskState != .answering }

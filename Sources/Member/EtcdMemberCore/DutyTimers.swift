@@ -1,7 +1,7 @@
 /// Timers for what a member does regularly, without a request. Times are in milliseconds.
-public struct DutyTimers: Sendable {
+package struct DutyTimers: Sendable {
     /// What is due.
-    public enum Duty: Equatable, Sendable {
+    package enum Duty: Equatable, Sendable {
         /// A heartbeat interval has passed; it ended at `due`.
         case tick(due: Int64)
         /// Leases (``MemberCore/attendToLeases(now:)``).
@@ -13,30 +13,30 @@ public struct DutyTimers: Sendable {
     }
 
     /// How often each duty is due.
-    public struct Intervals: Sendable {
-        public var heartbeat: Int64
+    package struct Intervals: Sendable {
+        package var heartbeat: Int64
         /// As in etcd.
-        public var leases: Int64 = 500
+        package var leases: Int64 = 500
         /// As in etcd.
-        public var purge: Int64 = 30_000
+        package var purge: Int64 = 30_000
         /// The shortest pause between two steps of a compaction, at least 1, so that requests are handled in between.
-        public var compaction: Int64 = 1
+        package var compaction: Int64 = 1
 
-        public init(heartbeat: Int64) {
+        package init(heartbeat: Int64) {
             self.heartbeat = heartbeat
         }
     }
 
     private let intervals: Intervals
     /// The time between two ticks.
-    public var heartbeat: Int64 { intervals.heartbeat }
+    package var heartbeat: Int64 { intervals.heartbeat }
     private var tick: Int64
     private var leases: Int64
     private var purge: Int64
     private var compaction: Int64
 
     /// The timers of a member that starts at `now`.
-    public init(_ intervals: Intervals, now: Int64) {
+    package init(_ intervals: Intervals, now: Int64) {
         self.intervals = intervals
         tick = now
         leases = now
@@ -47,7 +47,7 @@ public struct DutyTimers: Sendable {
 
     /// The next duty that is due, which then counts as done. Call this until it returns nil. `compacts` says whether a
     /// compaction is pending.
-    public mutating func next(now: Int64, compacts: Bool) -> Duty? {
+    package mutating func next(now: Int64, compacts: Bool) -> Duty? {
         if now >= tick {
             defer { tick = now + intervals.heartbeat }
             return .tick(due: tick)
@@ -69,12 +69,12 @@ public struct DutyTimers: Sendable {
 
     /// A step of the compaction took from `start` to `end`. The pause before the next step is at least as long, so that
     /// compaction takes at most half of the owner's thread.
-    public mutating func compactionStepped(from start: Int64, to end: Int64) {
+    package mutating func compactionStepped(from start: Int64, to end: Int64) {
         compaction = end + max(intervals.compaction, end - start)
     }
 
     /// When the next duty is due.
-    public func deadline(compacts: Bool) -> Int64 {
+    package func deadline(compacts: Bool) -> Int64 {
         let next = min(tick, leases, purge)
         return compacts ? min(next, compaction) : next
     }

@@ -1,21 +1,21 @@
 /// Whether a member that has just started shortens its first wait for a leader. When all others are connected and none
 /// of them leads, there is nothing to wait for (etcd's initial election tick advance).
-public struct FirstElection: Sendable {
+package struct FirstElection: Sendable {
     /// How long after the start the wait may be shortened, in milliseconds: etcd's time for a connection.
-    public static let longestWait: Int64 = 5_000
+    package static let longestWait: Int64 = 5_000
 
     private var isUndecided: Bool
     private let startedAt: Int64
 
     /// The first election of a member that starts at `startedAt`, in milliseconds. `mayBeAdvanced` is the value of
     /// `--initial-election-tick-advance`.
-    public init(mayBeAdvanced: Bool, startedAt: Int64) {
+    package init(mayBeAdvanced: Bool, startedAt: Int64) {
         isUndecided = mayBeAdvanced
         self.startedAt = startedAt
     }
 
     /// Whether to shorten the wait now; true at most once. `others` are the other voters.
-    public mutating func shallBeAdvanced(
+    package mutating func shallBeAdvanced(
         now: Int64, hasLeader: Bool, others: [UInt64], isConnected: (UInt64) -> Bool
     ) -> Bool {
         guard isUndecided else { return false }

@@ -1,13 +1,13 @@
 /// Shortens the wait for an election when the leader's process has ended.
 extension MemberCore {
     /// Messages from `member` have arrived.
-    public func heard(from member: UInt64, now: Int64) {
+    package func heard(from member: UInt64, now: Int64) {
         if member == leader { leaderHeardAt = now }
     }
 
     /// The process of the member `peer` seems to have ended. Returns whether that was the leader, which now counts as
     /// gone. A leader heard from within a heartbeat interval is still alive; only the connection to it is blocked.
-    public func processEnded(of peer: UInt64, now: Int64) -> Bool {
+    package func processEnded(of peer: UInt64, now: Int64) -> Bool {
         let heartbeat = settings.electionMilliseconds / Int64(settings.electionTicks)
         guard peer == leader, now - leaderHeardAt > heartbeat else { return false }
         leaderIsGone(peer)

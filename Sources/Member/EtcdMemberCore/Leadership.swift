@@ -13,7 +13,7 @@ struct LeadershipHandover {
 extension MemberCore {
     /// Starts to hand the leadership to the voter `target`. ``Output/handovers`` has `token` when that has succeeded or
     /// failed.
-    public func moveLeader(to target: UInt64, token: UInt64, now: Int64) throws(EtcdError) {
+    package func moveLeader(to target: UInt64, token: UInt64, now: Int64) throws(EtcdError) {
         guard isLeader else { throw .notLeader }
         guard let member = applier.cluster.members[target], !member.isLearner else { throw .badLeaderTransferee }
         raft.transferLeadership(to: target)
@@ -22,7 +22,7 @@ extension MemberCore {
 
     /// The voter that can best lead when this member stops: the one connected for longest. Nil when there is none, or
     /// when this member does not lead.
-    public var successor: UInt64? {
+    package var successor: UInt64? {
         guard isLeader else { return nil }
         let active = applier.cluster.sortedMembers.compactMap { member -> (id: UInt64, since: Int64)? in
             guard member.id != settings.memberID, !member.isLearner else { return nil }

@@ -13,85 +13,85 @@ import EtcdRaftMessages
 /// Synchronous and owned by one thread. The owner passes in proposals, reads, messages, ticks and reports of finished
 /// writes, calls ``process(now:)``, and carries out what that returns. Nothing here waits, so a whole cluster of cores
 /// can run in one thread.
-public final class MemberCore {
+package final class MemberCore {
     /// What the owner has to do, in the order of the fields.
-    public struct Output {
+    package struct Output {
         /// Raft's orders to write to the log, in order. When one is durable, pass it to ``MemberCore/appended(_:)``.
-        public var appends: [Message] = []
+        package var appends: [Message] = []
         /// Messages for other members; they need not wait for the writes.
-        public var messages: [Message] = []
+        package var messages: [Message] = []
         /// Snapshots for other members. They describe the state at the backend's last commit, so the owner takes a
         /// ``Backend/snapshot()`` to send with them before it begins another commit. It reports the result of each with
         /// ``MemberCore/reportSnapshot(to:succeeded:)``.
-        public var snapshotsToSend: [Message] = []
+        package var snapshotsToSend: [Message] = []
         /// Results of requests, by the ids that they were proposed under.
-        public var outcomes: [Applier.Outcome] = []
+        package var outcomes: [Applier.Outcome] = []
         /// Requests that are applied and now wait for a compaction to finish, however long that takes.
-        public var patientRequests: [UInt64] = []
+        package var patientRequests: [UInt64] = []
         /// Reads that may be answered from the published view.
-        public var readyReads: [UInt64] = []
+        package var readyReads: [UInt64] = []
         /// Reads that failed, and why.
-        public var failedReads: [(token: UInt64, error: EtcdError)] = []
+        package var failedReads: [(token: UInt64, error: EtcdError)] = []
         /// Applied changes of the store, for the watchers.
-        public var commits: [Commit] = []
+        package var commits: [Commit] = []
         /// How many operations of each kind were applied.
-        public var counts = OperationCounts()
+        package var counts = OperationCounts()
         /// Changes of the list of members that were applied.
-        public var membership: [Cluster.Effect] = []
+        package var membership: [Cluster.Effect] = []
         /// Results of membership changes, by the ids that they were proposed under.
-        public var changes: [MembershipChangeResult] = []
+        package var changes: [MembershipChangeResult] = []
         /// Handovers of the leadership that ended; `error` is nil for a successful one.
-        public var handovers: [(token: UInt64, error: EtcdError?)] = []
+        package var handovers: [(token: UInt64, error: EtcdError?)] = []
         /// Set when this member was removed from the cluster, and stops.
-        public var removedSelf = false
+        package var removedSelf = false
         /// Set when this member won or lost the leadership, or follows another leader than before.
-        public var leaderChanged = false
+        package var leaderChanged = false
         /// Set when a client or a snapshot for another member waits for the backend to be committed.
-        public var wantsCommit = false
+        package var wantsCommit = false
         /// Set when a leader's snapshot has replaced the state machine. The published view shows the new one;
         /// ``membership`` says how the list of members differs from the one before.
-        public var restored = false
+        package var restored = false
         /// The state machine that it has replaced. Freeing a large one takes long.
-        public var replaced: RestoredState?
+        package var replaced: RestoredState?
         /// The store before each compaction, to be hashed at the revision of the compaction; see ``Settings``.
-        public var compactedViews: [(view: StoreView, revision: Int64)] = []
+        package var compactedViews: [(view: StoreView, revision: Int64)] = []
         /// Events on the log's disk.
-        public var diskNotices: [DiskNotice] = []
+        package var diskNotices: [DiskNotice] = []
         /// Set when this member must stop, and why: its log or database is damaged, or has an entry that it cannot
         /// follow.
-        public var refusal: StartError?
+        package var refusal: StartError?
 
         /// Returns ``commits`` and empties it.
-        public mutating func takeCommits() -> [Commit] {
+        package mutating func takeCommits() -> [Commit] {
             defer { commits = [] }
             return commits
         }
     }
 
     /// A member's settings, fixed while it runs.
-    public struct Settings: Sendable {
-        public var memberID: UInt64
-        public var electionMilliseconds: Int64
+    package struct Settings: Sendable {
+        package var memberID: UInt64
+        package var electionMilliseconds: Int64
         /// The election timeout in heartbeat intervals.
-        public var electionTicks: Int
+        package var electionTicks: Int
         /// How long a request may wait for the cluster: five seconds and two elections, as in etcd.
-        public var requestTimeout: Int64 { 5_000 + 2 * electionMilliseconds }
+        package var requestTimeout: Int64 { 5_000 + 2 * electionMilliseconds }
         /// The size of the backend file at which writes are refused; negative for no limit.
-        public var quotaBytes: Int64
+        package var quotaBytes: Int64
         /// Whether membership changes that would put the quorum at risk are refused.
-        public var strictReconfigurationCheck = true
+        package var strictReconfigurationCheck = true
         /// Whether the remaining TTL of long leases is recorded in the log; nil leaves it to the cluster's version.
-        public var leaseCheckpoints: Bool?
+        package var leaseCheckpoints: Bool?
         /// Whether ``Output/compactedViews`` is filled, so that members can compare their hashes of compactions.
-        public var keepsCompactedViews = false
+        package var keepsCompactedViews = false
         /// How many learners the cluster may have; the same on all members.
-        public var maximumLearners = Cluster.defaultMaximumLearners
+        package var maximumLearners = Cluster.defaultMaximumLearners
         /// How many entries before a snapshot stay in memory, so that a follower which is a little late gets entries
         /// and not the whole database.
-        public var catchUpEntries: UInt64
+        package var catchUpEntries: UInt64
         var snapshotBytes = MemberCore.snapshotBytes
 
-        public init(
+        package init(
             memberID: UInt64, electionMilliseconds: Int64, electionTicks: Int, quotaBytes: Int64,
             catchUpEntries: UInt64 = 5_000
         ) {
@@ -111,7 +111,7 @@ public final class MemberCore {
     }
 
     /// The state machine; another one takes its place when a leader's snapshot is installed.
-    public internal(set) var applier: Applier {
+    package internal(set) var applier: Applier {
         didSet { prepareApplier() }
     }
     /// Whether requests that other members received get an outcome here too. Only the simulator wants them, to compare
@@ -120,21 +120,21 @@ public final class MemberCore {
         didSet { prepareApplier() }
     }
     /// Receives how long each entry takes to apply.
-    public var applyObserver: (any ApplyObserver)? {
+    package var applyObserver: (any ApplyObserver)? {
         didSet { prepareApplier() }
     }
-    public let settings: Settings
+    package let settings: Settings
     /// Opens the state machine that a leader's snapshot brings.
-    public let stateMachine: StateMachineFiles
+    package let stateMachine: StateMachineFiles
     /// Raft and its log are open to the package for the simulator, which inspects them.
     package let raft: RawNode
     package let log: MemoryLogStorage
-    public internal(set) var appliedIndex: UInt64
+    package internal(set) var appliedIndex: UInt64
     /// The index of the newest snapshot that was begun here or installed, or 0.
-    public internal(set) var snapshotIndex: UInt64
+    package internal(set) var snapshotIndex: UInt64
     /// Bytes of the entries applied since the last snapshot was made; they are in memory until one is saved.
-    public internal(set) var bytesSinceSnapshot = 0
-    public internal(set) var confState: ConfState
+    package internal(set) var bytesSinceSnapshot = 0
+    package internal(set) var confState: ConfState
     /// Committed entries that are not applied yet.
     var committed = CommittedEntries()
     /// About how many keys one call of ``process(now:)`` changes before it leaves the rest to the next.
@@ -155,7 +155,7 @@ public final class MemberCore {
     /// When the last message from the leader arrived.
     var leaderHeardAt: Int64 = 0
     /// Since when a peer has been connected without a break, on the clock of `now`; nil if it is not connected.
-    public var peerActiveSince: (UInt64) -> Int64? = { _ in .min }
+    package var peerActiveSince: (UInt64) -> Int64? = { _ in .min }
     var membershipChanges = MembershipChangeQueue()
     var forwardedChanges = ForwardedChanges()
     var corrections = PatchCorrections()
@@ -187,7 +187,7 @@ public final class MemberCore {
 
     /// A member with the Raft node `raft` over `log`. Its state machine, in the files of `stateMachine`, includes
     /// everything up to `snapshot`.
-    public init(
+    package init(
         settings: Settings, raft: RawNode, log: MemoryLogStorage, applier: Applier, stateMachine: StateMachineFiles,
         snapshot: SnapshotMetadata, requestIDs: RequestIDs
     ) {
@@ -215,10 +215,10 @@ public final class MemberCore {
     // MARK: What comes in
 
     /// A new id for a request of this member.
-    public func nextRequestID() -> UInt64 { requestIDs.next() }
+    package func nextRequestID() -> UInt64 { requestIDs.next() }
 
     /// Proposes requests, encoded as log entries; without a leader they wait for one.
-    public func propose(_ requests: [(id: UInt64, data: [UInt8])], now: Int64) {
+    package func propose(_ requests: [(id: UInt64, data: [UInt8])], now: Int64) {
         guard !requests.isEmpty else { return }
         if held.isEmpty && tryPropose(requests.map(\.data)) { return }
         let deadline = now + settings.requestTimeout
@@ -237,30 +237,30 @@ public final class MemberCore {
     }
 
     /// Asks for a linearizable read; `token` comes back when the store has all that was committed before the call.
-    public func read(_ token: UInt64) {
+    package func read(_ token: UInt64) {
         reads.add(token)
     }
 
     /// One heartbeat interval has passed.
-    public func tick() {
+    package func tick() {
         // A member that cannot write its vote does not stand for election.
         if isLeader || !diskIsSilent { raft.tick() }
     }
 
     /// Shortens the wait for a leader, so that at least two heartbeat intervals are left. A member that has just
     /// started does this when the others are connected and none of them leads (etcd's initial election tick advance).
-    public func advanceFirstElection() {
+    package func advanceFirstElection() {
         guard leader == 0 else { return }
         for _ in 0..<max(0, settings.electionTicks - 2) { raft.tick() }
     }
 
     /// Starts an election now. The only voter of a cluster does this, because it has no leader to wait for.
-    public func campaign() {
+    package func campaign() {
         raft.campaign()
     }
 
     /// A message from another member arrived.
-    public func step(_ message: Message) {
+    package func step(_ message: Message) {
         if message.type == .timeoutNow && diskIsSilent { return }
         if message.type == .propose && keepsForLater(message) { return }
         // A message that does not fit the state is dropped, as a network may drop it.
@@ -272,7 +272,7 @@ public final class MemberCore {
     /// If it contains a snapshot, that is installed: the state machine is replaced by the leader's. No commit of the
     /// backend may be under way then. `restored` is the new state machine if another thread has already opened it
     /// (``StateMachineFiles/restore(_:publisher:)``). After an error the member must stop.
-    public func appended(
+    package func appended(
         _ message: Message, restored: RestoredState? = nil
     ) throws(SnapshotInstallationError) {
         watchdog.answered()
@@ -285,7 +285,7 @@ public final class MemberCore {
     }
 
     /// A commit of all that has been applied begins.
-    public func backendCommitBegins() {
+    package func backendCommitBegins() {
         for index in physicalCompactions.indices where physicalCompactions[index].stage == .compacted {
             physicalCompactions[index].stage = .committing
         }
@@ -293,7 +293,7 @@ public final class MemberCore {
     }
 
     /// The commit that began last has finished.
-    public func backendCommitted() {
+    package func backendCommitted() {
         physicalCompactions.removeAll { compaction in
             guard compaction.stage == .committing else { return false }
             output.outcomes.append(
@@ -306,13 +306,13 @@ public final class MemberCore {
     // MARK: What is known
 
     /// The leader's id, or 0.
-    public var leader: UInt64 { raft.leader }
-    public var isLeader: Bool { leader == settings.memberID }
-    public var term: UInt64 { raft.term }
+    package var leader: UInt64 { raft.leader }
+    package var isLeader: Bool { leader == settings.memberID }
+    package var term: UInt64 { raft.term }
     /// Whether an entry of the current term has been applied, so that the state is at least as new as the start of the
     /// term.
-    public var hasAppliedInTerm: Bool { lastAppliedTerm == term }
-    public var committedIndex: UInt64 { raft.committedIndex }
+    package var hasAppliedInTerm: Bool { lastAppliedTerm == term }
+    package var committedIndex: UInt64 { raft.committedIndex }
     /// Whether a linearizable read may take the published view without asking. That is so for the only member of a cluster once it
     /// has applied all that is committed: nobody can learn of a write before that view has it. A learner could, so it counts.
     package var readsAtOnce: Bool {
@@ -322,18 +322,18 @@ public final class MemberCore {
     /// Whether entries are on their way to this member's disk.
     var isWritingEntries: Bool { raft.basicStatus.lastIndex > log.lastIndex }
     /// Rounds of reads that the leader confirmed late or not at all.
-    public var slowReadRounds: UInt64 { reads.slowRounds }
+    package var slowReadRounds: UInt64 { reads.slowRounds }
     /// Rounds of reads that failed because the leader was lost.
-    public var failedReadRounds: UInt64 { reads.failedRounds }
+    package var failedReadRounds: UInt64 { reads.failedRounds }
 
     /// Whether the last call of ``process(now:)`` left work. Then call it again, as soon as the owner has handled what
     /// has arrived since.
-    public var hasMoreToApply: Bool {
+    package var hasMoreToApply: Bool {
         committed.first != nil && applier.obstacle == nil || applier.lessor.isPlanning
     }
 
     /// Whether requests for the log are accepted. This depends on how far this member is behind.
-    public var admission: Admission {
+    package var admission: Admission {
         var admission = Admission(committed: committedIndex, applied: appliedIndex)
         admission.limits = admissionLimits
         return admission
@@ -348,7 +348,7 @@ public final class MemberCore {
 
     /// Does everything that is due, and returns what the owner has to do. ``hasMoreToApply`` says whether entries are
     /// left.
-    public func process(now: Int64) -> Output {
+    package func process(now: Int64) -> Output {
         releaseHeld(now: now)
         superviseDisk(now: now)
         applier.keepsCompactedViews = settings.keepsCompactedViews

@@ -11,7 +11,7 @@ extension MemberCore {
     /// Proposes to revoke expired leases and to record the remaining time of others, at the pace of ``DutyTimers``.
     /// Returns how many leases are to be revoked.
     @discardableResult
-    public func attendToLeases(now: Int64) -> Int {
+    package func attendToLeases(now: Int64) -> Int {
         let ended = revokeExpiredLeases(limit: Lessor.revokesPerSecond / 2, now: now)
         checkpointLeases(limit: Lessor.checkpointsPerSecond / 2, now: now)
         return ended
@@ -49,7 +49,7 @@ extension MemberCore {
 
     /// Proposes to clear the checkpoints of `leases`, which were renewed, and returns the request's id. The client may
     /// get its answer only after that is applied; otherwise a new leader could end the lease early.
-    public func clearCheckpoints(of leases: [Int64], now: Int64) -> UInt64 {
+    package func clearCheckpoints(of leases: [Int64], now: Int64) -> UInt64 {
         let request = entry(.leaseCheckpoint, Self.encode(leases.map { LeaseCheckpoint(id: $0, remainingTTL: 0) }))
         propose([request], now: now)
         return request.id
@@ -67,7 +67,7 @@ extension MemberCore {
     }
 
     /// Proposes the alarm that the data of `member` is damaged; 0 is for the whole cluster.
-    public func raiseCorruptAlarm(for member: UInt64, now: Int64) {
+    package func raiseCorruptAlarm(for member: UInt64, now: Int64) {
         var request = Etcdserverpb_AlarmRequest()
         request.action = .activate
         request.memberID = member
@@ -76,7 +76,7 @@ extension MemberCore {
     }
 
     /// Proposes a compaction at `revision`.
-    public func compact(at revision: Int64, now: Int64) {
+    package func compact(at revision: Int64, now: Int64) {
         var request = CompactionRequest(revision: revision)
         request.physical = false
         var writer = WireWriter()
@@ -114,9 +114,9 @@ extension MemberCore {
 }
 
 /// The bytes of a log entry around a request.
-public enum LogEntry {
+package enum LogEntry {
     /// The entry that carries `request` of `caller` under `id`; the request's bytes go in as they are.
-    public static func encode(
+    package static func encode(
         _ kind: RaftRequestView.Kind, request: UnsafeRawBufferPointer, id: UInt64, caller: Caller? = nil
     ) -> [UInt8] {
         let header = header(id, caller)

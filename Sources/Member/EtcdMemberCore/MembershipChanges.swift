@@ -6,15 +6,15 @@ import EtcdRaft
 import EtcdRaftMessages
 
 /// The result of a membership change.
-public struct MembershipChangeResult: Sendable {
+package struct MembershipChangeResult: Sendable {
     /// The id that the change was proposed under.
-    public var id: UInt64
+    package var id: UInt64
     /// The members after it, in ascending order of their ids.
-    public var members: Result<[Member], MembershipChangeError>
+    package var members: Result<[Member], MembershipChangeError>
 }
 
 /// Why a membership change was not made.
-public enum MembershipChangeError: Error, Equatable, Sendable {
+package enum MembershipChangeError: Error, Equatable, Sendable {
     /// The change does not fit the current members, or is not safe now.
     case refused(Cluster.Refusal)
     /// Only the leader can decide this, so the leader must be asked.
@@ -23,7 +23,7 @@ public enum MembershipChangeError: Error, Equatable, Sendable {
     case timedOut(EtcdError)
 
     /// The error that the client gets.
-    public var clientError: EtcdError {
+    package var clientError: EtcdError {
         switch self {
         case .notLeader: .notLeader
         case .timedOut(let error): error
@@ -50,7 +50,7 @@ extension MemberCore {
     /// from them and from the time `unixSeconds`, so that a member which is added again after its removal gets a new
     /// id.
     /// - Returns: The id of the change; ``Output/changes`` has the result under this id.
-    public func addMember(
+    package func addMember(
         peerURLs: [String], isLearner: Bool, unixSeconds: Int64, now: Int64
     ) throws(MembershipChangeError) -> UInt64 {
         if settings.strictReconfigurationCheck {
@@ -62,7 +62,7 @@ extension MemberCore {
     }
 
     /// Proposes that the member `id` be removed, and returns the id of the change.
-    public func removeMember(_ id: UInt64, now: Int64) throws(MembershipChangeError) -> UInt64 {
+    package func removeMember(_ id: UInt64, now: Int64) throws(MembershipChangeError) -> UInt64 {
         if settings.strictReconfigurationCheck {
             try refusing { () throws(Cluster.Refusal) in try check(now: now).remove(id) }
         }
@@ -70,7 +70,7 @@ extension MemberCore {
     }
 
     /// Proposes `peerURLs` as the new URLs of the member `id`, and returns the id of the change.
-    public func updateMember(_ id: UInt64, peerURLs: [String], now: Int64) -> UInt64 {
+    package func updateMember(_ id: UInt64, peerURLs: [String], now: Int64) -> UInt64 {
         let isLearner = applier.cluster.members[id]?.isLearner ?? false
         let member = Member(id: id, peerURLs: peerURLs, isLearner: isLearner)
         return propose(.updateNode, id, MemberJSON.encode(member), now: now)
@@ -78,7 +78,7 @@ extension MemberCore {
 
     /// Proposes that the learner `id` become a voter, and returns the id of the change. Only the leader can do this,
     /// because only it knows how much of the log the learner has.
-    public func promoteMember(_ id: UInt64, now: Int64) throws(MembershipChangeError) -> UInt64 {
+    package func promoteMember(_ id: UInt64, now: Int64) throws(MembershipChangeError) -> UInt64 {
         let progress = raft.status.progress
         guard isLeader, let own = progress[settings.memberID] else { throw .notLeader }
         try refusing { () throws(Cluster.Refusal) in

@@ -16,18 +16,18 @@ extension StartError {
 }
 
 /// A member opened from its data directory, ready to run.
-public struct OpenedMember {
-    public var core: MemberCore
-    public var directory: DataDirectory
-    public var log: WriteAheadLog { directory.log }
-    public var snapshots: SnapshotDirectory { directory.snapshots }
-    public var paths: MemberPaths { directory.paths }
-    public var memberID: UInt64 { directory.memberID }
-    public var clusterID: UInt64 { directory.clusterID }
-    public var isNew: Bool { directory.isNew }
+package struct OpenedMember {
+    package var core: MemberCore
+    package var directory: DataDirectory
+    package var log: WriteAheadLog { directory.log }
+    package var snapshots: SnapshotDirectory { directory.snapshots }
+    package var paths: MemberPaths { directory.paths }
+    package var memberID: UInt64 { directory.memberID }
+    package var clusterID: UInt64 { directory.clusterID }
+    package var isNew: Bool { directory.isNew }
 
     /// Opens the data directory that `configuration` names, or makes a new member in it; see ``DataDirectory``.
-    public static func open(
+    package static func open(
         _ configuration: MemberConfiguration, _ surroundings: MemberSurroundings,
         joining joined: (cluster: RunningCluster, own: Member)? = nil, comparison: URLComparison = URLComparison()
     ) throws(StartError) -> OpenedMember {
@@ -44,20 +44,20 @@ public struct OpenedMember {
 }
 
 /// What an opened member gets from outside.
-public struct MemberSurroundings {
-    public var disk: any Disk
+package struct MemberSurroundings {
+    package var disk: any Disk
     /// Returns a random number in `0..<bound`, which keeps the members' election timeouts apart.
-    public var randomNumber: (_ bound: Int) -> Int
+    package var randomNumber: (_ bound: Int) -> Int
     /// Milliseconds since 1970, so that ids differ from those of earlier runs.
-    public var unixMilliseconds: UInt64
+    package var unixMilliseconds: UInt64
     /// Called once when another process holds the database, with the path of the lock.
-    public var waitingForLock: (String) -> Void
-    public var raftLog: LogSink?
+    package var waitingForLock: (String) -> Void
+    package var raftLog: LogSink?
     /// How the write-ahead log is kept; a simulated disk wants smaller segments.
-    public var logOptions = WriteAheadLog.Options()
+    package var logOptions = WriteAheadLog.Options()
     package var thresholds = MemberThresholds()
 
-    public init(
+    package init(
         disk: any Disk, randomNumber: @escaping (Int) -> Int, unixMilliseconds: UInt64,
         waitingForLock: @escaping (String) -> Void, raftLog: LogSink?
     ) {

@@ -2,7 +2,7 @@ import EtcdMembership
 
 /// Proposes a starting member's name and client URLs, again and again until they are applied. Then the member is ready:
 /// everything that was committed before it started is applied too, above all the users and their permissions.
-public struct Publication: Sendable {
+package struct Publication: Sendable {
     private let attributes: PublishedAttributes
     private var isDone = false
     private var due: Int64
@@ -11,13 +11,13 @@ public struct Publication: Sendable {
     private var requests: [UInt64] = []
 
     /// A member with these `attributes` that starts at `now`, in milliseconds.
-    public init(_ attributes: PublishedAttributes, now: Int64) {
+    package init(_ attributes: PublishedAttributes, now: Int64) {
         self.attributes = attributes
         due = now
     }
 
     /// Proposes the attributes if that is due.
-    public mutating func proposeIfDue(_ core: MemberCore, now: Int64) {
+    package mutating func proposeIfDue(_ core: MemberCore, now: Int64) {
         // The cluster's version decides the form of the request.
         guard !isDone, core.leader != 0, core.clusterVersion != nil, now >= due else { return }
         // The first proposals may be lost on connections that are still being made, so they are repeated soon. Later
@@ -32,7 +32,7 @@ public struct Publication: Sendable {
     ///
     /// Only a proposal of this run counts. The log may also contain the same attributes from an earlier run, but
     /// applying those shows nothing: the member may still be behind the others by any number of entries.
-    public mutating func becomesReady(_ core: MemberCore, after output: MemberCore.Output) -> Bool {
+    package mutating func becomesReady(_ core: MemberCore, after output: MemberCore.Output) -> Bool {
         guard !isDone, core.applier.cluster.members[core.settings.memberID] != nil else { return false }
         isDone = output.outcomes.contains { outcome in
             guard case .message = outcome.reply else { return false }

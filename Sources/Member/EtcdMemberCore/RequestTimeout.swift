@@ -4,7 +4,7 @@ import EtcdAPI
 extension MemberCore {
     /// The error for a request that arrived at `start` and timed out. Like etcd, it distinguishes a lost leader and a
     /// lost connection from a cluster that is merely slow.
-    public func timeoutError(ofRequestFrom start: Int64) -> EtcdError {
+    package func timeoutError(ofRequestFrom start: Int64) -> EtcdError {
         // If this member was elected within two election timeouts after the request, the request counts as lost with
         // the previous leader.
         if let electedAt, start < electedAt, start > electedAt - 2 * settings.electionMilliseconds {

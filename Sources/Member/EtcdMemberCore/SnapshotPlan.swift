@@ -5,25 +5,25 @@ import EtcdStoreV2
 
 /// A snapshot of the log that is still to be encoded and saved. Its data, an image of the version-2 store, takes long
 /// to encode if that store is large.
-public struct SnapshotPlan: Sendable {
+package struct SnapshotPlan: Sendable {
     let metadata: SnapshotMetadata
     let store: KeyTreeMoment
 
     /// Encodes the snapshot. Call this once, on a thread that nothing waits for.
-    public func snapshot() -> Snapshot { Snapshot(data: store.encoded(), metadata: metadata) }
+    package func snapshot() -> Snapshot { Snapshot(data: store.encoded(), metadata: metadata) }
 }
 
 /// Snapshots of the log: when one is due, what it contains, and which entries may be dropped after it.
 extension MemberCore {
     /// Entries since the last snapshot may take this much memory before another is due, however few they are.
-    public static let snapshotBytes = 128 << 20
+    package static let snapshotBytes = 128 << 20
 
     /// Whether a snapshot must be made so that members of the cluster's version can read this member's files.
-    public var needsSnapshot: Bool { applier.needsSnapshot }
+    package var needsSnapshot: Bool { applier.needsSnapshot }
 
     /// A snapshot of the log at the applied index. The state machine's data up to there must be committed in the
     /// backend before the snapshot is saved.
-    public func planSnapshot() -> SnapshotPlan {
+    package func planSnapshot() -> SnapshotPlan {
         bytesSinceSnapshot = 0
         snapshotIndex = appliedIndex
         return SnapshotPlan(metadata: presentMetadata, store: applier.keyTree.moment)
@@ -31,7 +31,7 @@ extension MemberCore {
 
     /// Whether another snapshot is due: more than `count` entries or ``snapshotBytes`` were applied since the last one,
     /// or ``needsSnapshot`` is true.
-    public func isSnapshotDue(count: UInt64) -> Bool {
+    package func isSnapshotDue(count: UInt64) -> Bool {
         appliedIndex - snapshotIndex > count || bytesSinceSnapshot > settings.snapshotBytes || needsSnapshot
     }
 
@@ -48,7 +48,7 @@ extension MemberCore {
 
     /// `snapshot` is saved. Drops the entries far enough before it, except those that a member receiving a snapshot
     /// will need next.
-    public func snapshotSaved(_ snapshot: Snapshot) {
+    package func snapshotSaved(_ snapshot: Snapshot) {
         applier.snapshotSaved(at: snapshot.metadata.index)
         do {
             _ = try log.createSnapshot(

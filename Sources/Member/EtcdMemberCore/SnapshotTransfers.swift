@@ -43,7 +43,7 @@ struct SnapshotTransfers {
 extension MemberCore {
     /// The snapshot that was handed out for `member` has arrived, or was lost. Call this for every one: Raft sends
     /// nothing to that member until then.
-    public func reportSnapshot(to member: UInt64, succeeded: Bool) {
+    package func reportSnapshot(to member: UInt64, succeeded: Bool) {
         if let transfer = transfers.underWay[member], transfer.stage == .sending {
             transfers.underWay[member] = nil
             if succeeded { transfers.arrived[member] = (transfer.base, nil) }
@@ -52,7 +52,7 @@ extension MemberCore {
     }
 
     /// A message to `member` was not delivered.
-    public func reportUnreachable(_ member: UInt64) {
+    package func reportUnreachable(_ member: UInt64) {
         raft.reportUnreachable(member)
     }
 

@@ -32,7 +32,7 @@ struct SpaceQuota {
 
 extension MemberCore {
     /// Whether a request of this cost fits under the quota; when not, the alarm is raised in the whole cluster.
-    public func hasSpace(for cost: Int, now: Int64) -> Bool {
+    package func hasSpace(for cost: Int, now: Int64) -> Bool {
         if quota.fits(cost: cost, size: applier.backend.fileSize) { return true }
         raiseSpaceAlarm(now: now)
         return false

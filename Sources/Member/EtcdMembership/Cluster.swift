@@ -6,20 +6,20 @@ import FoundationEssentials
 /// A pure state: the applier feeds it configuration changes and published attributes in log order, and stores what
 /// ``Cluster/apply(_:)`` and ``Cluster/publish(_:for:)`` return. ``ReconfigurationCheck`` decides whether a change may
 /// be proposed at all.
-public struct Cluster: Equatable, Sendable {
+package struct Cluster: Equatable, Sendable {
     /// The cluster's id.
-    public var id: UInt64
+    package var id: UInt64
     /// The members by id.
-    public private(set) var members: [UInt64: Member] = [:]
+    package private(set) var members: [UInt64: Member] = [:]
     /// The ids of removed members, which may never be used again.
-    public private(set) var removed: Set<UInt64> = []
+    package private(set) var removed: Set<UInt64> = []
     /// The version that all members can speak; nil until the leader has decided it.
-    public var version: ClusterVersion?
+    package var version: ClusterVersion?
     /// The target of a downgrade; nil when none is in progress.
-    public var downgradeTarget: ClusterVersion?
+    package var downgradeTarget: ClusterVersion?
 
     /// A cluster of `members`.
-    public init(
+    package init(
         id: UInt64, members: [Member] = [], removed: Set<UInt64> = [], version: ClusterVersion? = nil,
         downgradeTarget: ClusterVersion? = nil
     ) {
@@ -31,10 +31,10 @@ public struct Cluster: Equatable, Sendable {
     }
 
     /// The members in ascending order of their ids.
-    public var sortedMembers: [Member] { members.values.sorted { $0.id < $1.id } }
+    package var sortedMembers: [Member] { members.values.sorted { $0.id < $1.id } }
 
     /// What a change did to the list.
-    public enum Effect: Equatable, Sendable {
+    package enum Effect: Equatable, Sendable {
         /// A member was added.
         case added(Member)
         /// A member's peer URLs changed.
@@ -46,12 +46,12 @@ public struct Cluster: Equatable, Sendable {
     }
 
     /// The default number of learners that a cluster may have.
-    public static let defaultMaximumLearners = 1
+    package static let defaultMaximumLearners = 1
 
     /// Checks `change` against the members as they are; a change that fails here has no effect when it is applied.
     ///
     /// All members must reach the same result, so `maximumLearners` must be the same on all.
-    public func validate(
+    package func validate(
         _ change: ConfigurationChange, maximumLearners: Int = defaultMaximumLearners
     ) throws(Refusal) {
         if removed.contains(change.nodeID) { throw .idRemoved }
@@ -84,7 +84,7 @@ public struct Cluster: Equatable, Sendable {
     }
 
     /// Carries out `change`. Applying it again, as a restart does, changes nothing.
-    public mutating func apply(_ change: ConfigurationChange) throws(Refusal) -> Effect {
+    package mutating func apply(_ change: ConfigurationChange) throws(Refusal) -> Effect {
         switch change.type {
         case .addNode, .addLearnerNode:
             let context = try ChangeContext(decoding: change.context)
@@ -118,7 +118,7 @@ public struct Cluster: Equatable, Sendable {
     }
 
     /// Records what a member published and returns the member; nil when the cluster does not know it.
-    public mutating func publish(_ attributes: PublishedAttributes, for id: UInt64) -> Member? {
+    package mutating func publish(_ attributes: PublishedAttributes, for id: UInt64) -> Member? {
         guard var member = members[id] else { return nil }
         member.name = attributes.name ?? ""
         member.clientURLs = attributes.clientURLs ?? []

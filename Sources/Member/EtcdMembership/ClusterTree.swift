@@ -5,8 +5,8 @@ import FoundationEssentials
 /// read it, and must write it as they do, with the same number of changes.
 extension Cluster {
     /// What is wrong with a store.
-    public struct MalformedTree: Error, CustomStringConvertible {
-        public var description: String
+    package struct MalformedTree: Error, CustomStringConvertible {
+        package var description: String
     }
 
     private static let membersPath = "/0/members"
@@ -14,7 +14,7 @@ extension Cluster {
     private static let versionPath = "/0/version"
 
     /// Reads the cluster out of `tree`.
-    public init(id: UInt64, in tree: KeyTree) throws(MalformedTree) {
+    package init(id: UInt64, in tree: KeyTree) throws(MalformedTree) {
         var members: [Member] = []
         for name in tree.names(in: Self.membersPath) {
             guard let memberID = UInt64(name, radix: 16) else {
@@ -44,7 +44,7 @@ extension Cluster {
     }
 
     /// Records in `tree` what a change did to the list of members.
-    public static func record(_ effect: Effect, in tree: KeyTree) {
+    package static func record(_ effect: Effect, in tree: KeyTree) {
         // The tree says the same as the list, in which the change was possible. If it does not, because another version
         // wrote it, the list counts, so errors are ignored.
         switch effect {
@@ -74,12 +74,12 @@ extension Cluster {
     }
 
     /// Records in `tree` what a member published.
-    public static func record(_ attributes: PublishedAttributes, of id: UInt64, in tree: KeyTree) {
+    package static func record(_ attributes: PublishedAttributes, of id: UInt64, in tree: KeyTree) {
         _ = try? tree.set(attributesPath(id), value: MemberJSON.encode(attributes))
     }
 
     /// Records the cluster's version in `tree`.
-    public static func record(_ version: ClusterVersion, in tree: KeyTree) {
+    package static func record(_ version: ClusterVersion, in tree: KeyTree) {
         _ = try? tree.set(Array(versionPath.utf8), value: Array(version.description.utf8))
     }
 

@@ -1,35 +1,35 @@
 /// The minor version of a server or a cluster, such as 3.4: what etcd calls the cluster's version.
 ///
 /// All patch releases of a minor version write and read the same formats, so the patch does not count.
-public struct ClusterVersion: Comparable, Hashable, Sendable, CustomStringConvertible {
-    public var major: Int
-    public var minor: Int
+package struct ClusterVersion: Comparable, Hashable, Sendable, CustomStringConvertible {
+    package var major: Int
+    package var minor: Int
 
     /// The version `major.minor`.
-    public init(_ major: Int, _ minor: Int) {
+    package init(_ major: Int, _ minor: Int) {
         self.major = major
         self.minor = minor
     }
 
     /// The newest version whose formats this server writes, which it reports as its own.
-    public static let server = ClusterVersion(3, 7)
+    package static let server = ClusterVersion(3, 7)
     /// The version that a cluster gets until all of its members could be asked (etcd's MinClusterVersion).
-    public static let minimum = ClusterVersion(3, 0)
+    package static let minimum = ClusterVersion(3, 0)
     /// The oldest version that a cluster of this server may be downgraded to: the oldest one that is tested.
-    public static let oldestTarget = ClusterVersion(3, 4)
+    package static let oldestTarget = ClusterVersion(3, 4)
     /// From this version on the log carries versions and attributes in dedicated requests, which members of 3.4 do not
     /// know.
-    public static let clusterRequests = ClusterVersion(3, 5)
+    package static let clusterRequests = ClusterVersion(3, 5)
     /// From this version on the backend names the version of its own layout. Of the version-2 requests in the log,
     /// members of these versions read at most those about members and versions.
-    public static let storageVersions = ClusterVersion(3, 6)
+    package static let storageVersions = ClusterVersion(3, 6)
     /// From this version on, in every patch release, a learner stays a learner when its URLs change.
-    public static let updatesOfURLsAlone = ClusterVersion(3, 7)
+    package static let updatesOfURLsAlone = ClusterVersion(3, 7)
 
     private static let longestText = 64
 
     /// Reads `3.4.23`, whatever its patch and labels; with `isLenient` also `3.4`, as people write it.
-    public init?(_ text: String, isLenient: Bool = false) {
+    package init?(_ text: String, isLenient: Bool = false) {
         guard text.utf8.count <= Self.longestText else { return nil }
         // Labels follow the patch, as in 3.6.0-rc.1+git.
         let core = text.prefix { $0 != "-" && $0 != "+" }
@@ -45,27 +45,27 @@ public struct ClusterVersion: Comparable, Hashable, Sendable, CustomStringConver
         self.init(numbers[0], numbers[1])
     }
 
-    public static func < (left: ClusterVersion, right: ClusterVersion) -> Bool {
+    package static func < (left: ClusterVersion, right: ClusterVersion) -> Bool {
         (left.major, left.minor) < (right.major, right.minor)
     }
 
     /// The version with a patch, as etcd stores and reports it: `3.4.0`.
-    public var description: String { "\(major).\(minor).0" }
+    package var description: String { "\(major).\(minor).0" }
 
     /// The version as people say it: `3.4`.
-    public var series: String { "\(major).\(minor)" }
+    package var series: String { "\(major).\(minor)" }
 
     /// Whether a cluster of this version may be downgraded to `target`.
     ///
     /// etcd allows a downgrade by one minor version, because each of its releases knows only its neighbours. This
     /// server writes the formats of all versions from 3.4 on.
-    public func canGoBack(to target: ClusterVersion) -> Bool {
+    package func canGoBack(to target: ClusterVersion) -> Bool {
         target.major == major && target < self && target >= Self.oldestTarget
     }
 }
 
 /// How the leader decides on the cluster's version from the versions of its members.
-public enum VersionDecision {
+package enum VersionDecision {
     /// The version that the cluster should have now; nil when the one that it has is right, or when that cannot be
     /// decided.
     ///
@@ -73,7 +73,7 @@ public enum VersionDecision {
     ///   - cluster: the cluster's version; nil when it has none yet.
     ///   - servers: the version of each member's server, nil for a member that did not report it.
     ///   - target: the target of a downgrade, if one is in progress.
-    public static func next(
+    package static func next(
         cluster: ClusterVersion?, servers: [ClusterVersion?], target: ClusterVersion?
     ) -> ClusterVersion? {
         let known = servers.compactMap(\.self)

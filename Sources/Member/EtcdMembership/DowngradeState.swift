@@ -1,12 +1,12 @@
 import FoundationEssentials
 
 /// Whether a downgrade is in progress, and its target, in the JSON that etcd keeps in the `cluster` bucket.
-public struct DowngradeState: Equatable, Sendable {
+package struct DowngradeState: Equatable, Sendable {
     /// The target of the downgrade; nil when none is in progress.
-    public var target: ClusterVersion?
+    package var target: ClusterVersion?
 
     /// The state during a downgrade to `target`, or without a downgrade.
-    public init(target: ClusterVersion?) {
+    package init(target: ClusterVersion?) {
         self.target = target
     }
 
@@ -25,13 +25,13 @@ public struct DowngradeState: Equatable, Sendable {
     }
 
     /// Reads the state; nil when it is something else.
-    public init?(_ bytes: [UInt8]) {
+    package init?(_ bytes: [UInt8]) {
         guard let stored = try? JSONDecoder().decode(Stored.self, from: Data(bytes)) else { return nil }
         self.init(stored)
     }
 
     /// Reads the state that a member's published attributes carry beside them, if they do.
-    public init?(inAttributes bytes: [UInt8]) {
+    package init?(inAttributes bytes: [UInt8]) {
         guard let attributes = try? JSONDecoder().decode(Attributes.self, from: Data(bytes)),
             let stored = attributes.downgrade
         else { return nil }
@@ -48,7 +48,7 @@ public struct DowngradeState: Equatable, Sendable {
     }
 
     /// The state as etcd stores it.
-    public var encoded: [UInt8] {
+    package var encoded: [UInt8] {
         Array("{\"target-version\":\"\(target?.description ?? "")\",\"enabled\":\(target != nil)}".utf8)
     }
 }

@@ -1,19 +1,19 @@
 /// The members that a new cluster starts with, as `--initial-cluster` lists them.
-public struct InitialCluster: Equatable, Sendable {
+package struct InitialCluster: Equatable, Sendable {
     /// What is wrong with the description, in words for the person who wrote it.
-    public struct Invalid: Error, Equatable, CustomStringConvertible {
-        public var description: String
+    package struct Invalid: Error, Equatable, CustomStringConvertible {
+        package var description: String
     }
 
     /// The peer URLs of each name, in ascending order of the names.
-    public private(set) var peerURLs: [(name: String, urls: [String])]
+    package private(set) var peerURLs: [(name: String, urls: [String])]
 
-    public static func == (left: InitialCluster, right: InitialCluster) -> Bool {
+    package static func == (left: InitialCluster, right: InitialCluster) -> Bool {
         left.peerURLs.elementsEqual(right.peerURLs) { $0.name == $1.name && $0.urls == $1.urls }
     }
 
     /// Reads `name=URL,name=URL…`; a name may occur several times, once for each of its URLs.
-    public init(parsing text: String) throws(Invalid) {
+    package init(parsing text: String) throws(Invalid) {
         var urls: [String: [String]] = [:]
         for part in text.split(separator: ",") {
             let pair = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
@@ -49,17 +49,17 @@ public struct InitialCluster: Equatable, Sendable {
     }
 
     /// The description in the form of the flag.
-    public var text: String {
+    package var text: String {
         peerURLs.flatMap { member in member.urls.map { "\(member.name)=\($0)" } }.joined(separator: ",")
     }
 
     /// The peer URLs of all members but `name`, in ascending order: the ones that `name` asks about the cluster.
-    public func peerURLs(except name: String) -> [String] {
+    package func peerURLs(except name: String) -> [String] {
         peerURLs.filter { $0.name != name }.flatMap(\.urls).sorted()
     }
 
     /// The members with the ids that follow from `token`.
-    public func members(token: String) -> [Member] {
+    package func members(token: String) -> [Member] {
         peerURLs.map { Member(id: Identity.member(peerURLs: $0.urls, token: token), name: $0.name, peerURLs: $0.urls) }
     }
 }

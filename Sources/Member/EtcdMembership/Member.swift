@@ -1,18 +1,18 @@
 /// What the cluster knows about one member.
-public struct Member: Equatable, Sendable {
+package struct Member: Equatable, Sendable {
     /// The id by which Raft knows the member.
-    public var id: UInt64
+    package var id: UInt64
     /// The name it published; empty until it has started.
-    public var name: String
+    package var name: String
     /// Where its peers reach it.
-    public var peerURLs: [String]
+    package var peerURLs: [String]
     /// Where clients reach it; empty until it has started.
-    public var clientURLs: [String]
+    package var clientURLs: [String]
     /// Whether it receives the log without voting.
-    public var isLearner: Bool
+    package var isLearner: Bool
 
     /// A member with these attributes.
-    public init(
+    package init(
         id: UInt64, name: String = "", peerURLs: [String], clientURLs: [String] = [], isLearner: Bool = false
     ) {
         self.id = id
@@ -29,7 +29,7 @@ extension Member: Decodable {
         case id, name, peerURLs, clientURLs, isLearner
     }
 
-    public init(from decoder: any Decoder) throws {
+    package init(from decoder: any Decoder) throws {
         let values = try decoder.container(keyedBy: CodingKeys.self)
         id = try values.decodeIfPresent(UInt64.self, forKey: .id) ?? 0
         name = try values.decodeIfPresent(String.self, forKey: .name) ?? ""
@@ -46,12 +46,12 @@ struct RaftAttributes: Decodable, Equatable {
 }
 
 /// A member's attributes that it publishes itself.
-public struct PublishedAttributes: Decodable, Equatable, Sendable {
-    public var name: String?
-    public var clientURLs: [String]?
+package struct PublishedAttributes: Decodable, Equatable, Sendable {
+    package var name: String?
+    package var clientURLs: [String]?
 
     /// The attributes of a member that serves clients at `clientURLs`.
-    public init(name: String, clientURLs: [String]) {
+    package init(name: String, clientURLs: [String]) {
         self.name = name
         self.clientURLs = clientURLs
     }

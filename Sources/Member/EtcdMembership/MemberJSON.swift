@@ -2,23 +2,23 @@ import EtcdStoreV2
 import FoundationEssentials
 
 /// The JSON that etcd's members exchange and store, byte for byte as Go's encoder writes it.
-public enum MemberJSON {
+package enum MemberJSON {
     /// A member as it is written in configuration changes, in the `members` bucket and in the list of members.
-    public static func encode(_ member: Member) -> [UInt8] {
+    package static func encode(_ member: Member) -> [UInt8] {
         var writer = JSONBuilder()
         writer.object { write(member, into: &$0) }
         return writer.bytes
     }
 
     /// A list of members.
-    public static func encode(_ members: [Member]) -> [UInt8] {
+    package static func encode(_ members: [Member]) -> [UInt8] {
         var writer = JSONBuilder()
         writer.list(members) { writer, member in writer.object { write(member, into: &$0) } }
         return writer.bytes
     }
 
     /// The attributes that a member publishes itself.
-    public static func encode(_ attributes: PublishedAttributes) -> [UInt8] {
+    package static func encode(_ attributes: PublishedAttributes) -> [UInt8] {
         var writer = JSONBuilder()
         writer.object { writer in
             write(name: attributes.name ?? "", clientURLs: attributes.clientURLs ?? [], into: &writer)
@@ -36,7 +36,7 @@ public enum MemberJSON {
     }
 
     /// The context of the change that makes the learner `id` a voter.
-    public static func promotion(of id: UInt64) -> [UInt8] {
+    package static func promotion(of id: UInt64) -> [UInt8] {
         var writer = JSONBuilder()
         writer.object { writer in
             write(Member(id: id, peerURLs: []), into: &writer)
@@ -65,17 +65,17 @@ public enum MemberJSON {
     }
 
     /// The published attributes in `bytes`, or nil when they are something else.
-    public static func attributes(_ bytes: [UInt8]) -> PublishedAttributes? {
+    package static func attributes(_ bytes: [UInt8]) -> PublishedAttributes? {
         try? JSONDecoder().decode(PublishedAttributes.self, from: Data(bytes))
     }
 
     /// The member in `bytes`, or nil when they are something else.
-    public static func member(_ bytes: [UInt8]) -> Member? {
+    package static func member(_ bytes: [UInt8]) -> Member? {
         try? JSONDecoder().decode(Member.self, from: Data(bytes))
     }
 
     /// The list of members in `bytes`, or nil when they are something else.
-    public static func members(_ bytes: [UInt8]) -> [Member]? {
+    package static func members(_ bytes: [UInt8]) -> [Member]? {
         try? JSONDecoder().decode([Member].self, from: Data(bytes))
     }
 }

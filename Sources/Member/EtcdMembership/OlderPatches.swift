@@ -5,7 +5,7 @@ import EtcdRaftMessages
 /// etcd 3.4, 3.5 before 3.5.31 and 3.6 before 3.6.12 take from an update whether its member is a learner. etcd's
 /// updates never say that it is, so an updated learner is listed as a voter there. Its later promotion is then refused,
 /// while all other members carry it out, and the two groups would count different voters.
-public struct OlderPatches: Equatable, Sendable {
+package struct OlderPatches: Equatable, Sendable {
     /// How they see a member.
     private struct View: Equatable {
         var isListedAsLearner: Bool
@@ -21,14 +21,14 @@ public struct OlderPatches: Equatable, Sendable {
     /// The members that they see differently from the rest.
     private var views: [UInt64: View] = [:]
 
-    public init() {}
+    package init() {}
 
     /// The members that they see differently from the rest, in ascending order.
-    public var misread: [UInt64] { views.keys.sorted() }
+    package var misread: [UInt64] { views.keys.sorted() }
 
     /// Records `change`, which all members have seen. Those with newer patches have refused it if `isRefused`.
     /// `cluster` has the members after the change.
-    public mutating func note(_ change: ConfigurationChange, isRefused: Bool, in cluster: Cluster) {
+    package mutating func note(_ change: ConfigurationChange, isRefused: Bool, in cluster: Cluster) {
         guard let member = cluster.members[change.nodeID] else {
             views[change.nodeID] = nil
             return
@@ -48,7 +48,7 @@ public struct OlderPatches: Equatable, Sendable {
     }
 
     /// The next change that makes them see the member `id` as the rest does. For the rest it changes nothing.
-    public func correction(of id: UInt64, in cluster: Cluster) -> (type: ConfigurationChangeType, context: [UInt8])? {
+    package func correction(of id: UInt64, in cluster: Cluster) -> (type: ConfigurationChangeType, context: [UInt8])? {
         guard let view = views[id], let member = cluster.members[id] else { return nil }
         if view.isListedAsLearner && !member.isLearner { return (.addNode, MemberJSON.promotion(of: id)) }
         return (.updateNode, MemberJSON.encode(Member(id: id, peerURLs: member.peerURLs, isLearner: true)))

@@ -1,7 +1,7 @@
 /// A patch release of etcd, such as 3.5.30, as a member's server reports it.
-public struct PatchRelease: Hashable, Sendable, CustomStringConvertible {
-    public var series: ClusterVersion
-    public var patch: Int
+package struct PatchRelease: Hashable, Sendable, CustomStringConvertible {
+    package var series: ClusterVersion
+    package var patch: Int
 
     /// For each minor version the last patch that changed how entries are applied: which requests permissions allow,
     /// which ranges may be granted, what the NOSPACE alarm refuses, what an update of a member changes.
@@ -10,7 +10,7 @@ public struct PatchRelease: Hashable, Sendable, CustomStringConvertible {
     ]
 
     /// Reads `3.5.30`, whatever its labels; nil when `text` is not a version.
-    public init?(_ text: String) {
+    package init?(_ text: String) {
         guard let series = ClusterVersion(text),
             let patch = Int(text.split(separator: ".")[2].prefix { $0.isNumber })
         else { return nil }
@@ -20,12 +20,12 @@ public struct PatchRelease: Hashable, Sendable, CustomStringConvertible {
 
     /// The first patch of this minor version that applies entries as its newest patch does; nil when this release
     /// already does so.
-    public var neededPatch: PatchRelease? {
+    package var neededPatch: PatchRelease? {
         guard let newest = Self.newestRules[series], patch < newest else { return nil }
         var needed = self
         needed.patch = newest
         return needed
     }
 
-    public var description: String { "\(series.series).\(patch)" }
+    package var description: String { "\(series.series).\(patch)" }
 }

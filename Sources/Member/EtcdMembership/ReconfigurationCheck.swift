@@ -2,11 +2,11 @@
 ///
 /// A change is checked again, by ``Cluster/validate(_:maximumLearners:)``, when it is applied. This check is made by
 /// the proposer alone, and other members need not reach the same result.
-public struct ReconfigurationCheck {
+package struct ReconfigurationCheck {
     /// A peer counts as connected when it has been for this many milliseconds (etcd's HealthInterval).
-    public static let healthInterval: Int64 = 5_000
+    package static let healthInterval: Int64 = 5_000
     /// The share of the leader's log that a learner must have before it may vote (etcd's readyPercentThreshold).
-    public static let readyShare = 0.9
+    package static let readyShare = 0.9
 
     private let cluster: Cluster
     private let ownID: UInt64
@@ -15,7 +15,7 @@ public struct ReconfigurationCheck {
 
     /// A check on behalf of the member `ownID`; `activeSince` returns since when a peer has been connected, on the
     /// clock of `now`, or nil when it is not.
-    public init(
+    package init(
         _ cluster: Cluster, ownID: UInt64, now: Int64, activeSince: @escaping (UInt64) -> Int64?
     ) {
         self.cluster = cluster
@@ -34,7 +34,7 @@ public struct ReconfigurationCheck {
     }
 
     /// Checks the addition of a member.
-    public func add(isLearner: Bool) throws(Cluster.Refusal) {
+    package func add(isLearner: Bool) throws(Cluster.Refusal) {
         if !isLearner {
             let started = voters.count(where: \.isStarted)
             // A second member may be added to one that is alone, though the two then need each other.
@@ -46,7 +46,7 @@ public struct ReconfigurationCheck {
     }
 
     /// Checks the removal of the member `id`.
-    public func remove(_ id: UInt64) throws(Cluster.Refusal) {
+    package func remove(_ id: UInt64) throws(Cluster.Refusal) {
         if cluster.members[id]?.isLearner == true { return }
         let remaining = voters.filter { $0.id != id }
         if remaining.count(where: \.isStarted) < Self.quorum(of: remaining.count) { throw .notEnoughStarted }
@@ -56,12 +56,12 @@ public struct ReconfigurationCheck {
     }
 
     /// Checks the promotion of a learner, which itself counts as started.
-    public func promote() throws(Cluster.Refusal) {
+    package func promote() throws(Cluster.Refusal) {
         if voters.count(where: \.isStarted) + 1 < Self.quorum(of: voters.count + 1) { throw .notEnoughStarted }
     }
 
     /// Checks that a learner whose log agrees with the leader's up to `match` has nearly all of it.
-    public static func learner(match: UInt64, leaderMatch: UInt64) throws(Cluster.Refusal) {
+    package static func learner(match: UInt64, leaderMatch: UInt64) throws(Cluster.Refusal) {
         if Double(match) < Double(leaderMatch) * readyShare { throw .learnerNotReady }
     }
 
@@ -70,5 +70,5 @@ public struct ReconfigurationCheck {
 
 extension Member {
     /// Whether the member has ever run: only then has it published a name.
-    public var isStarted: Bool { !name.isEmpty }
+    package var isStarted: Bool { !name.isEmpty }
 }

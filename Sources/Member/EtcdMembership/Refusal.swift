@@ -1,6 +1,6 @@
 extension Cluster {
     /// Why a membership change is refused. The descriptions are etcd's, which its members send each other.
-    public enum Refusal: Error, Equatable, Sendable, CustomStringConvertible {
+    package enum Refusal: Error, Equatable, Sendable, CustomStringConvertible {
         case idRemoved
         case idExists
         case idNotFound
@@ -16,7 +16,7 @@ extension Cluster {
         /// The change's context is not a member.
         case malformed(String)
 
-        public var description: String {
+        package var description: String {
             switch self {
             case .idRemoved: "membership: ID removed"
             case .idExists: "membership: ID exists"

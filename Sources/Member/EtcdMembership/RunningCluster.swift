@@ -1,22 +1,22 @@
 /// A cluster as one of its members describes it to a member that is about to join.
-public struct RunningCluster: Equatable, Sendable {
-    public var id: UInt64
-    public var members: [Member]
+package struct RunningCluster: Equatable, Sendable {
+    package var id: UInt64
+    package var members: [Member]
 
     /// The cluster `id` of `members`.
-    public init(id: UInt64, members: [Member]) {
+    package init(id: UInt64, members: [Member]) {
         self.id = id
         self.members = members.sorted { $0.id < $1.id }
     }
 
     /// Why a member cannot join.
-    public struct Mismatch: Error, Equatable, CustomStringConvertible {
-        public var description: String
+    package struct Mismatch: Error, Equatable, CustomStringConvertible {
+        package var description: String
     }
 
     /// Finds the members of `initial` in this cluster by their peer URLs, and returns the one that is called `name`
     /// there. Both must have the same members.
-    public func member(
+    package func member(
         _ name: String, of initial: InitialCluster, by comparison: URLComparison
     ) throws(Mismatch) -> Member {
         guard members.count == initial.peerURLs.count else {
@@ -53,7 +53,7 @@ public struct RunningCluster: Equatable, Sendable {
     }
 
     /// The names that must be resolved to compare the members' URLs with those of `initial`.
-    public func namesToResolve(for initial: InitialCluster) -> Set<String> {
+    package func namesToResolve(for initial: InitialCluster) -> Set<String> {
         // URLs that are on both sides need no resolving.
         let ours = Set(initial.peerURLs.map(\.urls))
         let theirs = Set(members.map { $0.peerURLs.sorted() })
@@ -67,7 +67,7 @@ public struct RunningCluster: Equatable, Sendable {
     /// Whether this server may join a cluster whose other members report `versions` as the cluster's: there must be at
     /// least one, and all must be supported. During a downgrade the cluster may still be one minor version above this
     /// server.
-    public static func isCompatible(_ versions: [ClusterVersion], isDowngrading: Bool) -> Bool {
+    package static func isCompatible(_ versions: [ClusterVersion], isDowngrading: Bool) -> Bool {
         var newest = ClusterVersion.server
         if isDowngrading { newest.minor += 1 }
         return !versions.isEmpty && versions.allSatisfy { (ClusterVersion.minimum...newest).contains($0) }

@@ -1,23 +1,23 @@
 /// A URL at which a member listens or is reached: a scheme, a host and a port, or a socket's path.
-public struct ServiceURL: Equatable, Hashable, Sendable {
+package struct ServiceURL: Equatable, Hashable, Sendable {
     /// What is wrong with a URL, in words for the person who wrote it.
-    public struct Invalid: Error, Equatable, CustomStringConvertible {
-        public var description: String
+    package struct Invalid: Error, Equatable, CustomStringConvertible {
+        package var description: String
     }
 
     /// The schemes that etcd knows.
-    public enum Scheme: String, Sendable {
+    package enum Scheme: String, Sendable {
         case http, https, unix, unixs
     }
 
-    public var scheme: Scheme
+    package var scheme: Scheme
     /// The host's name or address, without the brackets of an IPv6 address; for a socket its path.
-    public var host: String
+    package var host: String
     /// The TCP port; zero for a socket.
-    public var port: Int
+    package var port: Int
 
     /// Reads `scheme://host:port`, or `unix:` and a path. Errors are in the words of Go and etcd.
-    public init(parsing text: String) throws(Invalid) {
+    package init(parsing text: String) throws(Invalid) {
         let (scheme, behind) = try Self.scheme(of: text)
         self.scheme = scheme
         let isRooted = behind.hasPrefix("//")
@@ -67,7 +67,7 @@ public struct ServiceURL: Equatable, Hashable, Sendable {
     }
 
     /// The URL as text.
-    public var text: String {
+    package var text: String {
         switch scheme {
         case .unix, .unixs: "\(scheme.rawValue)://\(host)"
         case .http, .https: "\(scheme.rawValue)://\(authority)"
@@ -75,7 +75,7 @@ public struct ServiceURL: Equatable, Hashable, Sendable {
     }
 
     /// Host and port as they are written in the URL.
-    public var authority: String {
+    package var authority: String {
         switch scheme {
         case .unix, .unixs: host
         case .http, .https: host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"

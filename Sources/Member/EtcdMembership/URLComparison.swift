@@ -1,16 +1,16 @@
 /// Whether two lists of URLs lead to the same places, as etcd compares `--initial-cluster` with the URLs that other
 /// members report. Names are resolved to addresses, except `localhost`; addresses are compared as they are.
-public struct URLComparison: Sendable {
+package struct URLComparison: Sendable {
     /// The address that each host's name was resolved to.
-    public var addresses: [String: String]
+    package var addresses: [String: String]
 
     /// A comparison by `addresses`.
-    public init(addresses: [String: String] = [:]) {
+    package init(addresses: [String: String] = [:]) {
         self.addresses = addresses
     }
 
     /// The names that must be resolved to compare `left` with `right`; none when the two are equal as they are.
-    public static func namesToResolve(_ left: [String], _ right: [String]) -> Set<String> {
+    package static func namesToResolve(_ left: [String], _ right: [String]) -> Set<String> {
         guard left.count == right.count, left.sorted() != right.sorted() else { return [] }
         let hosts = (left + right).compactMap { text -> String? in
             guard let url = try? ServiceURL(parsing: text), url.scheme == .http || url.scheme == .https else {
@@ -28,7 +28,7 @@ public struct URLComparison: Sendable {
     }
 
     /// The difference between `left` and `right`, in etcd's words; nil when they lead to the same places.
-    public func difference(_ left: [String], _ right: [String]) -> String? {
+    package func difference(_ left: [String], _ right: [String]) -> String? {
         let (left, right) = (left.sorted(), right.sorted())
         guard left.count == right.count else { return "len(\(Self.list(left))) != len(\(Self.list(right)))" }
         if left == right { return nil }

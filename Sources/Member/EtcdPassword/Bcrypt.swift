@@ -7,23 +7,23 @@ import Glibc
 /// etcd keeps hashes as Go's bcrypt writes them: `$2a$`, two digits of cost, 22 characters of salt and 31 of hash. Both
 /// directions take as long as the cost says, about 50 ms at cost 10, so they belong on a thread that may wait.
 /// `HashingQueue` decides which.
-public enum Bcrypt {
+package enum Bcrypt {
     /// etcd's default (Go's `bcrypt.DefaultCost`).
-    public static let defaultCost = 10
+    package static let defaultCost = 10
     /// The costs that bcrypt knows.
-    public static let costs = 4...31
+    package static let costs = 4...31
     /// The bytes of a salt.
-    public static let saltLength = 16
+    package static let saltLength = 16
     /// bcrypt ignores all bytes after these, so a longer password would be weaker than it looks.
-    public static let passwordLimit = 72
+    package static let passwordLimit = 72
 
     /// Why a password could not be hashed.
-    public enum Failure: Error, Equatable, CustomStringConvertible {
+    package enum Failure: Error, Equatable, CustomStringConvertible {
         case tooLong
         case containsZero
         case refusedByLibrary
 
-        public var description: String {
+        package var description: String {
             switch self {
             case .tooLong: "bcrypt: password length exceeds \(Bcrypt.passwordLimit) bytes"
             case .containsZero: "bcrypt: password contains a zero byte"
@@ -33,7 +33,7 @@ public enum Bcrypt {
     }
 
     /// The hash of `password` with `salt`, of 16 random bytes, at `cost`, which must be in ``costs``.
-    public static func hash(
+    package static func hash(
         _ password: some Collection<UInt8>, cost: Int, salt: [UInt8]
     ) throws(Failure) -> [UInt8] {
         invariant(costs.contains(cost), "a cost is one that bcrypt knows")
@@ -43,7 +43,7 @@ public enum Bcrypt {
     }
 
     /// As ``hash(_:cost:salt:)``, but a long password is cut after its 72nd byte instead of refused, as in etcd 3.4.
-    public static func hashCut(
+    package static func hashCut(
         _ password: some Collection<UInt8>, cost: Int, salt: [UInt8]
     ) throws(Failure) -> [UInt8] {
         if password.contains(0) { throw .containsZero }
@@ -56,7 +56,7 @@ public enum Bcrypt {
     }
 
     /// Whether `hash` is a hash of `password`. Takes as long for a wrong password as for the right one.
-    public static func verify(_ password: some Collection<UInt8>, against hash: [UInt8]) -> Bool {
+    package static func verify(_ password: some Collection<UInt8>, against hash: [UInt8]) -> Bool {
         // $2?$cc$ and 53 characters.
         guard hash.count == 60, hash.starts(with: "$2".utf8), hash[3] == UInt8(ascii: "$") else { return false }
         if password.contains(0) { return false }

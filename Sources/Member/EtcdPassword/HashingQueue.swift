@@ -4,7 +4,7 @@
 /// needed elsewhere. On a busy machine there is little of that, and a login must still end before its client gives up.
 /// So one thread of ordinary priority, the rescuer, takes over jobs that have waited a moment. Its processor time is
 /// limited by an allowance, which grows over time. Times are milliseconds of any clock that does not go back.
-public struct HashingQueue<Job: AnyObject> {
+package struct HashingQueue<Job: AnyObject> {
     private struct Entry {
         var job: Job
         /// When it came, or when an idle thread began with it.
@@ -28,18 +28,18 @@ public struct HashingQueue<Job: AnyObject> {
     private var allowanceTime: Int64 = 0
 
     /// An empty queue.
-    public init() { allowance = largestAllowance }
+    package init() { allowance = largestAllowance }
 
     /// How many jobs wait for a thread.
-    public var count: Int { waiting.count }
+    package var count: Int { waiting.count }
 
     /// Adds `job` after the others.
-    public mutating func add(_ job: Job, now: Int64) {
+    package mutating func add(_ job: Job, now: Int64) {
         waiting.append(Entry(job: job, since: now))
     }
 
     /// The next job for a thread of idle priority, which calls ``ended(_:)`` afterwards.
-    public mutating func next(now: Int64) -> Job? {
+    package mutating func next(now: Int64) -> Job? {
         guard !waiting.isEmpty else { return nil }
         let job = waiting.removeFirst().job
         running.append(Entry(job: job, since: now))
@@ -47,26 +47,26 @@ public struct HashingQueue<Job: AnyObject> {
     }
 
     /// A thread of idle priority is done with `job`.
-    public mutating func ended(_ job: Job) {
+    package mutating func ended(_ job: Job) {
         running.removeAll { $0.job === job }
     }
 
     /// The next job for the rescuer, which calls ``rescued(microseconds:now:)`` afterwards. A job that is already
     /// running is done a second time, because its thread may not get to run for a long while.
-    public mutating func rescue(now: Int64) -> Job? {
+    package mutating func rescue(now: Int64) -> Job? {
         guard let due = nextRescue, due <= now else { return nil }
         if let first = running.first, first.since + patience <= now { return running.removeFirst().job }
         return waiting.removeFirst().job
     }
 
     /// The rescuer is done with a job that took `microseconds` of processor time.
-    public mutating func rescued(microseconds: Int64, now: Int64) {
+    package mutating func rescued(microseconds: Int64, now: Int64) {
         allowance = min(largestAllowance, allowance + max(0, now - allowanceTime) * growth) - microseconds
         allowanceTime = now
     }
 
     /// When the rescuer may next find a job; nil as long as there is none.
-    public var nextRescue: Int64? {
+    package var nextRescue: Int64? {
         guard let oldest = [running.first, waiting.first].compactMap({ $0?.since }).min() else { return nil }
         let isBroke = allowance < 0
         return max(oldest + patience, isBroke ? allowanceTime + (-allowance + growth - 1) / growth : .min)

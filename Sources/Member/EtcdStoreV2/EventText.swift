@@ -1,6 +1,6 @@
 /// The response body for an event, made piece by piece, so that the body for a large directory need not be in memory as
 /// a whole.
-public struct EventText: Sendable {
+package struct EventText: Sendable {
     private let prefix: [UInt8]
     private let now: Int64?
     private let event: StoreV2Event
@@ -11,12 +11,12 @@ public struct EventText: Sendable {
     private var open: [NodeView] = []
 
     /// Whether the whole body has been returned.
-    public private(set) var isOver = false
+    package private(set) var isOver = false
 
     /// The body of `event`, with `prefix` removed from its keys. `now` is in nanoseconds since 1970.
     ///
     /// - Parameter hidesNodes: whether only the action is written.
-    public init(_ event: StoreV2Event, trimming prefix: [UInt8], now: Int64, hidesNodes: Bool = false) {
+    package init(_ event: StoreV2Event, trimming prefix: [UInt8], now: Int64, hidesNodes: Bool = false) {
         self.init(event, prefix, now: now, hidesNodes: hidesNodes, endsLine: true)
     }
 
@@ -44,7 +44,7 @@ public struct EventText: Sendable {
     /// - Parameters:
     ///   - bytes: the size beyond which nothing is added.
     ///   - nodes: how many nodes are looked at, at most.
-    public mutating func next(bytes: Int, nodes: Int) -> [UInt8] {
+    package mutating func next(bytes: Int, nodes: Int) -> [UInt8] {
         var left = nodes
         while !isOver, left > 0, text.bytes.count < bytes {
             left -= 1

@@ -1,5 +1,5 @@
 /// The parameters of a request as Go's HTTP server reads them: those of a form in the body first, then those of the query.
-public struct Form: Equatable, Sendable {
+package struct Form: Equatable, Sendable {
     private var values: [[UInt8]: [UInt8]] = [:]
 
     /// The most parameters that are read, as in Go's newest servers. No legitimate request has more, and each costs
@@ -7,14 +7,14 @@ public struct Form: Equatable, Sendable {
     private static let limit = 10_000
 
     /// No parameters.
-    public init() {}
+    package init() {}
 
     /// The first value of a parameter; nil when it is not given.
-    public subscript(name: String) -> [UInt8]? { values[Array(name.utf8)] }
+    package subscript(name: String) -> [UInt8]? { values[Array(name.utf8)] }
 
     /// Adds the parameters of `text`, which do not replace those that are there.
     /// - Returns: What is wrong with the text, in Go's words; what can be read is added all the same.
-    public mutating func add(_ text: [UInt8]) -> String? {
+    package mutating func add(_ text: [UInt8]) -> String? {
         var mistake: String?
         let parts = text.split(separator: UInt8(ascii: "&"), maxSplits: Self.limit)
         if parts.count > Self.limit { return "number of URL query parameters exceeded limit" }
@@ -36,13 +36,13 @@ public struct Form: Equatable, Sendable {
     }
 
     /// A malformed escape.
-    public struct InvalidEscape: Error, Equatable, CustomStringConvertible {
+    package struct InvalidEscape: Error, Equatable, CustomStringConvertible {
         /// In Go's words.
-        public var description: String
+        package var description: String
     }
 
     /// The bytes of `text`, with its escapes decoded.
-    public static func unescaped(
+    package static func unescaped(
         _ text: some Collection<UInt8>, plusIsSpace: Bool = false
     ) throws(InvalidEscape) -> [UInt8] {
         let text = Array(text)

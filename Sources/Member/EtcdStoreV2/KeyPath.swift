@@ -1,14 +1,14 @@
 /// Paths of keys: bytes, with `/` between the names.
-public enum KeyPath {
+package enum KeyPath {
     static let slash = UInt8(ascii: "/")
 
     /// The shortest path that means the same, beginning with `/`: without empty names, `.` and `..`.
-    public static func clean(_ path: [UInt8]) -> [UInt8] {
+    package static func clean(_ path: [UInt8]) -> [UInt8] {
         self.path(names(path)[...])
     }
 
     /// The names that the path consists of, from the root on.
-    public static func names(_ path: [UInt8]) -> [ArraySlice<UInt8>] {
+    package static func names(_ path: [UInt8]) -> [ArraySlice<UInt8>] {
         var names: [ArraySlice<UInt8>] = []
         for name in path.split(separator: slash) {
             if name.elementsEqual(".".utf8) { continue }

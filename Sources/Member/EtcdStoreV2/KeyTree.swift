@@ -8,10 +8,10 @@
 ///
 /// Begin here. `KeysRequest` reads a request from HTTP, `StoreV2Request` is its form in the log, `EventText` writes the
 /// response, and `KeyTreeImage.swift` has the store's form in snapshots.
-public final class KeyTree {
+package final class KeyTree {
     /// The index of the last change.
-    public internal(set) var index: UInt64 = 0
-    public internal(set) var statistics = StoreV2Statistics()
+    package internal(set) var index: UInt64 = 0
+    package internal(set) var statistics = StoreV2Statistics()
     var root: Node
     var expiries = ExpiryHeap()
     var history = EventHistory()
@@ -23,12 +23,12 @@ public final class KeyTree {
     static let greatestIndex: UInt64 = .max / 2
 
     /// Where the cluster's members are kept.
-    public static let clusterPath = Array("/0".utf8)
+    package static let clusterPath = Array("/0".utf8)
     /// Where the users' keys are kept.
-    public static let keysPath = Array("/1".utf8)
+    package static let keysPath = Array("/1".utf8)
 
     /// A store without any key.
-    public convenience init() {
+    package convenience init() {
         self.init(root: .root)
     }
 
@@ -44,18 +44,18 @@ public final class KeyTree {
     }
 
     /// Whether any node expires, so that the leader must put the time into the log.
-    public var hasExpiringNodes: Bool { !expiries.isEmpty }
+    package var hasExpiringNodes: Bool { !expiries.isEmpty }
 
     /// Whether etcd 3.4 has enabled authentication for its version-2 API, whose users it keeps in a subtree of their
     /// own.
-    public var asksForUsers: Bool { value(at: "/2/enabled") == Array("true".utf8) }
+    package var asksForUsers: Bool { value(at: "/2/enabled") == Array("true".utf8) }
 
     // MARK: Reading
 
     /// The node at `path`. For a directory, the event also has its contents in the order of the keys, with `recursive`
     /// at all levels. This takes no longer for many nodes than for one, because they are visited only when the event is
     /// written.
-    public func get(_ path: [UInt8], recursive: Bool) throws(StoreV2Error) -> StoreV2Event {
+    package func get(_ path: [UInt8], recursive: Bool) throws(StoreV2Error) -> StoreV2Event {
         let path = KeyPath.clean(path)
         let found: Node
         do {
@@ -71,13 +71,13 @@ public final class KeyTree {
     }
 
     /// The value of the key at `path`; nil when there is none.
-    public func value(at path: String) -> [UInt8]? {
+    package func value(at path: String) -> [UInt8]? {
         guard let node = try? node(at: Array(path.utf8)), !node.isDirectory else { return nil }
         return node.value
     }
 
     /// The names in the directory at `path`, in ascending order; none when there is no such directory.
-    public func names(in path: String) -> [String] {
+    package func names(in path: String) -> [String] {
         guard let node = try? node(at: Array(path.utf8)) else { return [] }
         return (node.children ?? Directory()).map { String(decoding: $0.name, as: UTF8.self) }
     }
@@ -100,7 +100,7 @@ public final class KeyTree {
     // MARK: Watching
 
     /// The result of a request to watch.
-    public enum Watch: Sendable {
+    package enum Watch: Sendable {
         /// The history already has such a change.
         case event(StoreV2Event)
         /// The watcher waits, under this id.
@@ -109,7 +109,7 @@ public final class KeyTree {
 
     /// Watches the node at `path`, with `recursive` also everything below it, for changes with the index `since` or a
     /// greater one; 0 is for the next change.
-    public func watch(
+    package func watch(
         _ path: [UInt8], recursive: Bool, stream: Bool, since: UInt64
     ) throws(StoreV2Error) -> Watch {
         let path = KeyPath.clean(path)
@@ -122,21 +122,21 @@ public final class KeyTree {
     }
 
     /// Forgets the watcher `id`.
-    public func removeWatcher(_ id: UInt64) { hub.remove(id) }
+    package func removeWatcher(_ id: UInt64) { hub.remove(id) }
 
     /// Whether the watcher `id` still waits.
-    public func hasWatcher(_ id: UInt64) -> Bool { hub.contains(id) }
+    package func hasWatcher(_ id: UInt64) -> Bool { hub.contains(id) }
 
     /// How many watchers wait.
-    public var watcherCount: Int { hub.count }
+    package var watcherCount: Int { hub.count }
 
     /// The notifications to watchers since the last call, in order.
-    public func takeNotifications() -> [StoreV2Notification] {
+    package func takeNotifications() -> [StoreV2Notification] {
         guard !hub.notifications.isEmpty else { return [] }
         defer { hub.notifications = [] }
         return hub.notifications
     }
 
     /// Takes over the watchers of `other`, which this store replaces.
-    public func takeWatchers(of other: KeyTree) { hub = other.hub }
+    package func takeWatchers(of other: KeyTree) { hub = other.hub }
 }

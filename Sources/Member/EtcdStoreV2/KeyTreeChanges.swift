@@ -1,14 +1,14 @@
 import EtcdInvariants
 
 /// When a node expires, and whether that is all that changes.
-public struct TimeToLive: Equatable, Sendable {
+package struct TimeToLive: Equatable, Sendable {
     /// Nanoseconds since 1970; nil for never.
-    public var expiration: Int64?
+    package var expiration: Int64?
     /// Whether the value stays and no watcher is notified.
-    public var isRefresh: Bool
+    package var isRefresh: Bool
 
     /// A time to live that ends at `expiration`.
-    public init(expiration: Int64? = nil, isRefresh: Bool = false) {
+    package init(expiration: Int64? = nil, isRefresh: Bool = false) {
         self.expiration = expiration
         self.isRefresh = isRefresh
     }
@@ -25,7 +25,7 @@ extension KeyTree {
     /// Creates a node at `path`, and the missing directories on the way to it. With `unique`, the node is inside `path`
     /// and named after its index.
     @discardableResult
-    public func create(
+    package func create(
         _ path: [UInt8], isDirectory: Bool = false, value: [UInt8] = [], unique: Bool = false,
         _ time: TimeToLive = TimeToLive()
     ) throws(StoreV2Error) -> StoreV2Event {
@@ -46,7 +46,7 @@ extension KeyTree {
 
     /// Makes a node at `path`, or replaces the key that is there.
     @discardableResult
-    public func set(
+    package func set(
         _ path: [UInt8], isDirectory: Bool = false, value: [UInt8], _ time: TimeToLive = TimeToLive()
     ) throws(StoreV2Error) -> StoreV2Event {
         try counting(.sets) { () throws(StoreV2Error) in
@@ -68,7 +68,7 @@ extension KeyTree {
 
     /// Gives the key at `path` another value, and the key or directory another time to live.
     @discardableResult
-    public func update(
+    package func update(
         _ path: [UInt8], value: [UInt8], _ time: TimeToLive = TimeToLive()
     ) throws(StoreV2Error) -> StoreV2Event {
         try counting(.update) { () throws(StoreV2Error) in
@@ -82,7 +82,7 @@ extension KeyTree {
     /// Gives the key at `path` another value if the key has the given value and index. An empty value and an index of 0
     /// are not compared.
     @discardableResult
-    public func compareAndSwap(
+    package func compareAndSwap(
         _ path: [UInt8], previousValue: [UInt8], previousIndex: UInt64, value: [UInt8],
         _ time: TimeToLive = TimeToLive()
     ) throws(StoreV2Error) -> StoreV2Event {
@@ -98,7 +98,7 @@ extension KeyTree {
     /// Removes the node at `path`: a directory only when the request says so, and one that is not empty only with
     /// `recursive`.
     @discardableResult
-    public func delete(
+    package func delete(
         _ path: [UInt8], isDirectory: Bool = false, recursive: Bool = false
     ) throws(StoreV2Error) -> StoreV2Event {
         try counting(.delete) { () throws(StoreV2Error) in
@@ -116,7 +116,7 @@ extension KeyTree {
 
     /// Removes the key at `path` if it has the given value and index.
     @discardableResult
-    public func compareAndDelete(
+    package func compareAndDelete(
         _ path: [UInt8], previousValue: [UInt8], previousIndex: UInt64
     ) throws(StoreV2Error) -> StoreV2Event {
         try counting(.compareAndDelete) { () throws(StoreV2Error) in
@@ -129,7 +129,7 @@ extension KeyTree {
     }
 
     /// Removes all nodes that have expired by `time`, in nanoseconds since 1970.
-    public func expire(until time: Int64) {
+    package func expire(until time: Int64) {
         while let (path, expiration) = expiries.first, expiration <= time {
             guard let node = try? node(at: path) else { invariantFailure("what expires is there") }
             remove(node, path, .expire)
@@ -139,7 +139,7 @@ extension KeyTree {
 
     /// Puts a key at `path` if there is none. This takes no index and makes no event, because other members do not do
     /// the same.
-    public func place(_ path: [UInt8], value: [UInt8]) {
+    package func place(_ path: [UInt8], value: [UInt8]) {
         let names = KeyPath.names(path)
         guard let name = names.last, let depth = try? depthOfDirectories(names),
             depth < names.count - 1 || parent(of: names).children?[name] == nil

@@ -4,7 +4,7 @@ extension KeyTreeMoment {
     private static let version: UInt64 = 2
 
     /// The store's image.
-    public func encoded() -> [UInt8] {
+    package func encoded() -> [UInt8] {
         if let image { return image }
         var text = JSONBuilder()
         text.beginObject()
@@ -108,12 +108,12 @@ extension StoreV2Statistics {
 
 extension KeyTree {
     /// What is wrong with an image.
-    public struct Malformed: Error, CustomStringConvertible {
-        public var description: String
+    package struct Malformed: Error, CustomStringConvertible {
+        package var description: String
     }
 
     /// The store in the image `bytes`.
-    public convenience init(decoding bytes: [UInt8]) throws(Malformed) {
+    package convenience init(decoding bytes: [UInt8]) throws(Malformed) {
         var reader = ImageReader(bytes)
         do {
             try reader.read()

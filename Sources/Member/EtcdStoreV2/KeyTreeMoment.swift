@@ -1,6 +1,6 @@
 /// A store as it was at one moment. It never changes, so its image, which takes long to make if there are many keys,
 /// can be made on another thread than the store's.
-public struct KeyTreeMoment: Sendable {
+package struct KeyTreeMoment: Sendable {
     let root: Node
     let history: EventHistory
     let index: UInt64
@@ -12,13 +12,13 @@ public struct KeyTreeMoment: Sendable {
 
 extension KeyTree {
     /// The store as it is now.
-    public var moment: KeyTreeMoment {
+    package var moment: KeyTreeMoment {
         KeyTreeMoment(
             root: root, history: history, index: index, statistics: statistics, watchers: watcherCount, image: image)
     }
 
     /// The store's image. It is made again only if the store has changed.
-    public func encoded() -> [UInt8] {
+    package func encoded() -> [UInt8] {
         let made = moment.encoded()
         image = made
         return made

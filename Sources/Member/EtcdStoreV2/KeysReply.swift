@@ -1,34 +1,34 @@
 /// What a server of the version-2 API answered about keys, as a client reads it.
-public struct KeysReply: Equatable, Sendable {
+package struct KeysReply: Equatable, Sendable {
     /// A node in an answer.
-    public struct Node: Equatable, Sendable {
-        public var key = ""
-        public var value = ""
-        public var isDirectory = false
-        public var createdIndex: UInt64 = 0
-        public var modifiedIndex: UInt64 = 0
+    package struct Node: Equatable, Sendable {
+        package var key = ""
+        package var value = ""
+        package var isDirectory = false
+        package var createdIndex: UInt64 = 0
+        package var modifiedIndex: UInt64 = 0
 
         /// The last name of the key.
-        public var name: String { String(key.split(separator: "/").last ?? "") }
+        package var name: String { String(key.split(separator: "/").last ?? "") }
 
         /// A node without attributes.
-        public init() {}
+        package init() {}
     }
 
-    public var action = ""
-    public var node = Node()
+    package var action = ""
+    package var node = Node()
     /// What is in the node, one level deep.
-    public var children: [Node] = []
+    package var children: [Node] = []
     /// etcd's number of the error; 0 for none.
-    public var errorCode = 0
-    public var message = ""
-    public var cause = ""
+    package var errorCode = 0
+    package var message = ""
+    package var cause = ""
 
     /// An empty answer.
-    public init() {}
+    package init() {}
 
     /// The answer in `body`; nil when it is not the JSON that such servers write.
-    public init?(decoding body: [UInt8]) {
+    package init?(decoding body: [UInt8]) {
         var reader = ReplyReader(body)
         guard (try? reader.read()) != nil, reader.reply.errorCode != 0 || !reader.reply.action.isEmpty else {
             return nil

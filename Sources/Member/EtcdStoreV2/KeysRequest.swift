@@ -1,6 +1,6 @@
 /// A request to the keys of the version-2 API, as it came over HTTP.
-public struct KeysRequest: Equatable, Sendable {
-    public enum Kind: Equatable, Sendable {
+package struct KeysRequest: Equatable, Sendable {
+    package enum Kind: Equatable, Sendable {
         /// It goes through the log.
         case logged
         /// It is answered from this member's store.
@@ -9,11 +9,11 @@ public struct KeysRequest: Equatable, Sendable {
         case watch
     }
 
-    public var kind: Kind
+    package var kind: Kind
     /// What is to be done; for reads and watches, only the path and the options count.
-    public var request: StoreV2Request
+    package var request: StoreV2Request
     /// Whether the answer to a write has only its action.
-    public var hidesNodes: Bool
+    package var hidesNodes: Bool
 
     /// The most names in a key. Directories are created on the way to a key, and each costs far more memory than its
     /// name takes in the client's request.
@@ -25,7 +25,7 @@ public struct KeysRequest: Equatable, Sendable {
     ///   - path: the path after `/v2/keys`, decoded.
     ///   - form: the parameters of the query and of the body.
     ///   - now: nanoseconds since 1970.
-    public init(method: String, path: [UInt8], form: Form, now: Int64) throws(StoreV2Error) {
+    package init(method: String, path: [UInt8], form: Form, now: Int64) throws(StoreV2Error) {
         let path = KeyPath.clean(KeyTree.keysPath + [KeyPath.slash] + path)
         guard KeyPath.names(path).count <= Self.depthLimit else {
             throw StoreV2Error(.invalidField, "the key has more than \(Self.depthLimit) names")

@@ -1,9 +1,9 @@
 /// Events and errors in the JSON of the version-2 API.
-public enum KeysText {
+package enum KeysText {
     /// The response body for `event`, with `prefix` removed from its keys. `now` is in nanoseconds since 1970.
     ///
     /// - Parameter hidesNodes: whether only the action is written.
-    public static func body(
+    package static func body(
         _ event: StoreV2Event, trimming prefix: [UInt8], now: Int64, hidesNodes: Bool = false
     ) -> [UInt8] {
         var text = EventText(event, trimming: prefix, now: now, hidesNodes: hidesNodes)
@@ -11,7 +11,7 @@ public enum KeysText {
     }
 
     /// The response body for `error`, with `prefix` removed from its cause.
-    public static func body(_ error: StoreV2Error, trimming prefix: [UInt8]) -> [UInt8] {
+    package static func body(_ error: StoreV2Error, trimming prefix: [UInt8]) -> [UInt8] {
         var text = JSONBuilder()
         text.beginObject()
         text.name("errorCode")
@@ -30,7 +30,7 @@ public enum KeysText {
     }
 
     /// The statistics of `tree`.
-    public static func statistics(_ tree: KeyTree) -> [UInt8] {
+    package static func statistics(_ tree: KeyTree) -> [UInt8] {
         var text = JSONBuilder()
         tree.statistics.encode(watchers: tree.watcherCount, into: &text)
         return text.bytes

@@ -1,14 +1,14 @@
 /// The JSON of `/v2/members` and of the API's messages.
-public enum MembersText {
+package enum MembersText {
     /// A member as this API lists it.
-    public struct Entry: Equatable, Sendable {
-        public var id: String
-        public var name: String
-        public var peerURLs: [String]
-        public var clientURLs: [String]
+    package struct Entry: Equatable, Sendable {
+        package var id: String
+        package var name: String
+        package var peerURLs: [String]
+        package var clientURLs: [String]
 
         /// An entry of these parts.
-        public init(id: String, name: String, peerURLs: [String], clientURLs: [String]) {
+        package init(id: String, name: String, peerURLs: [String], clientURLs: [String]) {
             self.id = id
             self.name = name
             self.peerURLs = peerURLs
@@ -17,7 +17,7 @@ public enum MembersText {
     }
 
     /// The body that lists members.
-    public static func list(_ members: [Entry]) -> [UInt8] {
+    package static func list(_ members: [Entry]) -> [UInt8] {
         var text = JSONBuilder()
         text.beginObject()
         text.name("members")
@@ -29,14 +29,14 @@ public enum MembersText {
     }
 
     /// The body with one member.
-    public static func one(_ member: Entry) -> [UInt8] {
+    package static func one(_ member: Entry) -> [UInt8] {
         var text = JSONBuilder()
         write(member, into: &text)
         return text.bytes + [UInt8(ascii: "\n")]
     }
 
     /// The body with a message for a person.
-    public static func message(_ message: String) -> [UInt8] {
+    package static func message(_ message: String) -> [UInt8] {
         var text = JSONBuilder()
         text.beginObject()
         text.name("message")
@@ -46,12 +46,12 @@ public enum MembersText {
     }
 
     /// Why the body of a request is refused, in Go's words for the most common mistakes.
-    public struct Refusal: Error, Equatable, Sendable {
-        public var message: String
+    package struct Refusal: Error, Equatable, Sendable {
+        package var message: String
     }
 
     /// The peer URLs in the body of a request, as they are written there.
-    public static func peerURLs(_ body: [UInt8]) throws(Refusal) -> [String] {
+    package static func peerURLs(_ body: [UInt8]) throws(Refusal) -> [String] {
         let blank: [UInt8] = [0x20, 0x0a, 0x0d, 0x09]
         guard let first = body.first(where: { !blank.contains($0) }) else {
             throw Refusal(message: "unexpected end of JSON input")

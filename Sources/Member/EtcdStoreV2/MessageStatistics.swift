@@ -1,5 +1,5 @@
 /// Statistics of a member's append messages, as `/v2/stats` shows them. Times are nanoseconds since 1970.
-public struct MessageStatistics: Sendable {
+package struct MessageStatistics: Sendable {
     /// The newest messages, from which rates are calculated.
     struct Rate: Sendable {
         /// As in etcd.
@@ -53,13 +53,13 @@ public struct MessageStatistics: Sendable {
     }
 
     /// The statistics of a member that starts at `now`.
-    public init(now: Int64) {
+    package init(now: Int64) {
         startedAt = now
         leaderSince = now
     }
 
     /// Another member leads, or none (0).
-    public mutating func follow(_ leader: UInt64, now: Int64) {
+    package mutating func follow(_ leader: UInt64, now: Int64) {
         guard leader != self.leader else { return }
         self.leader = leader
         leaderSince = now
@@ -67,19 +67,19 @@ public struct MessageStatistics: Sendable {
     }
 
     /// An append of `bytes` came from the leader.
-    public mutating func noteReceived(_ bytes: Int, now: Int64) {
+    package mutating func noteReceived(_ bytes: Int, now: Int64) {
         received.count += 1
         received.rate.add(bytes, at: now)
     }
 
     /// An append of `bytes` went to a follower.
-    public mutating func noteSent(_ bytes: Int, now: Int64) {
+    package mutating func noteSent(_ bytes: Int, now: Int64) {
         sent.count += 1
         sent.rate.add(bytes, at: now)
     }
 
     /// A follower has taken an append, `milliseconds` after it was sent.
-    public mutating func noteTaken(by follower: UInt64, milliseconds: Double) {
+    package mutating func noteTaken(by follower: UInt64, milliseconds: Double) {
         var record = followers[follower] ?? Follower()
         record.latest = milliseconds
         record.least = record.successes == 0 ? milliseconds : min(record.least, milliseconds)
@@ -91,12 +91,12 @@ public struct MessageStatistics: Sendable {
     }
 
     /// A message to a follower was lost.
-    public mutating func noteLost(to follower: UInt64) {
+    package mutating func noteLost(to follower: UInt64) {
         followers[follower, default: Follower()].failures += 1
     }
 
     /// The body of `/v2/stats/self` of the member `id`.
-    public func own(name: String, id: UInt64, now: Int64) -> [UInt8] {
+    package func own(name: String, id: UInt64, now: Int64) -> [UInt8] {
         var text = JSONBuilder()
         text.beginObject()
         text.name("name")
@@ -130,7 +130,7 @@ public struct MessageStatistics: Sendable {
     }
 
     /// The body of `/v2/stats/leader` of the member `id`, which leads `members`; nil when it does not.
-    public func followers(of id: UInt64, _ members: [UInt64]) -> [UInt8]? {
+    package func followers(of id: UInt64, _ members: [UInt64]) -> [UInt8]? {
         guard leader == id else { return nil }
         var text = JSONBuilder()
         text.beginObject()

@@ -1,5 +1,5 @@
 /// How many requests of each kind this member's store has answered, and how.
-public struct StoreV2Statistics: Equatable, Sendable {
+package struct StoreV2Statistics: Equatable, Sendable {
     /// A kind of request.
     enum Kind: String, CaseIterable {
         case gets, sets, delete, update, create, compareAndSwap, compareAndDelete
@@ -8,11 +8,11 @@ public struct StoreV2Statistics: Equatable, Sendable {
     private var successes = [UInt64](repeating: 0, count: Kind.allCases.count)
     private var failures = [UInt64](repeating: 0, count: Kind.allCases.count)
     /// Nodes that expired.
-    public internal(set) var expirations: UInt64 = 0
+    package internal(set) var expirations: UInt64 = 0
 
     /// The requests that change something, by the names of their actions, successful or not. Kinds that never came are
     /// left out.
-    public var changes: [(action: String, count: UInt64)] {
+    package var changes: [(action: String, count: UInt64)] {
         Kind.allCases.enumerated().compactMap { position, kind in
             let count = successes[position] + failures[position]
             return kind == .gets || count == 0 ? nil : (kind == .sets ? "set" : kind.rawValue, count)

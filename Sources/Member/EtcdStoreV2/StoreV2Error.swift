@@ -1,7 +1,7 @@
 /// Why the version-2 store refuses a request, as its API reports it.
-public struct StoreV2Error: Error, Equatable, Sendable, CustomStringConvertible {
+package struct StoreV2Error: Error, Equatable, Sendable, CustomStringConvertible {
     /// etcd's numbers for the reasons.
-    public enum Code: Int, Sendable {
+    package enum Code: Int, Sendable {
         case keyNotFound = 100
         case compareFailed = 101
         case notFile = 102
@@ -23,7 +23,7 @@ public struct StoreV2Error: Error, Equatable, Sendable, CustomStringConvertible 
         case eventIndexCleared = 401
 
         /// The text that goes with the number.
-        public var message: String {
+        package var message: String {
             switch self {
             case .keyNotFound: "Key not found"
             case .compareFailed: "Compare failed"
@@ -48,7 +48,7 @@ public struct StoreV2Error: Error, Equatable, Sendable, CustomStringConvertible 
         }
 
         /// The HTTP status of an answer with this error.
-        public var status: Int {
+        package var status: Int {
             switch self {
             case .keyNotFound: 404
             case .notFile, .directoryNotEmpty: 403
@@ -60,25 +60,25 @@ public struct StoreV2Error: Error, Equatable, Sendable, CustomStringConvertible 
         }
     }
 
-    public var code: Code
+    package var code: Code
     /// The details, such as the key. These are bytes, because keys are.
-    public var cause: [UInt8]
+    package var cause: [UInt8]
     /// The store's index when the error arose; 0 when the store was not asked.
-    public var index: UInt64
+    package var index: UInt64
 
     /// An error of these parts.
-    public init(_ code: Code, cause: [UInt8], index: UInt64 = 0) {
+    package init(_ code: Code, cause: [UInt8], index: UInt64 = 0) {
         self.code = code
         self.cause = cause
         self.index = index
     }
 
     /// An error with its cause in words.
-    public init(_ code: Code, _ cause: String, index: UInt64 = 0) {
+    package init(_ code: Code, _ cause: String, index: UInt64 = 0) {
         self.init(code, cause: Array(cause.utf8), index: index)
     }
 
-    public var description: String {
+    package var description: String {
         "\(code.rawValue): \(code.message) (\(String(decoding: cause, as: UTF8.self))) [\(index)]"
     }
 }

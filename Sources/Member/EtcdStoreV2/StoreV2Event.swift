@@ -1,14 +1,14 @@
 /// A node as an event shows it.
-public struct NodeView: Equatable, Sendable {
+package struct NodeView: Equatable, Sendable {
     /// The whole path.
-    public var key: [UInt8]
+    package var key: [UInt8]
     /// The value; nil for a directory, and where etcd leaves it out.
-    public var value: [UInt8]?
-    public var isDirectory = false
+    package var value: [UInt8]?
+    package var isDirectory = false
     /// When it expires, in nanoseconds since 1970.
-    public var expiration: Int64?
-    public var modifiedIndex: UInt64
-    public var createdIndex: UInt64
+    package var expiration: Int64?
+    package var modifiedIndex: UInt64
+    package var createdIndex: UInt64
 
     init(key: [UInt8], modifiedIndex: UInt64, createdIndex: UInt64) {
         self.key = key
@@ -26,14 +26,14 @@ public struct NodeView: Equatable, Sendable {
 }
 
 /// What a request did or found. Watchers get the same events.
-public struct StoreV2Event: Equatable, Sendable {
-    public enum Action: String, Sendable {
+package struct StoreV2Event: Equatable, Sendable {
+    package enum Action: String, Sendable {
         case get, create, set, update, delete, compareAndSwap, compareAndDelete, expire
     }
 
     /// The contents of a directory, as they were when it was read. Visiting them takes time, so the owner of the store
     /// leaves that to other threads.
-    public struct Contents: Sendable, Equatable {
+    package struct Contents: Sendable, Equatable {
         private let directory: Directory
         private let path: [UInt8]
         private let recursive: Bool
@@ -50,19 +50,19 @@ public struct StoreV2Event: Equatable, Sendable {
         /// The nodes that are not hidden, each before those inside it.
         var nodes: [NodeView] { walk.filter { !$0.node.isHidden }.map { NodeView($0.node, key: $0.path) } }
 
-        public static func == (left: Contents, right: Contents) -> Bool { left.nodes == right.nodes }
+        package static func == (left: Contents, right: Contents) -> Bool { left.nodes == right.nodes }
     }
 
-    public var action: Action
-    public var node: NodeView
+    package var action: Action
+    package var node: NodeView
     /// What a directory that was read holds.
-    public var contents: Contents?
+    package var contents: Contents?
     /// The node before the change.
-    public var previous: NodeView?
+    package var previous: NodeView?
     /// Whether only the time to live was renewed, which watchers do not see.
-    public var isRefresh = false
+    package var isRefresh = false
     /// The store's index when the event was made.
-    public var storeIndex: UInt64
+    package var storeIndex: UInt64
 
     init(_ action: Action, _ node: NodeView, previous: NodeView? = nil, storeIndex: UInt64) {
         self.action = action
@@ -72,10 +72,10 @@ public struct StoreV2Event: Equatable, Sendable {
     }
 
     /// The index of the change, which watchers ask for.
-    public var index: UInt64 { node.modifiedIndex }
+    package var index: UInt64 { node.modifiedIndex }
 
     /// Whether there was no such key before.
-    public var isCreation: Bool { action == .create || (action == .set && previous == nil) }
+    package var isCreation: Bool { action == .create || (action == .set && previous == nil) }
 
     /// Whether a directory went away.
     var endsDirectory: Bool { (action == .delete || action == .expire) && previous?.isDirectory == true }

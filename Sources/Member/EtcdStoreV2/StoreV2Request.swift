@@ -1,8 +1,8 @@
 import EtcdWireFormat
 
 /// A request of the version-2 API as it is in the log (`etcdserverpb.Request`).
-public struct StoreV2Request: Equatable, Sendable {
-    public enum Method: String, Sendable {
+package struct StoreV2Request: Equatable, Sendable {
+    package enum Method: String, Sendable {
         case post = "POST"
         case put = "PUT"
         case delete = "DELETE"
@@ -13,34 +13,34 @@ public struct StoreV2Request: Equatable, Sendable {
     }
 
     /// The id by which the proposer recognises it.
-    public var id: UInt64 = 0
-    public var method: Method
-    public var path: [UInt8] = []
-    public var value: [UInt8] = []
-    public var isDirectory = false
-    public var previousValue: [UInt8] = []
-    public var previousIndex: UInt64 = 0
-    public var previousExists: Bool?
+    package var id: UInt64 = 0
+    package var method: Method
+    package var path: [UInt8] = []
+    package var value: [UInt8] = []
+    package var isDirectory = false
+    package var previousValue: [UInt8] = []
+    package var previousIndex: UInt64 = 0
+    package var previousExists: Bool?
     /// Nanoseconds since 1970, or 0.
-    public var expiration: Int64 = 0
-    public var waits = false
-    public var since: UInt64 = 0
-    public var recursive = false
-    public var sorted = false
-    public var quorum = false
+    package var expiration: Int64 = 0
+    package var waits = false
+    package var since: UInt64 = 0
+    package var recursive = false
+    package var sorted = false
+    package var quorum = false
     /// Nanoseconds since 1970, of ``Method/sync``.
-    public var time: Int64 = 0
-    public var stream = false
-    public var refresh: Bool?
+    package var time: Int64 = 0
+    package var stream = false
+    package var refresh: Bool?
 
     /// A request without parameters.
-    public init(_ method: Method, path: [UInt8] = []) {
+    package init(_ method: Method, path: [UInt8] = []) {
         self.method = method
         self.path = path
     }
 
     /// The request encoded in `bytes`; nil if its method is one that is never logged.
-    public init?(decoding bytes: UnsafeRawBufferPointer) throws(WireError) {
+    package init?(decoding bytes: UnsafeRawBufferPointer) throws(WireError) {
         self.init(.sync)
         var method: Method?
         var reader = WireReader(bytes)
@@ -71,7 +71,7 @@ public struct StoreV2Request: Equatable, Sendable {
     }
 
     /// The request with every field that Go's encoder writes.
-    public var encoded: [UInt8] {
+    package var encoded: [UInt8] {
         var writer = WireWriter(capacity: path.count + value.count + previousValue.count + 64)
         writer.alwaysVarint(1, id)
         writer.alwaysBytes(2, Array(method.rawValue.utf8))
@@ -94,7 +94,7 @@ public struct StoreV2Request: Equatable, Sendable {
     }
 
     /// Whether it only sets a node, whatever is there.
-    public var isPlainPut: Bool {
+    package var isPlainPut: Bool {
         method == .put && previousExists == nil && previousIndex == 0 && previousValue.isEmpty
     }
 
@@ -105,7 +105,7 @@ public struct StoreV2Request: Equatable, Sendable {
 
 extension KeyTree {
     /// Carries out a logged request. Returns nil for a request that has no answer.
-    public func apply(_ request: StoreV2Request) -> Result<StoreV2Event, StoreV2Error>? {
+    package func apply(_ request: StoreV2Request) -> Result<StoreV2Event, StoreV2Error>? {
         do throws(StoreV2Error) {
             switch request.method {
             case .post:

@@ -1,8 +1,8 @@
 /// An event for one watcher.
-public struct StoreV2Notification: Equatable, Sendable {
+package struct StoreV2Notification: Equatable, Sendable {
     /// The watcher's id, as ``KeyTree/watch(_:recursive:stream:since:)`` gave it.
-    public var watcher: UInt64
-    public var event: StoreV2Event
+    package var watcher: UInt64
+    package var event: StoreV2Event
 }
 
 /// The watchers that wait for changes, by the paths that they watch.

@@ -1,20 +1,20 @@
 /// One change of one key, as the applier posts it.
-public struct WatchChange: Sendable {
+package struct WatchChange: Sendable {
     /// Whether the key was deleted.
-    public var isDelete: Bool
+    package var isDelete: Bool
     /// Whether the change made the key exist (its create revision is this revision).
-    public var isCreate: Bool
+    package var isCreate: Bool
     /// The key.
-    public var key: [UInt8]
+    package var key: [UInt8]
     /// The stored `mvccpb.KeyValue`; for a delete one with the key and the mod revision only.
-    public var encodedKeyValue: [UInt8]
+    package var encodedKeyValue: [UInt8]
     /// The revision of the transaction that made the change.
-    public var revision: Int64
+    package var revision: Int64
     /// The change's place in its transaction, from 0.
-    public var sub: Int64
+    package var sub: Int64
 
     /// A change with these values.
-    public init(
+    package init(
         isDelete: Bool, isCreate: Bool, key: [UInt8], encodedKeyValue: [UInt8], revision: Int64, sub: Int64
     ) {
         self.isDelete = isDelete

@@ -1,30 +1,30 @@
 /// A client's request to watch a key or a range, with the fields of `etcdserverpb.WatchCreateRequest`.
-public struct WatchCreate: Sendable {
+package struct WatchCreate: Sendable {
     /// The id that the client chose, 0 to have one chosen.
-    public var watchID: Int64 = 0
+    package var watchID: Int64 = 0
     /// The key or the start of the range; empty means the lowest possible key.
-    public var key: [UInt8]
+    package var key: [UInt8]
     /// As on the wire: empty for the key alone, a single zero byte for everything from the key on, otherwise the
     /// exclusive end of the range.
-    public var rangeEnd: [UInt8] = []
+    package var rangeEnd: [UInt8] = []
     /// The first revision to report, 0 for the next one. It may lie in the future.
-    public var startRevision: Int64 = 0
+    package var startRevision: Int64 = 0
     /// The store's revision when the client asked for the watch. A watch without a start revision reports the changes
     /// after it, and no answer to the request names less. Nil means the hub's revision when it gets the request.
-    public var askedAt: Int64?
+    package var askedAt: Int64?
     /// Whether an idle watcher gets the current revision from time to time.
-    public var progressNotify = false
+    package var progressNotify = false
     /// Filter NOPUT.
-    public var excludesPuts = false
+    package var excludesPuts = false
     /// Filter NODELETE.
-    public var excludesDeletes = false
+    package var excludesDeletes = false
     /// Whether events carry the previous key-value pair.
-    public var previousKeyValue = false
+    package var previousKeyValue = false
     /// Whether large responses are split.
-    public var fragments = false
+    package var fragments = false
 
     /// A request to watch `key` from now on.
-    public init(key: [UInt8], rangeEnd: [UInt8] = []) {
+    package init(key: [UInt8], rangeEnd: [UInt8] = []) {
         self.key = key
         self.rangeEnd = rangeEnd
     }

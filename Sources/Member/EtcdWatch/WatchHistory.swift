@@ -1,7 +1,7 @@
 import EtcdWireFormat
 
 /// One immutable view of the store, from which lagging watchers are caught up.
-public protocol WatchHistory: Sendable {
+package protocol WatchHistory: Sendable {
     /// The last revision in the view.
     var currentRevision: Int64 { get }
     /// The revision below which history is gone; 0 or less when nothing was compacted. The changes of this revision
@@ -33,7 +33,7 @@ public protocol WatchHistory: Sendable {
 
 extension WatchHistory {
     /// Reads the whole revision and skips the changes that are not wanted.
-    public func changes(
+    package func changes(
         of revision: Int64, from sub: Int64,
         visit: (_ isDelete: Bool, _ keyValue: UnsafeRawBufferPointer) throws -> Bool
     ) throws {
@@ -47,7 +47,7 @@ extension WatchHistory {
 }
 
 /// What is wrong with the history that a store returned.
-public enum WatchHistoryError: Error, Equatable, Sendable, CustomStringConvertible {
+package enum WatchHistoryError: Error, Equatable, Sendable, CustomStringConvertible {
     /// The KeyValue stored at `revision` cannot be decoded.
     case malformed(revision: Int64, WireError)
     /// The KeyValue stored at `revision` has no key.
@@ -57,7 +57,7 @@ public enum WatchHistoryError: Error, Equatable, Sendable, CustomStringConvertib
     /// A change has a revision outside the requested range, or out of order.
     case disorder(revision: Int64)
 
-    public var description: String {
+    package var description: String {
         switch self {
         case .malformed(let revision, let error): "history at revision \(revision): \(error)"
         case .missingKey(let revision): "history at revision \(revision): the stored value has no key"

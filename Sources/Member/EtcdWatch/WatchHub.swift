@@ -10,9 +10,9 @@
 ///
 /// This is the place to begin reading the module. `WatchHubStreams.swift` has the clients' requests,
 /// `WatchHubCatchUp.swift` the scans, and `WatchHubFragments.swift` the responses that are sent in fragments.
-public final class WatchHub {
+package final class WatchHub {
     /// The watch id of responses that belong to no single watcher.
-    public static let invalidWatchID = ResponseHead.noWatcher
+    package static let invalidWatchID = ResponseHead.noWatcher
 
     let options: WatchOptions
     var headers: HeaderEncoder
@@ -38,14 +38,14 @@ public final class WatchHub {
     var chains: [Int32] = []
 
     /// The revision up to which synced watchers have got everything.
-    public internal(set) var currentRevision: Int64
+    package internal(set) var currentRevision: Int64
     /// The number of watchers that lag.
-    public internal(set) var slowWatcherCount = 0
+    package internal(set) var slowWatcherCount = 0
     /// The number of events delivered so far.
-    public internal(set) var eventsSent: UInt64 = 0
+    package internal(set) var eventsSent: UInt64 = 0
 
     /// A hub without streams, for a store at `currentRevision`.
-    public init(options: WatchOptions, currentRevision: Int64) {
+    package init(options: WatchOptions, currentRevision: Int64) {
         self.options = options
         self.currentRevision = currentRevision
         headers = HeaderEncoder(clusterID: options.clusterID, memberID: options.memberID)
@@ -56,18 +56,18 @@ public final class WatchHub {
     }
 
     /// The number of open streams.
-    public var streamCount: Int { streamSlots.count }
+    package var streamCount: Int { streamSlots.count }
 
     /// The number of watchers.
-    public var watcherCount: Int { table.count }
+    package var watcherCount: Int { table.count }
 
     /// Sets the Raft term that later responses carry.
-    public func setTerm(_ raftTerm: UInt64) {
+    package func setTerm(_ raftTerm: UInt64) {
         headers.raftTerm = raftTerm
     }
 
     /// Takes out the responses to send, in order per stream.
-    public func drainOutput() -> [WatchDelivery] {
+    package func drainOutput() -> [WatchDelivery] {
         defer { output = [] }
         return output
     }
@@ -81,7 +81,7 @@ public final class WatchHub {
     ///   - history: The store at `revision` or later, for the values that were replaced.
     ///
     /// A batch that does not directly follow the last one is treated as the end of a gap.
-    public func commit(revision: Int64, changes: [WatchChange], history: any WatchHistory) {
+    package func commit(revision: Int64, changes: [WatchChange], history: any WatchHistory) {
         guard revision > currentRevision else { return }
         let start = changes.firstIndex { $0.revision > currentRevision } ?? changes.endIndex
         guard joinsOn(changes[start...], through: revision) else {
@@ -103,7 +103,7 @@ public final class WatchHub {
 
     /// Records that batches up to `currentRevision` were dropped, or that the store was replaced: every synced watcher
     /// reads what it missed from history.
-    public func gap(currentRevision revision: Int64, history: any WatchHistory) {
+    package func gap(currentRevision revision: Int64, history: any WatchHistory) {
         guard revision > currentRevision else { return }
         let missed = currentRevision + 1
         currentRevision = revision

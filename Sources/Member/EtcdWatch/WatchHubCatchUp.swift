@@ -10,7 +10,7 @@ struct HistoryScan {
 
 extension WatchHub {
     /// Whether there are lagging watchers that could continue.
-    public var needsCatchUp: Bool { !scans.isEmpty || !continuing.isEmpty }
+    package var needsCatchUp: Bool { !scans.isEmpty || !continuing.isEmpty }
 
     /// Sends the next fragment of a response that is under way, and reads a bounded piece of history for one of the scans
     /// and delivers its events.
@@ -25,7 +25,7 @@ extension WatchHub {
     /// - Returns: Whether another step with the same view would make progress.
     /// - Throws: What `history` throws, or a ``WatchHistoryError``; the step has then had no effect.
     @discardableResult
-    public func catchUpStep(history: any WatchHistory, byteBudget: Int = 1 << 20) throws -> Bool {
+    package func catchUpStep(history: any WatchHistory, byteBudget: Int = 1 << 20) throws -> Bool {
         let through = min(currentRevision, history.currentRevision)
         try continueNextResponse(history: history)
         guard let turn = nextTurn(through: through) else { return canContinue(through: through) }

@@ -2,7 +2,7 @@
 
 extension WatchHub {
     /// Opens a stream without watchers.
-    public func openStream(_ id: WatchStreamID) {
+    package func openStream(_ id: WatchStreamID) {
         guard streamSlots[id] == nil else { return }
         var stream = WatchStream()
         stream.id = id
@@ -18,7 +18,7 @@ extension WatchHub {
     /// Closes a stream and forgets its watchers, without a response to the client.
     ///
     /// This call, like all others, does nothing for a stream that is not open: the client may have disconnected.
-    public func closeStream(_ id: WatchStreamID) {
+    package func closeStream(_ id: WatchStreamID) {
         guard let slot = streamSlots.removeValue(forKey: id) else { return }
         streams[Int(slot)].progressRequested = false
         if streams[Int(slot)].unfinished != nil { endResponse(on: slot) }
@@ -28,7 +28,7 @@ extension WatchHub {
     }
 
     /// Starts a watch and answers with its id, or with a refusal under watch id -1.
-    public func create(_ request: WatchCreate, on id: WatchStreamID) {
+    package func create(_ request: WatchCreate, on id: WatchStreamID) {
         guard let stream = streamSlots[id] else { return }
         guard request.startRevision >= 0 else {
             return refuse(stream, reason: "etcdserver: mvcc: required revision has been compacted")
@@ -68,14 +68,14 @@ extension WatchHub {
     }
 
     /// Refuses a watch that the server does not allow, for example for lack of permission.
-    public func refuse(on id: WatchStreamID, reason: String) {
+    package func refuse(on id: WatchStreamID, reason: String) {
         guard let stream = streamSlots[id] else { return }
         refuse(stream, reason: reason)
     }
 
     /// Ends a watch and tells its client, with a reason unless the client asked for it. An id that is not in use gets
     /// no answer, as in etcd.
-    public func cancel(watchID: Int64, on id: WatchStreamID, reason: String = "") {
+    package func cancel(watchID: Int64, on id: WatchStreamID, reason: String = "") {
         guard let stream = streamSlots[id], let slot = streams[Int(stream)].watchers[watchID] else { return }
         var head = ResponseHead(watchID: watchID)
         head.canceled = true
@@ -94,7 +94,7 @@ extension WatchHub {
     }
 
     /// The ids of a stream's watches, in ascending order, and what they watch, as ``WatchCreate`` has it.
-    public func watches(of id: WatchStreamID) -> [(watchID: Int64, key: [UInt8], rangeEnd: [UInt8])] {
+    package func watches(of id: WatchStreamID) -> [(watchID: Int64, key: [UInt8], rangeEnd: [UInt8])] {
         guard let stream = streamSlots[id] else { return [] }
         return streams[Int(stream)].watchers.sorted { $0.key < $1.key }.map { watchID, slot in
             switch table[slot].keys {
@@ -112,7 +112,7 @@ extension WatchHub {
     ///
     /// - Parameter askedAt: the store's revision when the client asked. Readers see a revision before the hub gets its
     ///   changes, so the report waits for them: it must not be behind what the client has read.
-    public func requestProgress(on id: WatchStreamID, askedAt: Int64 = 0) {
+    package func requestProgress(on id: WatchStreamID, askedAt: Int64 = 0) {
         guard let stream = streamSlots[id] else { return }
         let before = streams[Int(stream)].progressAskedAt
         if askedAt > currentRevision, before <= currentRevision { awaitingRevision.append(stream) }
@@ -130,7 +130,7 @@ extension WatchHub {
 
     /// Reports the current revision to the stream's watchers that asked for it (`progress_notify`), are synced and were
     /// sent no event since the last tick. A watcher that starts at a later revision gets no report before that.
-    public func progressTick(on id: WatchStreamID) {
+    package func progressTick(on id: WatchStreamID) {
         guard let stream = streamSlots[id], !streams[Int(stream)].isHeld else { return }
         for watchID in streams[Int(stream)].watchers.keys.sorted() {
             guard let slot = streams[Int(stream)].watchers[watchID] else { continue }
@@ -145,7 +145,7 @@ extension WatchHub {
 
     /// Records that deliveries of `bytes` in total have left the stream's buffer. Once enough have, its set-aside
     /// watchers continue.
-    public func streamWritten(_ id: WatchStreamID, bytes: Int) {
+    package func streamWritten(_ id: WatchStreamID, bytes: Int) {
         guard let stream = streamSlots[id] else { return }
         let pending = max(0, streams[Int(stream)].pendingBytes - max(0, bytes))
         streams[Int(stream)].pendingBytes = pending
@@ -172,7 +172,7 @@ extension WatchHub {
 
     /// Whether answers on the stream wait for its client to read. Until it does, no more of its requests should be
     /// taken.
-    public func isHolding(_ id: WatchStreamID) -> Bool {
+    package func isHolding(_ id: WatchStreamID) -> Bool {
         streamSlots[id].map { !streams[Int($0)].held.isEmpty } ?? false
     }
 

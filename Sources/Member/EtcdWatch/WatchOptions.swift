@@ -1,26 +1,26 @@
 /// The ids in a hub's responses, and its limits.
-public struct WatchOptions: Sendable {
+package struct WatchOptions: Sendable {
     /// The cluster's id, in each response's header.
-    public var clusterID: UInt64
+    package var clusterID: UInt64
     /// The member's id, in each response's header.
-    public var memberID: UInt64
+    package var memberID: UInt64
     /// A response of this size or more, in bytes, is split for a watcher that asked for fragments: etcd's request limit
     /// of 1.5 MiB and an allowance of 512 KiB.
-    public var fragmentBytes = 2 << 20
+    package var fragmentBytes = 2 << 20
     /// When more bytes than this wait to be written on a stream, its watchers are set aside until only half as many
     /// wait. This bounds the cost of a client that does not read.
-    public var streamByteLimit = 1 << 20
+    package var streamByteLimit = 1 << 20
     /// When a revision brings a batch over this many bytes of events, the next revision begins a new response, so that
     /// a busy applier does not make one giant response.
-    public var responseByteLimit = 1 << 20
+    package var responseByteLimit = 1 << 20
     /// The most scans of history under way at once, 1 to 200. With more, late watchers would start sooner, but the same
     /// history would be read more often.
-    public var maximumScans = 8
+    package var maximumScans = 8
     /// The most watchers of a hub; a slot is a 32-bit number, and a row with its key takes about 200 bytes.
-    public var maximumWatchers = 16 << 20
+    package var maximumWatchers = 16 << 20
 
     /// The default limits for the member with these ids.
-    public init(clusterID: UInt64, memberID: UInt64) {
+    package init(clusterID: UInt64, memberID: UInt64) {
         self.clusterID = clusterID
         self.memberID = memberID
     }

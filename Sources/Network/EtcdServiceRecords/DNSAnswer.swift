@@ -1,13 +1,13 @@
 /// A service's record in the DNS (RFC 2782).
-public struct ServiceRecord: Equatable, Sendable {
-    public var priority: Int
-    public var weight: Int
-    public var port: Int
+package struct ServiceRecord: Equatable, Sendable {
+    package var priority: Int
+    package var weight: Int
+    package var port: Int
     /// The host's name, without the dot at its end.
-    public var target: String
+    package var target: String
 
     /// A record of these parts.
-    public init(priority: Int, weight: Int, port: Int, target: String) {
+    package init(priority: Int, weight: Int, port: Int, target: String) {
         self.priority = priority
         self.weight = weight
         self.port = port
@@ -17,10 +17,10 @@ public struct ServiceRecord: Equatable, Sendable {
 
 /// Reads the service records in an answer of the DNS (RFC 1035). It comes from the network, so nothing in it is
 /// trusted.
-public enum DNSAnswer {
+package enum DNSAnswer {
     /// What is wrong with an answer.
-    public struct Malformed: Error, Equatable, CustomStringConvertible {
-        public var description: String
+    package struct Malformed: Error, Equatable, CustomStringConvertible {
+        package var description: String
     }
 
     private static let headerBytes = 12
@@ -33,7 +33,7 @@ public enum DNSAnswer {
 
     /// The service records in the answer, in ascending order of priority and, within one priority, in descending order
     /// of weight.
-    public static func services(in bytes: [UInt8]) throws(Malformed) -> [ServiceRecord] {
+    package static func services(in bytes: [UInt8]) throws(Malformed) -> [ServiceRecord] {
         var reader = Reader(bytes: bytes)
         reader.position = 4
         let questions = try reader.number()

@@ -10,7 +10,7 @@ extension ServiceRecord {
     }
 
     /// Asks the system's name servers for the records of a service, such as `_etcd-client._tcp.example.com`.
-    public static func records(of name: String) async throws -> [ServiceRecord] {
+    package static func records(of name: String) async throws -> [ServiceRecord] {
         // The system's resolver blocks its thread.
         try await Task.detached {
             var answer = [UInt8](repeating: 0, count: answerBytes)

@@ -1,7 +1,7 @@
 /// Something that a client did, as the audit log records it.
-public struct AuditEvent: Sendable {
+package struct AuditEvent: Sendable {
     /// Which part of a call the event is about.
-    public enum Stage: String, Sendable {
+    package enum Stage: String, Sendable {
         /// A call of one request that has ended.
         case call
         /// A request on a stream that says what it is about.
@@ -22,26 +22,26 @@ public struct AuditEvent: Sendable {
         case nothing
     }
 
-    public var stage: Stage
+    package var stage: Stage
     /// Milliseconds since 1970.
-    public var time: UInt64
+    package var time: UInt64
     /// The method, as `/package.Service/Method`; for a request over plain HTTP, its method and its path without keys.
-    public var method: String
+    package var method: String
     let about: About
     /// The client's address.
-    public var peer: String
+    package var peer: String
     /// The user in the client's token, if it sent one.
-    public var user: String?
+    package var user: String?
     /// The common name in the client's certificate, when it was verified.
-    public var certificate: String?
+    package var certificate: String?
     /// How the call ended, as gRPC names it, or the status of an answer over plain HTTP; nil while it has not.
-    public var code: String?
+    package var code: String?
     /// Whether the call was refused or failed.
-    public var isFailure: Bool
-    public var microseconds: Int64
+    package var isFailure: Bool
+    package var microseconds: Int64
 
     /// An event of a method's call. If `request` is nil, the event says nothing about it.
-    public init(
+    package init(
         _ stage: Stage, time: UInt64, method: String, request: [UInt8]?, peer: String, user: String?,
         certificate: String?, code: String?, microseconds: Int64
     ) {
@@ -58,7 +58,7 @@ public struct AuditEvent: Sendable {
     }
 
     /// A request over plain HTTP that was answered with `status`; it may be about an operation on one key.
-    public init(
+    package init(
         time: UInt64, method: String, key: (operation: String, key: [UInt8])?, peer: String, certificate: String?,
         status: Int, microseconds: Int64
     ) {

@@ -1,7 +1,7 @@
 import Crypto
 
 /// How the audit log records keys.
-public enum AuditKeys: String, CaseIterable, Sendable {
+package enum AuditKeys: String, CaseIterable, Sendable {
     case plain
     /// Their SHA-256, which shows which keys are equal but not what they are.
     case hash

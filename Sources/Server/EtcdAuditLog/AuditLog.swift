@@ -8,18 +8,18 @@ import Synchronization
 /// `AuditFile` rotates the file.
 ///
 /// Any thread.
-public final class AuditLog: @unchecked Sendable {
-    public struct Settings: Equatable, Sendable {
-        public var path: String
-        public var keys: AuditKeys
+package final class AuditLog: @unchecked Sendable {
+    package struct Settings: Equatable, Sendable {
+        package var path: String
+        package var keys: AuditKeys
         /// One in this many successful calls is recorded. Calls that failed are all recorded.
-        public var sample: Int
+        package var sample: Int
         /// The size in bytes at which a file is full.
-        public var fileBytes: Int
+        package var fileBytes: Int
         /// How many full files are kept.
-        public var files: Int
+        package var files: Int
 
-        public init(path: String, keys: AuditKeys, sample: Int, fileBytes: Int, files: Int) {
+        package init(path: String, keys: AuditKeys, sample: Int, fileBytes: Int, files: Int) {
             self.path = path
             self.keys = keys
             self.sample = max(1, sample)
@@ -29,7 +29,7 @@ public final class AuditLog: @unchecked Sendable {
     }
 
     /// What the log reports about itself.
-    public enum Notice: Sendable {
+    package enum Notice: Sendable {
         /// This many events were written.
         case written(Int)
         /// This many events were dropped since the last notice.
@@ -74,7 +74,7 @@ public final class AuditLog: @unchecked Sendable {
 
     /// Opens the file of `settings`; ``run()`` is then called on a thread of its own.
     /// - Parameter notice: called on that thread.
-    public init(_ settings: Settings, notice: @escaping @Sendable (Notice) -> Void) throws {
+    package init(_ settings: Settings, notice: @escaping @Sendable (Notice) -> Void) throws {
         self.settings = settings
         self.notice = notice
         file = try AuditFile(path: settings.path, sizeLimit: settings.fileBytes, kept: settings.files)
@@ -88,7 +88,7 @@ public final class AuditLog: @unchecked Sendable {
     }
 
     /// Notes an event, unless it is sampled away or there is no room for it.
-    public func note(_ event: AuditEvent) {
+    package func note(_ event: AuditEvent) {
         if settings.sample > 1 && !event.isFailure {
             guard seen.wrappingAdd(1, ordering: .relaxed).oldValue % UInt64(settings.sample) == 0 else { return }
         }
@@ -108,13 +108,13 @@ public final class AuditLog: @unchecked Sendable {
     }
 
     /// Writes what waits and ends ``run()``.
-    public func stop() {
+    package func stop() {
         state.withLock { $0.isStopping = true }
         sem_post(wake)
     }
 
     /// Writes events until ``stop()`` is called.
-    public func run() {
+    package func run() {
         while true {
             while sem_wait(wake) != 0 && errno == EINTR {}
             let (events, drops, isStopping) = state.withLock { state in

@@ -5,8 +5,8 @@ import FoundationEssentials
 import X509
 
 /// Why a key cannot be used.
-public struct KeyError: Error, CustomStringConvertible {
-    public var description: String
+package struct KeyError: Error, CustomStringConvertible {
+    package var description: String
 }
 
 /// A key that checks signatures of one method.

@@ -6,11 +6,11 @@ import Synchronization
 ///
 /// A token is 16 random letters, a dot, and an index: that of the login's log entry for members of 3.4, and the one
 /// before it for later ones. Any thread may look one up. Time is given with each call, in milliseconds of one clock.
-public final class SimpleTokens: TokenKeeper {
+package final class SimpleTokens: TokenKeeper {
     /// etcd's `--auth-token-ttl`: 300 seconds without use.
-    public static let defaultTTL: Int64 = 300_000
+    package static let defaultTTL: Int64 = 300_000
     /// Beyond this many tokens some are dropped: about 40 MB.
-    public static let defaultLimit = 200_000
+    package static let defaultLimit = 200_000
     /// The random letters of a token.
     static let prefixLength = 16
 
@@ -24,23 +24,23 @@ public final class SimpleTokens: TokenKeeper {
     private let tokens = Mutex<[String: Entry]>([:])
 
     /// Tokens that last for `ttl` milliseconds after each use, at most `limit` of them.
-    public init(ttl: Int64 = SimpleTokens.defaultTTL, limit: Int = SimpleTokens.defaultLimit) {
+    package init(ttl: Int64 = SimpleTokens.defaultTTL, limit: Int = SimpleTokens.defaultLimit) {
         self.ttl = ttl
         self.limit = limit
     }
 
     /// How many tokens there are, including expired ones that have not been removed yet.
-    public var count: Int { tokens.withLock { $0.count } }
+    package var count: Int { tokens.withLock { $0.count } }
 
     /// The random part of a new token.
-    public static func prefix(using generator: inout some RandomNumberGenerator) -> String {
+    package static func prefix(using generator: inout some RandomNumberGenerator) -> String {
         let letters = Array("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ".utf8)
         let chosen = (0..<prefixLength).map { _ in letters[Int.random(in: 0..<letters.count, using: &generator)] }
         return String(decoding: chosen, as: UTF8.self)
     }
 
     /// The index in the text of a token; nil if it is not a token.
-    public static func index(of token: String) -> UInt64? {
+    package static func index(of token: String) -> UInt64? {
         let parts = token.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
         guard parts.count == 2, parts[0].count == prefixLength, parts[0].allSatisfy(isLetter), !parts[1].isEmpty,
             parts[1].allSatisfy({ (0x30...0x39).contains($0) })
@@ -58,7 +58,7 @@ public final class SimpleTokens: TokenKeeper {
     private static func isLetter(_ byte: UInt8) -> Bool { (0x61...0x7a).contains(byte | 0x20) }
 
     /// The user of `token`. This use extends the token's life.
-    public func user(of token: String, now: Int64) -> String? {
+    package func user(of token: String, now: Int64) -> String? {
         tokens.withLock { tokens in
             var token = token
             if tokens[token] == nil, let earlier = Self.withEarlierIndex(token) { token = earlier }
@@ -72,25 +72,25 @@ public final class SimpleTokens: TokenKeeper {
         }
     }
 
-    public func assign(_ token: String, user: String, now: Int64) {
+    package func assign(_ token: String, user: String, now: Int64) {
         tokens.withLock { tokens in
             if tokens.count >= limit { Self.shrink(&tokens, to: limit - limit / 4, now: now) }
             tokens[token] = Entry(user: user, end: now + ttl)
         }
     }
 
-    public func invalidate(user: String) {
+    package func invalidate(user: String) {
         // Compared by bytes, because two Unicode spellings of one name are two users.
         let name = Array(user.utf8)
         tokens.withLock { tokens in tokens = tokens.filter { !$0.value.user.utf8.elementsEqual(name) } }
     }
 
-    public func invalidateAll() {
+    package func invalidateAll() {
         tokens.withLock { $0.removeAll() }
     }
 
     /// Drops the tokens that have ended.
-    public func purge(now: Int64) {
+    package func purge(now: Int64) {
         tokens.withLock { tokens in
             if tokens.contains(where: { $0.value.end <= now }) { tokens = tokens.filter { $0.value.end > now } }
         }

@@ -3,9 +3,9 @@ import EtcdFlags
 
 /// What the flag `--auth-token` asks for: a kind of token and its options, such as `jwt,sign-method=RS256,priv-key=…`.
 /// The tokens themselves are `SimpleTokens` and `WebTokens`.
-public struct TokenOptions: Equatable, Sendable {
+package struct TokenOptions: Equatable, Sendable {
     /// The kinds of tokens.
-    public enum Kind: Equatable, Sendable {
+    package enum Kind: Equatable, Sendable {
         /// Nobody can log in by password.
         case none
         case simple
@@ -13,40 +13,40 @@ public struct TokenOptions: Equatable, Sendable {
     }
 
     /// How JSON Web Tokens are signed and checked.
-    public struct JWTOptions: Equatable, Sendable {
-        public var method: SignatureMethod
+    package struct JWTOptions: Equatable, Sendable {
+        package var method: SignatureMethod
         /// The file with the keys to check signatures with, in PEM; there may be several in it.
-        public var publicKeyPath: String?
+        package var publicKeyPath: String?
         /// The file with the key to sign with: PEM, or the bytes of the secret for HS methods.
-        public var privateKeyPath: String?
+        package var privateKeyPath: String?
         /// How long a token is valid, in milliseconds.
-        public var ttl: Int64
+        package var ttl: Int64
 
         /// etcd's default.
-        public static let defaultTTL: Int64 = 300_000
+        package static let defaultTTL: Int64 = 300_000
     }
 
-    public var kind: Kind
+    package var kind: Kind
     /// Unknown options, of which the log warns.
-    public var unknown: [String] = []
+    package var unknown: [String] = []
 
     /// Why the text is not valid.
-    public struct Invalid: Error, CustomStringConvertible {
-        public var description: String
+    package struct Invalid: Error, CustomStringConvertible {
+        package var description: String
 
         /// An error that says `description`.
-        public init(_ description: String) {
+        package init(_ description: String) {
             self.description = description
         }
     }
 
     /// The options of JSON Web Tokens, when those are asked for.
-    public var jwt: JWTOptions? {
+    package var jwt: JWTOptions? {
         if case .jwt(let options) = kind { options } else { nil }
     }
 
     /// Reads the flag's value.
-    public init(parsing text: String) throws(Invalid) {
+    package init(parsing text: String) throws(Invalid) {
         let parts = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         var options: [String: String] = [:]
         for part in parts.dropFirst() {
@@ -93,7 +93,7 @@ public struct TokenOptions: Equatable, Sendable {
 }
 
 /// The ways to sign a JSON Web Token (RFC 7518, section 3; RFC 8037).
-public enum SignatureMethod: String, CaseIterable, Sendable {
+package enum SignatureMethod: String, CaseIterable, Sendable {
     case rs256 = "RS256"
     case rs384 = "RS384"
     case rs512 = "RS512"
@@ -109,5 +109,5 @@ public enum SignatureMethod: String, CaseIterable, Sendable {
     case edDSA = "EdDSA"
 
     /// Whether one secret both signs and checks.
-    public var isSymmetric: Bool { self == .hs256 || self == .hs384 || self == .hs512 }
+    package var isSymmetric: Bool { self == .hs256 || self == .hs384 || self == .hs512 }
 }

@@ -6,20 +6,20 @@ import Synchronization
 /// signed, so that each member can check them by itself. They cannot be revoked.
 ///
 /// Any thread may use it. Time is given with each call, in seconds since 1970.
-public final class WebTokens: Sendable {
+package final class WebTokens: Sendable {
     /// How many tokens with good signatures are remembered, so that each signature is checked only once.
     private static let rememberedLimit = 10_000
     /// A longer text is not a token of etcd's.
     private static let textLimit = 16 << 10
 
     /// The keys at one moment.
-    public struct Keys: Sendable {
+    package struct Keys: Sendable {
         var verifying: [VerificationKey]
         var signing: SigningKey?
 
         /// The keys in the contents of the two files. If both are given, the private key must belong to one of the
         /// public keys.
-        public init(method: SignatureMethod, publicKeys: [UInt8]?, privateKey: [UInt8]?) throws {
+        package init(method: SignatureMethod, publicKeys: [UInt8]?, privateKey: [UInt8]?) throws {
             signing = try privateKey.map { try SigningKey($0, for: method) }
             verifying = []
             if let publicKeys, !method.isSymmetric {
@@ -68,22 +68,22 @@ public final class WebTokens: Sendable {
     private let checker: Mutex<Checker>
 
     /// Tokens signed by `method`, valid for `ttl` milliseconds.
-    public init(method: SignatureMethod, ttl: Int64, keys: Keys) {
+    package init(method: SignatureMethod, ttl: Int64, keys: Keys) {
         self.method = method
         self.ttl = max(1, ttl / 1_000)
         checker = Mutex(Checker(keys))
     }
 
     /// Replaces the keys. Tokens that the earlier keys have verified are checked again.
-    public func replaceKeys(_ keys: Keys) {
+    package func replaceKeys(_ keys: Keys) {
         checker.withLock { $0 = Checker(keys) }
     }
 
     /// Whether there is a key to sign with.
-    public var canSign: Bool { checker.withLock { $0.keys.signing != nil } }
+    package var canSign: Bool { checker.withLock { $0.keys.signing != nil } }
 
     /// A token for `caller` from `now` on.
-    public func token(for caller: Caller, now: Int64) throws -> String {
+    package func token(for caller: Caller, now: Int64) throws -> String {
         guard let key = checker.withLock({ $0.keys.signing }) else {
             throw KeyError(description: "auth: token signing attempted with verify-only key")
         }
@@ -96,7 +96,7 @@ public final class WebTokens: Sendable {
     }
 
     /// The caller that `token` names; nil if it is not valid at `now`.
-    public func caller(of token: String, now: Int64) -> Caller? {
+    package func caller(of token: String, now: Int64) -> Caller? {
         guard token.utf8.count <= Self.textLimit else { return nil }
         let checker = checker.withLock { $0 }
         let known = checker.known(token)

@@ -3,14 +3,14 @@ import EtcdRPC
 import FoundationEssentials
 
 /// `v3electionpb.Election`: named elections, each with one leader and a value that the leader publishes.
-public struct ElectionService: Sendable {
+package struct ElectionService: Sendable {
     private let waiting: WaitingCalls
 
-    public init(waiting: WaitingCalls) {
+    package init(waiting: WaitingCalls) {
         self.waiting = waiting
     }
 
-    public var methods: [String: Method] {
+    package var methods: [String: Method] {
         [
             EtcdMethod.campaign.path: .unary { [waiting] call, message in
                 waiting.run(call, message) { try await Self.campaign($0, $1) }

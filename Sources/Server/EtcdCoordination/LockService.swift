@@ -3,14 +3,14 @@ import EtcdRPC
 import FoundationEssentials
 
 /// `v3lockpb.Lock`: named locks, each held for as long as a lease lives.
-public struct LockService: Sendable {
+package struct LockService: Sendable {
     private let waiting: WaitingCalls
 
-    public init(waiting: WaitingCalls) {
+    package init(waiting: WaitingCalls) {
         self.waiting = waiting
     }
 
-    public var methods: [String: Method] {
+    package var methods: [String: Method] {
         [
             EtcdMethod.lock.path: .unary { [waiting] call, message in
                 waiting.run(call, message) { try await Self.lock($0, $1) }

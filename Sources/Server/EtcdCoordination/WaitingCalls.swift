@@ -4,14 +4,14 @@ import SwiftProtobuf
 import Synchronization
 
 /// Carries out calls that may wait for a long time, each in a task of its own, and limits how many there are at a time.
-public final class WaitingCalls: Sendable {
+package final class WaitingCalls: Sendable {
     /// Each waiting call has a task, a stream and a watch, some kilobytes together.
     private static let usualLimit = 16_384
 
     private let limit: Int
     private let count = Atomic<Int>(0)
 
-    public convenience init() { self.init(limit: Self.usualLimit) }
+    package convenience init() { self.init(limit: Self.usualLimit) }
 
     init(limit: Int) { self.limit = limit }
 

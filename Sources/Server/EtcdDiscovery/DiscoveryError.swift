@@ -1,5 +1,5 @@
 /// Why the members of a new cluster could not be found. The descriptions begin with etcd's words.
-public enum DiscoveryError: Error, Equatable, Sendable, CustomStringConvertible {
+package enum DiscoveryError: Error, Equatable, Sendable, CustomStringConvertible {
     case badEndpoint
     case sizeNotFound
     case badSize(String)
@@ -11,7 +11,7 @@ public enum DiscoveryError: Error, Equatable, Sendable, CustomStringConvertible 
     case refused(String)
     case badURL(String)
 
-    public var description: String {
+    package var description: String {
         switch self {
         case .badEndpoint: "discovery: bad discovery endpoint"
         case .sizeNotFound: "discovery: size key not found"

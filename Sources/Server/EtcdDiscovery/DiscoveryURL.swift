@@ -1,13 +1,13 @@
 /// The address of a version-2 discovery service, and the path of the cluster's directory there.
-public struct DiscoveryURL: Equatable, Sendable {
-    public var isSecure: Bool
-    public var host: String
-    public var port: Int
+package struct DiscoveryURL: Equatable, Sendable {
+    package var isSecure: Bool
+    package var host: String
+    package var port: Int
     /// The path of the cluster's directory, beginning with `/`.
-    public var path: String
+    package var path: String
 
     /// Reads `http[s]://host[:port]/path`.
-    public init(parsing text: String) throws(DiscoveryError) {
+    package init(parsing text: String) throws(DiscoveryError) {
         let scheme = text.hasPrefix("https://") ? "https://" : "http://"
         guard text.hasPrefix(scheme) else { throw .badURL("\"\(text)\" begins with neither http:// nor https://") }
         isSecure = scheme == "https://"
@@ -33,7 +33,7 @@ public struct DiscoveryURL: Equatable, Sendable {
     }
 
     /// Host and port as a request names them.
-    public var authority: String {
+    package var authority: String {
         let name = host.contains(":") ? "[\(host)]" : host
         return port == (isSecure ? 443 : 80) ? name : "\(name):\(port)"
     }

@@ -8,9 +8,9 @@ import EtcdStoreV2
 ///
 /// The module has two other ways to find the members: `DiscoveryV3` asks another etcd cluster, and `ServiceDiscovery`
 /// uses SRV records in the DNS.
-public struct DiscoveryV2 {
+package struct DiscoveryV2 {
     /// What is to be done next.
-    public enum Step: Equatable, Sendable {
+    package enum Step: Equatable, Sendable {
         /// Reads a key or directory.
         case get(path: String)
         /// Makes a key that must not be there.
@@ -25,7 +25,7 @@ public struct DiscoveryV2 {
     }
 
     /// The result of a step.
-    public enum Answer: Equatable, Sendable {
+    package enum Answer: Equatable, Sendable {
         /// The service's answer, and its index.
         case reply(KeysReply, index: UInt64)
         /// An answer that does not come from such a service.
@@ -68,24 +68,24 @@ public struct DiscoveryV2 {
     private var members: [KeysReply.Node] = []
 
     /// The names of the keys of the registered members, in order.
-    public var found: [String] { members.map(\.name) }
+    package var found: [String] { members.map(\.name) }
     /// How many members the cluster is to have; 0 while it is not known.
-    public var wanted: Int { size }
+    package var wanted: Int { size }
 
     /// The discovery of the member `id`, whose `name=URL,…` is `ownURLs`, by the directory at the path `directory`.
-    public init(directory: String, id: UInt64, ownURLs: String) {
+    package init(directory: String, id: UInt64, ownURLs: String) {
         self.directory = directory
         ownName = Identity.text(id)
         self.ownURLs = ownURLs
     }
 
     /// The first step.
-    public var first: Step { .get(path: "\(directory)/\(Self.configName)/size") }
+    package var first: Step { .get(path: "\(directory)/\(Self.configName)/size") }
 
     private var ownPath: String { "\(directory)/\(ownName)" }
 
     /// The next step, after `answer` to the present one.
-    public mutating func next(_ answer: Answer) -> Step {
+    package mutating func next(_ answer: Answer) -> Step {
         switch answer {
         case .unreachable(let why): return retry(why)
         case .nonsense: return .failed(.badEndpoint)

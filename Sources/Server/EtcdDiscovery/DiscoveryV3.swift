@@ -4,9 +4,9 @@ import EtcdMembership
 /// the size, registers this member, and waits for the others.
 ///
 /// It does no input or output itself. The owner carries out each step and calls ``next(_:)`` with the result.
-public struct DiscoveryV3 {
+package struct DiscoveryV3 {
     /// What is to be done next.
-    public enum Step: Equatable, Sendable {
+    package enum Step: Equatable, Sendable {
         case get(key: String)
         case getPrefix(String)
         case put(key: String, value: String)
@@ -20,13 +20,13 @@ public struct DiscoveryV3 {
     }
 
     /// A key of the service.
-    public struct Pair: Equatable, Sendable {
-        public var key: String
-        public var value: String
-        public var createRevision: Int64
+    package struct Pair: Equatable, Sendable {
+        package var key: String
+        package var value: String
+        package var createRevision: Int64
 
         /// A key of these parts.
-        public init(key: String, value: String, createRevision: Int64) {
+        package init(key: String, value: String, createRevision: Int64) {
             self.key = key
             self.value = value
             self.createRevision = createRevision
@@ -34,7 +34,7 @@ public struct DiscoveryV3 {
     }
 
     /// The result of a step.
-    public enum Answer: Equatable, Sendable {
+    package enum Answer: Equatable, Sendable {
         /// The keys that were read or came through a watch, at a revision.
         case pairs([Pair], revision: Int64)
         /// The put has succeeded.
@@ -63,12 +63,12 @@ public struct DiscoveryV3 {
     private var members: [Pair] = []
 
     /// The keys of the registered members, in order.
-    public var found: [String] { members.map(\.key) }
+    package var found: [String] { members.map(\.key) }
     /// How many members the cluster is to have; 0 while it is not known.
-    public var wanted: Int { size }
+    package var wanted: Int { size }
 
     /// The discovery of the member `id`, whose `name=URL,…` is `ownURLs`, of the cluster with this token.
-    public init(token: String, id: UInt64, ownURLs: String) {
+    package init(token: String, id: UInt64, ownURLs: String) {
         self.token = token.split(separator: "/").joined(separator: "/")
         ownID = Identity.text(id)
         self.ownURLs = ownURLs
@@ -78,10 +78,10 @@ public struct DiscoveryV3 {
     private var ownKey: String { "\(membersPrefix)/\(ownID)" }
 
     /// The first step.
-    public var first: Step { .get(key: "\(Self.registry)/\(token)/_config/size") }
+    package var first: Step { .get(key: "\(Self.registry)/\(token)/_config/size") }
 
     /// The next step, after `answer` to the present one.
-    public mutating func next(_ answer: Answer) -> Step {
+    package mutating func next(_ answer: Answer) -> Step {
         do throws(DiscoveryError) {
             switch answer {
             case .unreachable(let why):

@@ -2,15 +2,15 @@ import EtcdServiceRecords
 
 /// Finds the members of a new cluster through the DNS: each record under `_etcd-server-ssl._tcp` and
 /// `_etcd-server._tcp` is a member.
-public enum ServiceDiscovery {
+package enum ServiceDiscovery {
     /// A name to look up, and the scheme of the members' URLs that it leads to.
-    public struct Query: Equatable, Sendable {
-        public var name: String
-        public var scheme: String
+    package struct Query: Equatable, Sendable {
+        package var name: String
+        package var scheme: String
     }
 
     /// The queries for the servers in `domain`. The service's name may have a suffix.
-    public static func serverQueries(domain: String, suffix: String) -> [Query] {
+    package static func serverQueries(domain: String, suffix: String) -> [Query] {
         let ending = suffix.isEmpty ? "" : "-\(suffix)"
         return [
             Query(name: "_etcd-server-ssl\(ending)._tcp.\(domain)", scheme: "https"),
@@ -19,17 +19,17 @@ public enum ServiceDiscovery {
     }
 
     /// What was found for one query: each record with the address of its target.
-    public struct Found: Equatable, Sendable {
-        public var scheme: String
-        public var records: [(record: ServiceRecord, address: String)]
+    package struct Found: Equatable, Sendable {
+        package var scheme: String
+        package var records: [(record: ServiceRecord, address: String)]
 
         /// The records that were found for `scheme`.
-        public init(scheme: String, records: [(record: ServiceRecord, address: String)]) {
+        package init(scheme: String, records: [(record: ServiceRecord, address: String)]) {
             self.scheme = scheme
             self.records = records
         }
 
-        public static func == (left: Found, right: Found) -> Bool {
+        package static func == (left: Found, right: Found) -> Bool {
             left.scheme == right.scheme
                 && left.records.elementsEqual(right.records) { $0.record == $1.record && $0.address == $1.address }
         }
@@ -39,7 +39,7 @@ public enum ServiceDiscovery {
     /// others get numbers. `own` has the scheme of each `host:port` to which this member's peer URLs resolve.
     ///
     /// - Returns: The text, and what was left out because it contradicts this member's URLs.
-    public static func cluster(_ found: [Found], name: String, own: [String: String]) -> (text: String, notes: [String])
+    package static func cluster(_ found: [Found], name: String, own: [String: String]) -> (text: String, notes: [String])
     {
         var parts: [String] = []
         var notes: [String] = []

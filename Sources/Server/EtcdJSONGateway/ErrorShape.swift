@@ -2,7 +2,7 @@ import EtcdJSONMapping
 import EtcdRPC
 
 /// The form of errors in JSON. It changed with the version of grpc-gateway that etcd is built with.
-public enum ErrorShape: Sendable {
+package enum ErrorShape: Sendable {
     /// etcd 3.4 and 3.5: `{"error":…,"message":…,"code":…}`, and in streams `{"error":{"grpc_code":…,…}}`.
     case first
     /// etcd 3.6 and 3.7: `{"code":…,"message":…,"details":[]}`, and in streams the same under `error`.

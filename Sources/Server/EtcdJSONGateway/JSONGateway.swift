@@ -7,7 +7,7 @@ import NIOCore
 /// of methods and their guards.
 ///
 /// `Routes` has the paths, `GatewayCall` handles one request, and the module `JSONMapping` translates its messages.
-public struct JSONGateway: Sendable {
+package struct JSONGateway: Sendable {
     private let errors: ErrorShape
     private let limit: Int
     private let calls: [String: GatewayMethod]
@@ -16,7 +16,7 @@ public struct JSONGateway: Sendable {
     /// - Parameters:
     ///   - errors: how errors look.
     ///   - limit: the longest JSON value of a request, in bytes.
-    public init(errors: ErrorShape = .first, limit: Int) {
+    package init(errors: ErrorShape = .first, limit: Int) {
         self.errors = errors
         self.limit = limit
         calls = Routes.table.reduce(into: [:]) { calls, route in
@@ -30,7 +30,7 @@ public struct JSONGateway: Sendable {
     }
 
     /// Whether `path` belongs to the gateway, even if there is no method at it.
-    public static func owns(_ path: String) -> Bool {
+    package static func owns(_ path: String) -> Bool {
         path.hasPrefix(Routes.prefix) || path.hasPrefix(Routes.oldPrefix)
     }
 
@@ -41,7 +41,7 @@ public struct JSONGateway: Sendable {
     }
 
     /// Takes a request for one of the methods. Returns nil for any other request, which ``refuse(_:)`` then answers.
-    public func stream(_ call: HTTPCall) -> (any HTTPStreamHandler)? {
+    package func stream(_ call: HTTPCall) -> (any HTTPStreamHandler)? {
         guard call.request.method == "POST", !isRefusedWebSocket(call.request), let method = method(call.request) else {
             return nil
         }
@@ -49,7 +49,7 @@ public struct JSONGateway: Sendable {
     }
 
     /// Answers a request that is for none of the methods.
-    public func refuse(_ call: HTTPCall) {
+    package func refuse(_ call: HTTPCall) {
         if isRefusedWebSocket(call.request) {
             let isGet = call.request.method == "GET"
             var response = HTTPResponse(
@@ -71,7 +71,7 @@ public struct JSONGateway: Sendable {
 
     /// The request whose body is a WebSocket's messages. Its method is POST, whatever it was before. The token can come
     /// as the name of a subprotocol or in a cookie, because web pages cannot set header fields here.
-    public static func webSocketRequest(_ request: HTTPRequest) -> HTTPRequest? {
+    package static func webSocketRequest(_ request: HTTPRequest) -> HTTPRequest? {
         guard owns(request.path) else { return nil }
         var result = request
         result.method = "POST"

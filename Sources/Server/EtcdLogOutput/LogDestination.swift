@@ -2,7 +2,7 @@ import Glibc
 import Logging
 
 /// Where lines go. Called by the writer's thread only.
-public protocol LogDestination: AnyObject {
+package protocol LogDestination: AnyObject {
     /// Writes one line, which ends in a newline; returns false if that failed and the line is lost.
     func write(_ line: String, level: Logger.Level) -> Bool
 }
@@ -81,9 +81,9 @@ final class JournalDestination: LogDestination {
 }
 
 /// Addresses of sockets in the file system and, with `@` before the name, in Linux's abstract space.
-public enum UnixSocket {
+package enum UnixSocket {
     /// Connects `descriptor` to `path`; false, with `errno` set, when that fails.
-    public static func connect(_ descriptor: Int32, to path: String) -> Bool {
+    package static func connect(_ descriptor: Int32, to path: String) -> Bool {
         var address = sockaddr_un()
         address.sun_family = sa_family_t(AF_UNIX)
         var bytes = Array(path.utf8)

@@ -3,17 +3,17 @@ import Logging
 import Synchronization
 
 /// The least severe level that is logged. There is one for the whole process, and it can be changed while that runs.
-public enum LogLevel {
+package enum LogLevel {
     private static let number = Atomic(rank(.info))
 
     /// The level in force.
-    public static var current: Logger.Level {
+    package static var current: Logger.Level {
         let number = number.load(ordering: .relaxed)
         return Logger.Level.allCases.indices.contains(number) ? Logger.Level.allCases[number] : .info
     }
 
     /// Changes the level from now on. Any thread.
-    public static func set(_ level: Logger.Level) {
+    package static func set(_ level: Logger.Level) {
         number.store(rank(level), ordering: .relaxed)
     }
 
@@ -25,7 +25,7 @@ public enum LogLevel {
     ]
 
     /// Changes the level to one of etcd's names, in any case; returns false if the name is not one of them.
-    public static func set(named name: String) -> Bool {
+    package static func set(named name: String) -> Bool {
         if let level = MemberConfiguration.LogLevel(rawValue: name.lowercased()) {
             set(level.severity)
         } else if let level = olderNames[name.uppercased()] {
@@ -37,7 +37,7 @@ public enum LogLevel {
     }
 
     /// etcd's name of the level in force.
-    public static var name: String { LogEncoding.name(of: current) }
+    package static var name: String { LogEncoding.name(of: current) }
 
     private static func rank(_ level: Logger.Level) -> Int {
         Logger.Level.allCases.firstIndex(of: level) ?? 0
@@ -46,7 +46,7 @@ public enum LogLevel {
 
 extension MemberConfiguration.LogLevel {
     /// The level that lines of this name have here.
-    public var severity: Logger.Level {
+    package var severity: Logger.Level {
         switch self {
         case .debug: .debug
         case .info: .info

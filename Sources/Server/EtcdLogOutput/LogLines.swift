@@ -3,32 +3,32 @@ import Glibc
 import Logging
 
 /// Log lines as etcd's zap writes them, handed to a ``LogWriter``.
-public struct LogLines: LogHandler {
-    public var metadata: Logger.Metadata = [:]
+package struct LogLines: LogHandler {
+    package var metadata: Logger.Metadata = [:]
     private let writer: LogWriter
     private let encoding: LogEncoding
     private let sampling: LogSampling?
 
     /// Writes the lines of at least the level in ``LogLevel``, in this format, to this writer; all of them, or a
     /// sample.
-    public init(writer: LogWriter, format: LoggingSettings.Format, sampling: LogSampling? = nil) {
+    package init(writer: LogWriter, format: LoggingSettings.Format, sampling: LogSampling? = nil) {
         self.writer = writer
         self.sampling = sampling
         encoding = LogEncoding(format: format)
     }
 
     /// The one level of the process.
-    public var logLevel: Logger.Level {
+    package var logLevel: Logger.Level {
         get { LogLevel.current }
         set { LogLevel.set(newValue) }
     }
 
-    public subscript(metadataKey key: String) -> Logger.Metadata.Value? {
+    package subscript(metadataKey key: String) -> Logger.Metadata.Value? {
         get { metadata[key] }
         set { metadata[key] = newValue }
     }
 
-    public func log(event: LogEvent) {
+    package func log(event: LogEvent) {
         let message = event.message.description
         if let sampling, !sampling.takes(event.level, message) { return }
         let file = event.file.split(separator: "/").suffix(2).joined(separator: "/")
@@ -44,7 +44,7 @@ public struct LogLines: LogHandler {
 
 extension Logger {
     /// A log whose lines come in etcd's form.
-    public static func member(
+    package static func member(
         writer: LogWriter, format: LoggingSettings.Format, sampling: LogSampling? = nil
     ) -> Logger {
         Logger(label: "etcd") { _ in LogLines(writer: writer, format: format, sampling: sampling) }

@@ -6,7 +6,7 @@ import Synchronization
 /// message at one level, the first hundred in each second are written, and after that every hundredth.
 ///
 /// Clients can cause such a flood: each refused connection is a line.
-public final class LogSampling: Sendable {
+package final class LogSampling: Sendable {
     private static let first = 100
     private static let thereafter = 100
     /// Messages are distinguished by their hashes, so the memory is bounded. Two messages with the same hash share
@@ -20,7 +20,7 @@ public final class LogSampling: Sendable {
 
     private let state = Mutex([Cell](repeating: Cell(), count: Logger.Level.allCases.count * cells))
 
-    public init() {}
+    package init() {}
 
     /// Whether a line that comes now is to be written.
     func takes(_ level: Logger.Level, _ message: String) -> Bool {

@@ -13,11 +13,11 @@ import Synchronization
 ///
 /// This is the end of the log's way: `LogLines` makes lines in etcd's form, `LogSampling` thins out floods of them, and
 /// each `LogDestination` is a file, a stream or systemd's journal.
-public final class LogWriter: @unchecked Sendable {
+package final class LogWriter: @unchecked Sendable {
     /// The bytes that may wait to be written: some tens of thousands of lines.
-    public static let standardLimit = 8 * 1024 * 1024
+    package static let standardLimit = 8 * 1024 * 1024
     /// How long the end of the process waits for a destination that does not take lines.
-    public static let patienceMilliseconds: Int64 = 1000
+    package static let patienceMilliseconds: Int64 = 1000
 
     private struct Line {
         var text: String
@@ -38,7 +38,7 @@ public final class LogWriter: @unchecked Sendable {
     private let encoding: LogEncoding
 
     /// A writer whose thread runs as long as the process.
-    public init(
+    package init(
         _ destinations: [any LogDestination], format: LoggingSettings.Format = .json, limit: Int = standardLimit
     ) {
         self.destinations = destinations
@@ -64,7 +64,7 @@ public final class LogWriter: @unchecked Sendable {
     }
 
     /// A writer to the destinations in `settings`. Throws if one of them is not available.
-    public static func start(_ settings: LoggingSettings) throws(LogFailure) -> LogWriter {
+    package static func start(_ settings: LoggingSettings) throws(LogFailure) -> LogWriter {
         var destinations: [any LogDestination] = []
         for output in settings.outputs {
             switch output {
@@ -94,7 +94,7 @@ public final class LogWriter: @unchecked Sendable {
     }
 
     /// Waits until all queued lines are written, or until this time has passed.
-    public func flush(milliseconds: Int64 = patienceMilliseconds) {
+    package func flush(milliseconds: Int64 = patienceMilliseconds) {
         var deadline = timespec()
         clock_gettime(CLOCK_MONOTONIC, &deadline)
         let nanoseconds = deadline.tv_nsec + Int(milliseconds % 1000) * 1_000_000
@@ -153,6 +153,6 @@ private func nameThread(_ name: String) {
 }
 
 /// A log destination that is not available.
-public struct LogFailure: Error, CustomStringConvertible {
-    public var description: String
+package struct LogFailure: Error, CustomStringConvertible {
+    package var description: String
 }

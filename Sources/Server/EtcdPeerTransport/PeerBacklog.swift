@@ -3,13 +3,13 @@ import EtcdRaftMessages
 import Synchronization
 
 /// Messages from a peer. They count against what may wait until the owner calls ``taken()``.
-public struct ReceivedMessages: Sendable {
-    public let messages: [Message]
+package struct ReceivedMessages: Sendable {
+    package let messages: [Message]
     fileprivate let backlog: PeerBacklog
     fileprivate let bytes: Int
 
     /// Says that the owner is done with them, so that more may come. To be called once. Any thread.
-    public func taken() { backlog.release(messages.count, bytes) }
+    package func taken() { backlog.release(messages.count, bytes) }
 }
 
 /// Counts what has arrived from one source, such as a stream of a peer, and has not been taken by the owner yet. Each

@@ -1,23 +1,23 @@
 import EtcdRaftMessages
 
 /// What the transport reports to its owner. Called on any thread.
-public struct PeerEvents: Sendable {
+package struct PeerEvents: Sendable {
     /// Messages from peers, in order for each stream. They count against what may wait until
     /// ``ReceivedMessages/taken()`` is called.
-    public var received: @Sendable (ReceivedMessages) -> Void
+    package var received: @Sendable (ReceivedMessages) -> Void
     /// A message to this peer could not be delivered.
-    public var unreachable: @Sendable (UInt64) -> Void
+    package var unreachable: @Sendable (UInt64) -> Void
     /// Nothing listens at this peer's address any more: its process has ended. Called at each attempt to connect to it.
-    public var gone: @Sendable (UInt64) -> Void
+    package var gone: @Sendable (UInt64) -> Void
     /// Whether a snapshot to a peer arrived.
-    public var snapshotReported: @Sendable (_ to: UInt64, _ succeeded: Bool) -> Void
+    package var snapshotReported: @Sendable (_ to: UInt64, _ succeeded: Bool) -> Void
     /// A peer says that this member was removed from the cluster.
-    public var removed: @Sendable () -> Void
+    package var removed: @Sendable () -> Void
     /// A request on the peer port that is not one of the transport's own.
-    public var request: @Sendable (PeerCall) -> Void
+    package var request: @Sendable (PeerCall) -> Void
 
     /// Events that go to these closures.
-    public init(
+    package init(
         received: @escaping @Sendable (ReceivedMessages) -> Void, unreachable: @escaping @Sendable (UInt64) -> Void,
         gone: @escaping @Sendable (UInt64) -> Void = { _ in },
         snapshotReported: @escaping @Sendable (UInt64, Bool) -> Void, removed: @escaping @Sendable () -> Void,
@@ -33,16 +33,16 @@ public struct PeerEvents: Sendable {
 }
 
 /// A request from one member to another, other than Raft's traffic.
-public struct PeerRequest: Sendable {
-    public var method: String
+package struct PeerRequest: Sendable {
+    package var method: String
     /// The path with its query.
-    public var target: String
+    package var target: String
     /// Names are in lower case.
-    public var headers: [(name: String, value: String)]
-    public var body: [UInt8]
+    package var headers: [(name: String, value: String)]
+    package var body: [UInt8]
 
     /// A request for `target`.
-    public init(
+    package init(
         _ method: String, _ target: String, headers: [(name: String, value: String)] = [], body: [UInt8] = []
     ) {
         self.method = method
@@ -52,24 +52,24 @@ public struct PeerRequest: Sendable {
     }
 
     /// The path without the query.
-    public var path: String { String(target.prefix { $0 != "?" }) }
+    package var path: String { String(target.prefix { $0 != "?" }) }
 }
 
 /// The answer to a ``PeerRequest``.
-public struct PeerResponse: Sendable {
-    public var status: Int
-    public var headers: [(name: String, value: String)]
-    public var body: [UInt8]
+package struct PeerResponse: Sendable {
+    package var status: Int
+    package var headers: [(name: String, value: String)]
+    package var body: [UInt8]
 
     /// A response of `status`.
-    public init(status: Int, headers: [(name: String, value: String)] = [], body: [UInt8] = []) {
+    package init(status: Int, headers: [(name: String, value: String)] = [], body: [UInt8] = []) {
         self.status = status
         self.headers = headers
         self.body = body
     }
 
     /// A response that says `text`.
-    public init(status: Int, text: String) {
+    package init(status: Int, text: String) {
         self.init(
             status: status,
             headers: [("content-type", "text/plain; charset=utf-8"), ("x-content-type-options", "nosniff")],
@@ -78,13 +78,13 @@ public struct PeerResponse: Sendable {
 }
 
 /// A request that waits for its answer.
-public struct PeerCall: Sendable {
-    public var request: PeerRequest
+package struct PeerCall: Sendable {
+    package var request: PeerRequest
     /// Answers, once. Any thread.
-    public var respond: @Sendable (PeerResponse) -> Void
+    package var respond: @Sendable (PeerResponse) -> Void
 
     /// A call that `respond` answers.
-    public init(_ request: PeerRequest, respond: @escaping @Sendable (PeerResponse) -> Void) {
+    package init(_ request: PeerRequest, respond: @escaping @Sendable (PeerResponse) -> Void) {
         self.request = request
         self.respond = respond
     }

@@ -19,46 +19,46 @@ import Synchronization
 /// Where to read on: `Peer` handles all traffic with one member, `StreamWriter` and `StreamReader` its streams,
 /// `Pipeline` single posts, `SnapshotSender` and `SnapshotReceiver` databases, and `PeerServerConnection` the requests of
 /// other members.
-public final class PeerTransport: Sendable {
+package final class PeerTransport: Sendable {
     /// The transport's settings, fixed for its lifetime.
-    public struct Settings: Sendable {
-        public var memberID: UInt64
-        public var clusterID: UInt64
+    package struct Settings: Sendable {
+        package var memberID: UInt64
+        package var clusterID: UInt64
         /// The version that this member reports to others.
-        public var serverVersion: String
+        package var serverVersion: String
         /// The oldest version that this member talks to.
-        public var minimumClusterVersion = "3.0.0"
+        package var minimumClusterVersion = "3.0.0"
         /// Where other members reach this one, so that a member that does not know it yet can answer.
-        public var advertisedPeerURLs: [String]
+        package var advertisedPeerURLs: [String]
         /// The election timeout in milliseconds. It limits how long connecting may take.
-        public var electionMilliseconds: Int64
+        package var electionMilliseconds: Int64
         /// Where received databases are stored.
-        public var snapshots: SnapshotDirectory
-        public var logger: Logger
+        package var snapshots: SnapshotDirectory
+        package var logger: Logger
         /// The metrics of the traffic, and of storing received databases.
         let metrics: NetworkMetrics
         let diskMetrics: DiskMetrics
         /// TLS for peers whose URLs ask for it.
-        public var dialler: TLSDialler?
+        package var dialler: TLSDialler?
         /// The address that connections to other members come from; nil for the system's choice.
-        public var localAddress: String?
+        package var localAddress: String?
         /// How long a stream may be silent before it counts as broken, in milliseconds. etcd allows three of its
         /// heartbeats.
-        public var readTimeout: Int64 = 5000
+        package var readTimeout: Int64 = 5000
         /// How long a stream may make no progress while bytes wait to be written, in milliseconds.
-        public var writeTimeout: Int64 = 5000
+        package var writeTimeout: Int64 = 5000
         /// The most incoming connections at a time. Each member has a handful; the rest are strangers.
-        public var connectionLimit = 1024
+        package var connectionLimit = 1024
         /// How many received bytes of one source, such as a stream, may wait for the owner. Beyond that, the source is
         /// not read.
-        public var backlogBytes = PeerBacklog.byteLimit
+        package var backlogBytes = PeerBacklog.byteLimit
 
         package typealias DatabaseCheck = @Sendable (_ path: String, _ index: UInt64) throws -> Void
         /// Throws unless a received database may be kept. Without it, only the pages of one that has no hash are checked.
         package var checkDatabase: DatabaseCheck?
 
         /// The settings of a member of a cluster.
-        public init(
+        package init(
             memberID: UInt64, clusterID: UInt64, serverVersion: String, advertisedPeerURLs: [String],
             electionMilliseconds: Int64, snapshots: SnapshotDirectory, logger: Logger, dialler: TLSDialler? = nil,
             metrics: MemberMetrics = MemberMetrics()
@@ -93,7 +93,7 @@ public final class PeerTransport: Sendable {
 
     /// A transport without peers that does not listen yet. It uses one event loop of `group`. If that loop serves
     /// nothing else, heartbeats do not wait for clients.
-    public init(group: any EventLoopGroup, settings: Settings, events: PeerEvents) {
+    package init(group: any EventLoopGroup, settings: Settings, events: PeerEvents) {
         core = TransportCore(loop: group.next(), settings: settings, events: events)
         core.loop.execute { [core] in core.start() }
     }
@@ -132,18 +132,18 @@ public final class PeerTransport: Sendable {
 
     /// Serves the peer protocol on the listening socket `descriptor`, which it closes in the end; over TLS when `tls` is
     /// given.
-    public func accept(from descriptor: CInt, tls: TLSListener? = nil) async throws {
+    package func accept(from descriptor: CInt, tls: TLSListener? = nil) async throws {
         let channel = try await core.serverBootstrap(tls).accept(from: descriptor).get()
         if !put(.perform { $0.listens(on: channel) }) { try await channel.close() }
     }
 
     /// Adds the peer `id`, or updates its URLs.
-    public func setPeer(_ id: UInt64, urls: [String]) {
+    package func setPeer(_ id: UInt64, urls: [String]) {
         put(.perform { $0.setPeer(id, urls: urls) })
     }
 
     /// Ends the connections to `id` and refuses it from now on.
-    public func removePeer(_ id: UInt64) {
+    package func removePeer(_ id: UInt64) {
         put(
             .perform {
                 $0.dropPeer(id)
@@ -152,29 +152,29 @@ public final class PeerTransport: Sendable {
     }
 
     /// Ends the connections to all peers except `ids`, without refusing them when they come back.
-    public func keepOnlyPeers(_ ids: Set<UInt64>) {
+    package func keepOnlyPeers(_ ids: Set<UInt64>) {
         put(.perform { core in for id in core.peers.keys where !ids.contains(id) { core.dropPeer(id) } })
     }
 
     /// Sets the ids that are refused because they were removed from the cluster.
-    public func setRemoved(_ ids: Set<UInt64>) {
+    package func setRemoved(_ ids: Set<UInt64>) {
         put(.perform { $0.removed = ids })
     }
 
     /// Sends each message to the peer that it is for. What cannot be sent is dropped and reported as unreachable.
-    public func send(_ messages: [Message]) {
+    package func send(_ messages: [Message]) {
         if !messages.isEmpty { put(.send(messages)) }
     }
 
     /// Sends a snapshot message and the database that goes with it; ``PeerEvents/snapshotReported`` reports the
     /// outcome.
-    public func sendSnapshot(_ message: Message, _ database: BackendSnapshot) {
+    package func sendSnapshot(_ message: Message, _ database: BackendSnapshot) {
         put(.perform { $0.sendSnapshot(message, database) })
     }
 
     /// Since when the peer `id` has been connected without a break, in milliseconds of the monotonic clock; nil when it
     /// is not.
-    public func activeSince(_ id: UInt64) -> Int64? { core.board[id]?.activeSince }
+    package func activeSince(_ id: UInt64) -> Int64? { core.board[id]?.activeSince }
 
     /// Warns of something about a peer that keeps happening, as seldom for each `subject` as the transport's own warnings.
     package func warn(_ text: String, about subject: String, _ metadata: Logger.Metadata) {
@@ -182,10 +182,10 @@ public final class PeerTransport: Sendable {
     }
 
     /// What is known of each peer's connections.
-    public var statuses: [UInt64: PeerStatus] { core.board.all }
+    package var statuses: [UInt64: PeerStatus] { core.board.all }
 
     /// Sends `request` to a member. Tries `urls` in order until one answers, each for at most `timeout`.
-    public func request(
+    package func request(
         _ request: PeerRequest, urls: [String], timeout: TimeAmount
     ) async throws -> PeerResponse {
         try await withCheckedThrowingContinuation { continuation in
@@ -198,7 +198,7 @@ public final class PeerTransport: Sendable {
     }
 
     /// Ends all connections. Later calls do nothing or fail.
-    public func stop() async {
+    package func stop() async {
         await withCheckedContinuation { continuation in
             let isFirst = put(
                 .perform { core in core.stop().whenComplete { _ in continuation.resume() } }, isLast: true)

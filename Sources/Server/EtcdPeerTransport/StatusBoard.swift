@@ -1,27 +1,27 @@
 import Synchronization
 
 /// What is known of the connections with a peer.
-public struct PeerStatus: Equatable, Sendable {
+package struct PeerStatus: Equatable, Sendable {
     /// Since when it has been reachable without a break, in milliseconds of the monotonic clock; nil when it is not.
-    public var activeSince: Int64?
+    package var activeSince: Int64?
     /// The server version that it reported when it last opened a stream; nil before the first.
-    public var serverVersion: String?
+    package var serverVersion: String?
     /// How many streams to the peer are open, and how many from it: two of each when all is well.
-    public var streamsOut = 0
-    public var streamsIn = 0
+    package var streamsOut = 0
+    package var streamsIn = 0
     /// The last probe's round trip, in nanoseconds; nil before the first.
-    public var roundTripNanoseconds: Int64?
+    package var roundTripNanoseconds: Int64?
     /// How far the peer's clock was ahead of this member's at the last probe, in nanoseconds.
-    public var clockDriftNanoseconds: Int64 = 0
+    package var clockDriftNanoseconds: Int64 = 0
     /// Bytes of messages written to the peer.
-    public var sentBytes: UInt64 = 0
+    package var sentBytes: UInt64 = 0
     /// Bytes read from the peer's streams and posts.
-    public var receivedBytes: UInt64 = 0
+    package var receivedBytes: UInt64 = 0
     /// Messages that could not be sent.
-    public var sendFailures: UInt64 = 0
+    package var sendFailures: UInt64 = 0
 
     /// A peer that was never reached.
-    public init() {}
+    package init() {}
 }
 
 /// The peers' states for other threads to read.

@@ -3,7 +3,7 @@ import EtcdTLS
 import NIOHTTP1
 
 /// Why a request to a member, or a stream from it, failed.
-public enum TransportError: Error, Equatable, Sendable, CustomStringConvertible {
+package enum TransportError: Error, Equatable, Sendable, CustomStringConvertible {
     /// The URL is malformed, or its scheme is not served.
     case url(String)
     /// The connection could not be made.
@@ -23,7 +23,7 @@ public enum TransportError: Error, Equatable, Sendable, CustomStringConvertible 
     /// The transport was stopped.
     case stopped
 
-    public var description: String {
+    package var description: String {
         switch self {
         case .url(let reason): return reason
         case .connect(let reason): return reason

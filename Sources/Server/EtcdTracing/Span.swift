@@ -1,7 +1,7 @@
 /// A piece of work that has ended, as it is reported to a collector.
-public struct Span: Sendable, Equatable {
+package struct Span: Sendable, Equatable {
     /// What kind of work it is.
-    public enum Kind: UInt64, Sendable {
+    package enum Kind: UInt64, Sendable {
         /// A part of something that this process does.
         case `internal` = 1
         /// The answer to a call.
@@ -9,26 +9,26 @@ public struct Span: Sendable, Equatable {
     }
 
     /// The value of an attribute.
-    public enum Value: Sendable, Equatable {
+    package enum Value: Sendable, Equatable {
         case text(String)
         case number(Int64)
         case flag(Bool)
     }
 
     /// The trace, this span, and whether it is recorded.
-    public var context: TraceContext
+    package var context: TraceContext
     /// The span that this one is a part of; 0 for none.
-    public var parent: UInt64
-    public var name: String
-    public var kind: Kind
+    package var parent: UInt64
+    package var name: String
+    package var kind: Kind
     /// In nanoseconds of Unix time.
-    public var start: UInt64
-    public var end: UInt64
-    public var attributes: [(key: String, value: Value)]
+    package var start: UInt64
+    package var end: UInt64
+    package var attributes: [(key: String, value: Value)]
     /// Whether the work failed.
-    public var isError: Bool
+    package var isError: Bool
 
-    public init(
+    package init(
         context: TraceContext, parent: UInt64, name: String, kind: Kind, start: UInt64, end: UInt64,
         attributes: [(key: String, value: Value)] = [], isError: Bool = false
     ) {
@@ -42,7 +42,7 @@ public struct Span: Sendable, Equatable {
         self.isError = isError
     }
 
-    public static func == (left: Span, right: Span) -> Bool {
+    package static func == (left: Span, right: Span) -> Bool {
         left.context == right.context && left.parent == right.parent && left.name == right.name
             && left.kind == right.kind && left.start == right.start && left.end == right.end
             && left.isError == right.isError && left.attributes.elementsEqual(right.attributes) { $0 == $1 }

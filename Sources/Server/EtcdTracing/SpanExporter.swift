@@ -8,7 +8,7 @@ import Synchronization
 ///
 /// It connects when there is something to send, and again when the connection is lost. While the collector is away, the
 /// spans that do not fit into the queue are lost, and nothing else suffers.
-public final class SpanExporter: Sendable {
+package final class SpanExporter: Sendable {
     /// OpenTelemetry's defaults: the time between two batches, and the time limit for one.
     private static let interval = Duration.seconds(5)
     private static let timeout = TimeAmount.seconds(10)
@@ -35,7 +35,7 @@ public final class SpanExporter: Sendable {
     ///   - serviceName, instanceID: the names of the process at the collector; an empty `instanceID` is left out.
     ///   - failed: called with the reason when spans could not be sent; once until sending works again.
     /// - Returns: nil if `address` is malformed.
-    public init?(
+    package init?(
         _ tracer: Tracer, address: String, serviceName: String, instanceID: String, group: any EventLoopGroup,
         failed: @escaping @Sendable (String) -> Void
     ) {
@@ -55,10 +55,10 @@ public final class SpanExporter: Sendable {
     }
 
     /// Spans that the collector took.
-    public var sentCount: UInt64 { sent.load(ordering: .relaxed) }
+    package var sentCount: UInt64 { sent.load(ordering: .relaxed) }
 
     /// Begins to send.
-    public func start() {
+    package func start() {
         task.withLock { task in
             invariant(task == nil, "an exporter is started once")
             task = Task { await run() }
@@ -66,7 +66,7 @@ public final class SpanExporter: Sendable {
     }
 
     /// Sends what waits, if the collector takes it now, and ends.
-    public func stop() async {
+    package func stop() async {
         guard let running = task.withLock({ $0 }) else { return }
         running.cancel()
         var connection = await running.value

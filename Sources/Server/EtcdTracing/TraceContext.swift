@@ -1,16 +1,16 @@
 /// The place of a call in a trace, as it is sent in the header `traceparent`.
 ///
 /// Source: W3C, "Trace Context", level 1.
-public struct TraceContext: Sendable, Equatable {
+package struct TraceContext: Sendable, Equatable {
     /// The two halves of the trace's id; not both 0.
-    public var traceHigh: UInt64
-    public var traceLow: UInt64
+    package var traceHigh: UInt64
+    package var traceLow: UInt64
     /// The id of the span that made the call; not 0.
-    public var span: UInt64
+    package var span: UInt64
     /// Whether the caller records the trace.
-    public var isSampled: Bool
+    package var isSampled: Bool
 
-    public init(traceHigh: UInt64, traceLow: UInt64, span: UInt64, isSampled: Bool) {
+    package init(traceHigh: UInt64, traceLow: UInt64, span: UInt64, isSampled: Bool) {
         self.traceHigh = traceHigh
         self.traceLow = traceLow
         self.span = span
@@ -19,7 +19,7 @@ public struct TraceContext: Sendable, Equatable {
 
     /// The context in a header such as `00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01`; nil if the header is
     /// not valid by the standard's rules.
-    public init?(header: [UInt8]) {
+    package init?(header: [UInt8]) {
         func field(_ start: Int, _ length: Int) -> UInt64? {
             var value: UInt64 = 0
             for byte in header[start..<start + length] {

@@ -2,11 +2,11 @@ import Synchronization
 
 /// Decides which calls are traced, and keeps their spans until `SpanExporter` sends them to an OpenTelemetry collector.
 /// Any thread.
-public final class Tracer: Sendable {
+package final class Tracer: Sendable {
     /// How many spans may wait to be sent (OpenTelemetry's default). Further ones are dropped and counted.
-    public static let waitingLimit = 2048
+    package static let waitingLimit = 2048
     /// The most spans in one request to the collector.
-    public static let batchLimit = 512
+    package static let batchLimit = 512
 
     private struct Waiting {
         var spans: [Span] = []
@@ -20,14 +20,14 @@ public final class Tracer: Sendable {
     /// - Parameters:
     ///   - samplesPerMillion: how many of a million calls are traced if their clients say nothing about tracing.
     ///   - randomNumber: returns a number that cannot be predicted.
-    public init(samplesPerMillion: Int, randomNumber: @escaping @Sendable () -> UInt64) {
+    package init(samplesPerMillion: Int, randomNumber: @escaping @Sendable () -> UInt64) {
         self.samplesPerMillion = UInt64(max(0, min(1_000_000, samplesPerMillion)))
         self.randomNumber = randomNumber
     }
 
     /// The span of a call that begins; nil when it is not traced. `header` is its `traceparent`. The caller decides for
     /// the whole trace.
-    public func begin(header: [UInt8]?) -> (context: TraceContext, parent: UInt64)? {
+    package func begin(header: [UInt8]?) -> (context: TraceContext, parent: UInt64)? {
         if let caller = header.flatMap({ TraceContext(header: $0) }) {
             guard caller.isSampled else { return nil }
             var context = caller
@@ -45,7 +45,7 @@ public final class Tracer: Sendable {
     private static let share = (UInt64(1) << 63) / 1_000_000 + 1
 
     /// The context of a part of `context`.
-    public func child(of context: TraceContext) -> TraceContext {
+    package func child(of context: TraceContext) -> TraceContext {
         var child = context
         child.span = newID()
         return child
@@ -59,7 +59,7 @@ public final class Tracer: Sendable {
     }
 
     /// Takes spans that have ended.
-    public func record(_ spans: [Span]) {
+    package func record(_ spans: [Span]) {
         waiting.withLock { waiting in
             let room = max(0, Self.waitingLimit - waiting.spans.count)
             waiting.spans += spans.prefix(room)
@@ -82,7 +82,7 @@ public final class Tracer: Sendable {
     }
 
     /// How many spans were lost.
-    public var dropped: UInt64 { waiting.withLock { $0.dropped } }
+    package var dropped: UInt64 { waiting.withLock { $0.dropped } }
     /// How many spans wait to be sent.
-    public var waitingCount: Int { waiting.withLock { $0.spans.count } }
+    package var waitingCount: Int { waiting.withLock { $0.spans.count } }
 }

@@ -9,8 +9,8 @@ import EtcdWriteAheadLog
 /// snapshots, defragmentation, and the removal of old files.
 ///
 /// Its owner carries out one order at a time, and between two orders a step of the defragmentation when one is due.
-public final class BackendWork {
-    public enum Order: Sendable {
+package final class BackendWork {
+    package enum Order: Sendable {
         /// Commits, and then makes and saves the snapshot whose data the commit completes.
         case commit(CommitJob, SnapshotPlan?)
         /// Makes the log's next segment in advance, so that no write waits for it.
@@ -26,7 +26,7 @@ public final class BackendWork {
     }
 
     /// What an order has come to so far, for its owner to measure.
-    public enum Stage {
+    package enum Stage {
         case committed
         case madeSnapshot
         case encodedSnapshot
@@ -39,23 +39,23 @@ public final class BackendWork {
         case postponed(Postponed, any Error)
     }
 
-    public enum Postponed {
+    package enum Postponed {
         case segment
         case removal
     }
 
     /// How many old files stay; 0 keeps all.
-    public struct Kept: Sendable {
-        public var segments: Int
-        public var snapshots: Int
+    package struct Kept: Sendable {
+        package var segments: Int
+        package var snapshots: Int
 
-        public init(segments: Int, snapshots: Int) {
+        package init(segments: Int, snapshots: Int) {
             self.segments = segments
             self.snapshots = snapshots
         }
 
         /// What the flags `max-wals` and `max-snapshots` say.
-        public init(_ configuration: MemberConfiguration) {
+        package init(_ configuration: MemberConfiguration) {
             self.init(segments: configuration.maxWALs, snapshots: configuration.maxSnapshots)
         }
     }
@@ -65,9 +65,9 @@ public final class BackendWork {
     private let snapshots: SnapshotDirectory
     private let kept: Kept
     /// The defragmentation that is under way.
-    public private(set) var defragmentation: Defragmentation?
+    package private(set) var defragmentation: Defragmentation?
 
-    public init(disk: any Disk, walDirectory: String, snapshots: SnapshotDirectory, kept: Kept) {
+    package init(disk: any Disk, walDirectory: String, snapshots: SnapshotDirectory, kept: Kept) {
         self.disk = disk
         self.walDirectory = walDirectory
         self.snapshots = snapshots
@@ -75,7 +75,7 @@ public final class BackendWork {
     }
 
     /// Carries out `order` and hands its results to `tell`. After an error the member must stop.
-    public func carryOut(
+    package func carryOut(
         _ order: Order, reached: (Stage) -> Void, tell: (MemberLoop.Event) -> Void
     ) throws {
         switch order {
@@ -115,7 +115,7 @@ public final class BackendWork {
 
     /// Does one step of the defragmentation, and returns how it ended once it has; the times are the owner's to fill in. After an
     /// error the member must stop.
-    public func stepDefragmentation() throws(DefragmentationError) -> Result<Void, DefragmentationError>? {
+    package func stepDefragmentation() throws(DefragmentationError) -> Result<Void, DefragmentationError>? {
         guard let work = defragmentation else { return nil }
         do throws(DefragmentationError) {
             guard try work.step() == .done else { return nil }
@@ -128,7 +128,7 @@ public final class BackendWork {
         }
     }
 
-    public func cancelDefragmentation() {
+    package func cancelDefragmentation() {
         defragmentation?.cancel()
         defragmentation = nil
     }
@@ -145,7 +145,7 @@ public final class BackendWork {
 }
 
 /// When a defragmentation takes its next step, so that commits find the disk free. Times are in nanoseconds.
-public struct DefragmentationPace {
+package struct DefragmentationPace {
     /// Without commits for so long, nobody writes who would have to share the disk.
     private static let quietTime: Int64 = 500_000_000
     /// The pause after a step while others write, in lengths of the step: on a slow disk, steps and pauses are long.
@@ -155,19 +155,19 @@ public struct DefragmentationPace {
 
     private let startedAt: Int64
     /// When the next step is due.
-    public private(set) var nextStep: Int64
+    package private(set) var nextStep: Int64
     private var lastCommit: Int64 = 0
     private var longestStep: Int64 = 0
 
-    public init(startingAt now: Int64) {
+    package init(startingAt now: Int64) {
         startedAt = now
         nextStep = now
     }
 
-    public mutating func committed(at now: Int64) { lastCommit = now }
+    package mutating func committed(at now: Int64) { lastCommit = now }
 
     /// A step took from `start` to `end`.
-    public mutating func stepped(from start: Int64, to end: Int64) {
+    package mutating func stepped(from start: Int64, to end: Int64) {
         longestStep = max(longestStep, end - start)
         // Most of the disk's time, and of the processor's, is left to those who write.
         let isShared = end - lastCommit < Self.quietTime
@@ -175,7 +175,7 @@ public struct DefragmentationPace {
     }
 
     /// What to say of a defragmentation whose last step took from `start` to `end`.
-    public func report(lastStepFrom start: Int64, to end: Int64) -> DefragmentationReport {
+    package func report(lastStepFrom start: Int64, to end: Int64) -> DefragmentationReport {
         DefragmentationReport(
             nanoseconds: end - startedAt, pauseNanoseconds: end - start,
             longestStepNanoseconds: max(longestStep, end - start))

@@ -2,15 +2,15 @@ import EtcdAPI
 import EtcdBackend
 
 /// How long a defragmentation took.
-public struct DefragmentationReport: Sendable {
+package struct DefragmentationReport: Sendable {
     /// From the first step to the last.
-    public var nanoseconds: Int64
+    package var nanoseconds: Int64
     /// The last step, which exchanged the files: commits waited for all of it.
-    public var pauseNanoseconds: Int64
+    package var pauseNanoseconds: Int64
     /// The longest time that a commit could have waited for a step.
-    public var longestStepNanoseconds: Int64
+    package var longestStepNanoseconds: Int64
 
-    public init(nanoseconds: Int64, pauseNanoseconds: Int64, longestStepNanoseconds: Int64) {
+    package init(nanoseconds: Int64, pauseNanoseconds: Int64, longestStepNanoseconds: Int64) {
         self.nanoseconds = nanoseconds
         self.pauseNanoseconds = pauseNanoseconds
         self.longestStepNanoseconds = longestStepNanoseconds
@@ -18,13 +18,13 @@ public struct DefragmentationReport: Sendable {
 }
 
 /// The database file before and after.
-public struct DefragmentationSizes: Sendable {
-    public var file: (before: Int, after: Int)
-    public var inUse: (before: Int, after: Int)
+package struct DefragmentationSizes: Sendable {
+    package var file: (before: Int, after: Int)
+    package var inUse: (before: Int, after: Int)
 }
 
 /// What became of a defragmentation.
-public enum DefragmentationOutcome: Sendable {
+package enum DefragmentationOutcome: Sendable {
     case done(DefragmentationReport)
     /// The file is as it was.
     case failed(DefragmentationError)
@@ -45,7 +45,7 @@ struct DefragmentationCalls {
 extension MemberLoop {
     /// Defragments the database while the member goes on, and calls `answer` at the end. It goes on when its client is gone:
     /// `etcdctl` waits for five seconds only.
-    public func defragment(_ answer: @escaping (EtcdError?) -> Void) {
+    package func defragment(_ answer: @escaping (EtcdError?) -> Void) {
         defragmentations.waiting.append(answer)
         if !defragmentations.isRunning { planDefragmentation() }
     }

@@ -7,7 +7,7 @@ enum AfterHandover {
 
 extension MemberLoop {
     /// The disk has failed. `handedOver` is called when this member leads no more, or when no other could lead.
-    public func diskFailed(handedOver: @escaping () -> Void) {
+    package func diskFailed(handedOver: @escaping () -> Void) {
         afterHandover = .call(handedOver)
         core.diskFailed(now: now)
         asksForTurn()

@@ -4,9 +4,9 @@ import EtcdAuth
 import EtcdLease
 
 /// A lease that is to live on.
-public struct Renewal: Sendable {
+package struct Renewal: Sendable {
     /// Who gets the outcome.
-    public enum Reply: Sendable {
+    package enum Reply: Sendable {
         /// A client: which of the owner's parts it came from, and under what the owner finds it.
         case client(origin: Int, ticket: UInt32)
         /// Another member, which has checked its client.
@@ -15,12 +15,12 @@ public struct Renewal: Sendable {
         case forwarded(ticket: UInt64)
     }
 
-    public var lease: Int64
+    package var lease: Int64
     /// The client's user; nil while permissions are not checked.
-    public var caller: Caller?
-    public var reply: Reply
+    package var caller: Caller?
+    package var reply: Reply
 
-    public init(lease: Int64, caller: Caller?, reply: Reply) {
+    package init(lease: Int64, caller: Caller?, reply: Reply) {
         self.lease = lease
         self.caller = caller
         self.reply = reply
@@ -28,7 +28,7 @@ public struct Renewal: Sendable {
 }
 
 /// What came of a renewal at this member.
-public enum RenewalOutcome: Sendable {
+package enum RenewalOutcome: Sendable {
     /// The lease has this many seconds again.
     case renewed(ttl: Int64)
     /// The lease does not exist, or has run out.
@@ -42,11 +42,11 @@ public enum RenewalOutcome: Sendable {
 }
 
 /// The outcome of a client's renewal.
-public struct RenewalAnswer: Sendable {
-    public var origin: Int
-    public var ticket: UInt32
-    public var lease: Int64
-    public var outcome: RenewalOutcome
+package struct RenewalAnswer: Sendable {
+    package var origin: Int
+    package var ticket: UInt32
+    package var lease: Int64
+    package var outcome: RenewalOutcome
     package var wasForwarded = false
 }
 
@@ -76,7 +76,7 @@ extension MemberLoop {
     }
 
     /// Renews `lease` for another member.
-    public func renew(_ lease: Int64, _ done: @escaping @Sendable (RenewalOutcome) -> Void) {
+    package func renew(_ lease: Int64, _ done: @escaping @Sendable (RenewalOutcome) -> Void) {
         guard core.isLeader else { return done(.notPrimary) }
         renewAsLeader(lease, .member(done))
     }
@@ -180,14 +180,14 @@ extension MemberLoop {
 }
 
 /// Why a member cannot say how much time a lease has left.
-public enum LeaseQuestionFailure: Error {
+package enum LeaseQuestionFailure: Error {
     case notPrimary
     case timedOut
 }
 
 extension MemberLoop {
     /// Tells what this leader knows of a lease's time, and its keys when `keys` says so; nil when the lease does not exist.
-    public func timeToLive(
+    package func timeToLive(
         of lease: Int64, keys: Bool,
         _ done: @escaping (Result<(times: LeaseTimeToLive, keys: LeasedKeys?)?, LeaseQuestionFailure>) -> Void
     ) {
@@ -216,7 +216,7 @@ extension MemberLoop {
     // MARK: Permissions that depend on the keys of leases, which only the lessor knows
 
     /// Why `caller` may not attach a key to one of `leases`; nil when it may.
-    public func refusal(of caller: Caller, attachingTo leases: Set<Int64>) -> EtcdError? {
+    package func refusal(of caller: Caller, attachingTo leases: Set<Int64>) -> EtcdError? {
         refusal { () throws(EtcdError) in
             let walk = core.applier.authorisation(of: caller)
             for lease in leases { try walk.checkLease(lease) }
@@ -224,7 +224,7 @@ extension MemberLoop {
     }
 
     /// Why `caller` may not see the keys of `leases`; nil when it may.
-    public func refusal(of caller: Caller, readingKeysOf leases: some Sequence<Int64>) -> EtcdError? {
+    package func refusal(of caller: Caller, readingKeysOf leases: some Sequence<Int64>) -> EtcdError? {
         refusal { () throws(EtcdError) in
             try core.applier.auth.state.requireUser(caller)
             let walk = core.applier.authorisation(of: caller)

@@ -5,21 +5,21 @@ import EtcdWriteAheadLog
 ///
 /// Whoever owns the log makes a batch of the orders that have come, synchronises the log when ``mustSynchronize`` says so,
 /// calls ``finish(_:)``, acknowledges ``appended``, and then records each of ``snapshots``.
-public struct LogBatch {
-    public enum Order: Sendable {
+package struct LogBatch {
+    package enum Order: Sendable {
         case append(Message)
         /// The snapshot's file is on disk: the log gets its record, and may forget what is before it.
         case record(Snapshot)
     }
 
-    public private(set) var appended: [Message] = []
-    public private(set) var snapshots: [Snapshot] = []
-    public private(set) var mustSynchronize = false
+    package private(set) var appended: [Message] = []
+    package private(set) var snapshots: [Snapshot] = []
+    package private(set) var mustSynchronize = false
     /// Where the log begins after the leader's snapshots in this batch.
     private var start: UInt64 = 0
 
     /// Writes `orders` to `log`; the files of leaders' snapshots go to `directory`.
-    public init(_ orders: [Order], to log: WriteAheadLog, _ directory: SnapshotDirectory) throws {
+    package init(_ orders: [Order], to log: WriteAheadLog, _ directory: SnapshotDirectory) throws {
         try log.batch {
             for order in orders {
                 switch order {
@@ -36,12 +36,12 @@ public struct LogBatch {
 
     /// Everything in the batch is durable. Only now, with the hard state that makes a leader's snapshot count, are the segments
     /// before it dispensable.
-    public func finish(_ log: WriteAheadLog) {
+    package func finish(_ log: WriteAheadLog) {
         if start > 0 { log.releaseLocks(below: start) }
     }
 
     /// Writes the record of one of ``snapshots``.
-    public static func record(_ snapshot: Snapshot, in log: WriteAheadLog) throws {
+    package static func record(_ snapshot: Snapshot, in log: WriteAheadLog) throws {
         try log.saveSnapshot(WALSnapshot(snapshot.metadata))
         log.releaseLocks(below: snapshot.metadata.index)
     }
@@ -54,7 +54,7 @@ extension WriteAheadLog {
     ///
     /// A snapshot's file comes before the log's record, which is good for nothing without it. The record counts only once
     /// the hard state behind it says that its index is committed, so a crash in between leaves the state of before.
-    public func append(_ order: Message, snapshots: SnapshotDirectory) throws -> Bool {
+    package func append(_ order: Message, snapshots: SnapshotDirectory) throws -> Bool {
         let state = HardState(term: order.term, vote: order.vote, commit: order.commit)
         guard let snapshot = order.snapshot, !snapshot.isEmpty else {
             return try append(order.entries, hardState: state)
@@ -68,7 +68,7 @@ extension WriteAheadLog {
 
 extension WALSnapshot {
     /// The record of a snapshot at `place`.
-    public init(_ place: SnapshotMetadata) {
+    package init(_ place: SnapshotMetadata) {
         self.init(index: place.index, term: place.term, confState: place.confState)
     }
 }

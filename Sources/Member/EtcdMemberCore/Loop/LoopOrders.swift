@@ -7,10 +7,10 @@ import EtcdMembership
 import EtcdRaftMessages
 
 /// Why a member's process must end.
-public struct EndReason {
+package struct EndReason {
     /// What has failed.
-    public var what: String
-    public var error: any Error
+    package var what: String
+    package var error: any Error
 
     init(_ what: String, _ error: any Error) {
         self.what = what
@@ -20,76 +20,76 @@ public struct EndReason {
 
 extension MemberLoop {
     /// The first half of what a turn orders: work for other machines and for the log's disk.
-    public struct Dispatch {
+    package struct Dispatch {
         /// For other members; these need not wait for this member's disk.
-        public var messages: [Message] = []
+        package var messages: [Message] = []
         /// Snapshots for other members, with the databases that belong to them. ``Event/snapshotReported(to:succeeded:)``
         /// tells what became of each.
-        public var snapshots: [(Message, BackendSnapshot)] = []
+        package var snapshots: [(Message, BackendSnapshot)] = []
         /// Set when the process must end now. Nothing after this is carried out.
-        public var end: EndReason?
+        package var end: EndReason?
         /// For the log, in order. ``Event/appended(_:)`` hands them back when they are on disk.
-        public var appends: [Message] = []
+        package var appends: [Message] = []
         /// Snapshots whose files are on disk, and of which the log is to have a record.
-        public var recorded: [Snapshot] = []
+        package var recorded: [Snapshot] = []
     }
 
     /// The second half of what a turn orders, in the order of the fields.
-    public struct Orders {
+    package struct Orders {
         /// What happened, for the member's log.
-        public var notes: [MemberNote] = []
+        package var notes: [MemberNote] = []
         /// What the core did. Its messages and appends are in the ``Dispatch``.
-        public var applied = MemberCore.Output()
+        package var applied = MemberCore.Output()
         /// For the backend, in order: a leader's snapshot ends a defragmentation that came before it. One that came after it would
         /// put the old file in the place of the snapshot's.
-        public var backendWork: [BackendWork.Order] = []
+        package var backendWork: [BackendWork.Order] = []
         /// Commits that are over. To let go of a large one takes long.
-        public var finishedCommits: [CommitJob] = []
+        package var finishedCommits: [CommitJob] = []
         /// The database file that a defragmentation has replaced, to be let go when its last reader is done.
-        public var retired: RetiredFile?
+        package var retired: RetiredFile?
         /// Members whose servers' versions are to be asked for; empty for none.
-        public var asksVersions: [Member] = []
+        package var asksVersions: [Member] = []
         /// Whether a heartbeat interval has passed.
-        public var hasTicked = false
+        package var hasTicked = false
         /// Whether leases were looked at, and how many had run out.
-        public var attendsToLeases = false
-        public var expiredLeases = 0
+        package var attendsToLeases = false
+        package var expiredLeases = 0
         /// Requests that were given up because their time ran out.
-        public var timedOutRequests = 0
-        public var answers = Answers()
+        package var timedOutRequests = 0
+        package var answers = Answers()
         /// Linearizable reads that may be answered from the published view, or have failed.
-        public var reads: [(reads: Reads, error: EtcdError?)] = []
-        public var renewals: [RenewalAnswer] = []
+        package var reads: [(reads: Reads, error: EtcdError?)] = []
+        package var renewals: [RenewalAnswer] = []
         /// To be called in order.
-        public var callbacks: [() -> Void] = []
+        package var callbacks: [() -> Void] = []
         /// The replies to ``MemberRequest``s, to be called in order.
         package var replies: [() -> Void] = []
         package var errands: [Errand] = []
         /// Set once, when the member may serve clients.
-        public var becomesReady = false
+        package var becomesReady = false
         /// Set when this member was removed from the cluster and is to stop.
-        public var stopsAsRemoved = false
+        package var stopsAsRemoved = false
         /// Set when the process must end now.
-        public var end: EndReason?
+        package var end: EndReason?
     }
 
     /// A leader's snapshot that is to take the place of this member's state; see ``StateMachineFiles/restore(_:publisher:)``.
-    public struct Restoration: Sendable {
-        public var snapshot: Snapshot
-        public var files: StateMachineFiles
-        public var publisher: StorePublisher
+    package struct Restoration: Sendable {
+        package var snapshot: Snapshot
+        package var files: StateMachineFiles
+        package var publisher: StorePublisher
     }
 
     /// A commit of the backend. ``Event/committed(_:_:)`` says that it is done.
-    public struct Commit {
-        public var job: CommitJob
+    package struct Commit {
+        package var job: CommitJob
         /// The snapshot to make and save once the job has run.
-        public var plan: SnapshotPlan?
+        package var plan: SnapshotPlan?
     }
 }
 
 /// What happened to a member, for those who read its log.
-public enum MemberNote {
+package enum MemberNote {
     case triggersSnapshot(index: UInt64)
     case savedSnapshot(index: UInt64)
     case appliesSnapshot(SnapshotMetadata, from: UInt64, appliedIndex: UInt64)

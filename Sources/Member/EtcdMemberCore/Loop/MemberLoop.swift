@@ -21,9 +21,9 @@ import EtcdRaftMessages
 ///     carry out loop.nextCommit()
 ///
 /// and sleeps until the next event or ``deadline``. The server's threads own a loop, and so does the simulator.
-public final class MemberLoop {
+package final class MemberLoop {
     /// What has happened since the last turn.
-    public enum Event: Sendable {
+    package enum Event: Sendable {
         case proposals(Proposals)
         case reads(Reads)
         /// Clients renew leases.
@@ -70,14 +70,14 @@ public final class MemberLoop {
     /// The changes that one step of a compaction drops when nobody says how many: well under a millisecond's work.
     private static let compactionStep = 250
 
-    public let core: MemberCore
+    package let core: MemberCore
     package var pace: Pace
     /// Requests for the log that wait outside this loop; they count against the limit on waiting requests.
-    public var requestsElsewhere = 0
+    package var requestsElsewhere = 0
     /// The time in nanoseconds since 1970, by which version-2 keys expire while this member leads.
     package var timeOfDay: () -> Int64 = { 0 }
     /// The time of the current turn, in milliseconds.
-    public private(set) var now: Int64
+    package private(set) var now: Int64
     /// The same moment by the owner's finer clock. The loop only notes it with each request it proposes.
     private var stamp: Int64 = 0
 
@@ -118,7 +118,7 @@ public final class MemberLoop {
     private var end: EndReason?
 
     /// The loop around `core`, for the member that `configuration` describes.
-    public convenience init(_ core: MemberCore, _ configuration: MemberConfiguration, now: Int64) {
+    package convenience init(_ core: MemberCore, _ configuration: MemberConfiguration, now: Int64) {
         self.init(core, configuration, now: now, pace: Pace())
     }
 
@@ -143,12 +143,12 @@ public final class MemberLoop {
     // MARK: What comes in
 
     /// A turn begins at `now`, in milliseconds.
-    public func wake(at now: Int64, stamp: Int64 = 0) {
+    package func wake(at now: Int64, stamp: Int64 = 0) {
         self.now = now
         self.stamp = stamp
     }
 
-    public func take(_ event: Event) {
+    package func take(_ event: Event) {
         switch event {
         case .proposals(let batch): requests.add(batch)
         case .reads(let batch): wait(for: .clients(batch))
@@ -183,17 +183,17 @@ public final class MemberLoop {
     }
 
     /// Clients' requests that wait for the log.
-    public var waitingRequests: Int { requests.count }
+    package var waitingRequests: Int { requests.count }
 
     /// Why no request for the log is taken now; nil when it is.
-    public var refusesRequests: EtcdError? {
+    package var refusesRequests: EtcdError? {
         core.admission.refusal(waiting: waitingRequests + waitingOutsideQueue)
     }
 
     private var waitingOutsideQueue: Int { requestsElsewhere + logged.count + storeV2.count }
 
     /// To be called when the core was asked for something outside a turn.
-    public func asksForTurn() { wantsTurn = true }
+    package func asksForTurn() { wantsTurn = true }
 
     func note(_ note: MemberNote) { pending.notes.append(note) }
 
@@ -201,7 +201,7 @@ public final class MemberLoop {
 
     /// Lets everything that is due happen. What comes back works on other machines and on the log's disk, so it is carried
     /// out first.
-    public func advance() -> Dispatch {
+    package func advance() -> Dispatch {
         wantsTurn = false
         if pace.actsUnasked {
             runTimers()
@@ -238,7 +238,7 @@ public final class MemberLoop {
     }
 
     /// What follows from the turn for everybody else, in the order in which it is to be carried out.
-    public func settle() -> Orders {
+    package func settle() -> Orders {
         var output = MemberCore.Output()
         swap(&output, &applied)
         if output.restored { followRestoration() }
@@ -268,7 +268,7 @@ public final class MemberLoop {
     }
 
     /// The commit that is to be begun now, if one is due. To be asked after ``settle()``.
-    public func nextCommit() -> Commit? {
+    package func nextCommit() -> Commit? {
         switch schedule.beginIfDue(core, now: now) {
         case nil: return nil
         case .nothing(let waiters):
@@ -283,7 +283,7 @@ public final class MemberLoop {
     }
 
     /// When the next turn is due though nothing has come; 0 for at once.
-    public var deadline: Int64 {
+    package var deadline: Int64 {
         if core.hasMoreToApply || wantsTurn { return 0 }
         return min(
             timers.deadline(compacts: core.applier.store.compactionPending), schedule.deadline(of: core),
@@ -353,7 +353,7 @@ public final class MemberLoop {
 
     /// Takes a step of the compaction when one is due, and says whether it did. The owner measures the step and tells its
     /// end to ``compactionStepped(until:)``. To be called at the end of a turn.
-    public func compactIfDue() -> Bool {
+    package func compactIfDue() -> Bool {
         let store = core.applier.store
         guard store.compactionPending, timers.next(now: now, compacts: true) == .compaction else { return false }
         if runningCompaction == nil { runningCompaction = (store.compactedRevision, now) }
@@ -368,21 +368,21 @@ public final class MemberLoop {
         return true
     }
 
-    public func compactionStepped(until end: Int64) { timers.compactionStepped(from: now, to: end) }
+    package func compactionStepped(until end: Int64) { timers.compactionStepped(from: now, to: end) }
 
     // MARK: The end
 
     /// Whether a commit is under way. The owner waits for it before the end, so that the next owner of the backend may commit.
-    public var isCommitting: Bool { schedule.isCommitting }
+    package var isCommitting: Bool { schedule.isCommitting }
 
     /// Whether neither a commit nor an exchange of the database is under way.
     package var isBackendIdle: Bool { schedule.isIdle }
 
     /// What the log is still to get before it is closed.
-    public func lastAppend() -> Message? { deferral.take() }
+    package func lastAppend() -> Message? { deferral.take() }
 
     /// The member stops: everything that waits is answered.
-    public func finish() -> Orders {
+    package func finish() -> Orders {
         defer { hasFinished = true }
         requests.end(&pending.answers)
         // First what the end of an errand would set going.
@@ -467,7 +467,7 @@ public final class MemberLoop {
     }
 
     /// Calls `body` when everything applied by now is committed in the backend.
-    public func afterNextCommit(_ body: @escaping () -> Void) {
+    package func afterNextCommit(_ body: @escaping () -> Void) {
         schedule.await(.call(body))
         wantsTurn = true
     }

@@ -24,7 +24,7 @@ struct MembershipCalls {
 
 extension MemberLoop {
     /// Has `propose` propose a change of the members, and calls `answer` when it is applied or refused.
-    public func change(
+    package func change(
         _ propose: (MemberCore, _ now: Int64) throws(MembershipChangeError) -> UInt64,
         _ answer: @escaping (Result<[Member], MembershipChangeError>) -> Void
     ) {
@@ -38,7 +38,7 @@ extension MemberLoop {
     }
 
     /// Hands the leadership to `target`, and calls `answer` when it is there or did not get there.
-    public func moveLeader(to target: UInt64, _ answer: @escaping (EtcdError?) -> Void) {
+    package func moveLeader(to target: UInt64, _ answer: @escaping (EtcdError?) -> Void) {
         membership.lastHandover += 1
         let token = membership.lastHandover
         let from = core.leader
@@ -53,7 +53,7 @@ extension MemberLoop {
     }
 
     /// Hands the leadership over before this member stops, if it leads and another member can.
-    public func handOver(_ done: @escaping () -> Void) {
+    package func handOver(_ done: @escaping () -> Void) {
         guard core.isLeader, core.confState.voters.count > 1 else { return done() }
         guard let successor = core.successor else {
             note(.noSuccessor)

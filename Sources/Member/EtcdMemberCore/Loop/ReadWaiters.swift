@@ -2,16 +2,16 @@ import EtcdAPI
 
 extension MemberLoop {
     /// Linearizable reads of clients that came together.
-    public struct Reads: Sendable {
+    package struct Reads: Sendable {
         /// Which of the owner's parts they come from, counted from 0.
-        public var origin: Int
+        package var origin: Int
         /// Under what the owner finds them.
-        public var ticket: UInt32
-        public var count: Int
+        package var ticket: UInt32
+        package var count: Int
         /// When the first of them came, by the owner's finer clock.
-        public var arrival: Int64
+        package var arrival: Int64
 
-        public init(origin: Int, ticket: UInt32, count: Int, arrival: Int64) {
+        package init(origin: Int, ticket: UInt32, count: Int, arrival: Int64) {
             self.origin = origin
             self.ticket = ticket
             self.count = count
@@ -65,7 +65,7 @@ struct ReadWaiters {
 extension MemberLoop {
     /// Calls `body` once everything committed by now is applied here and the leader is known; or with an error, after
     /// `timeout` milliseconds at the latest.
-    public func whenCurrent(timeout: Int64, _ body: @escaping (EtcdError?) -> Void) {
+    package func whenCurrent(timeout: Int64, _ body: @escaping (EtcdError?) -> Void) {
         wait(for: .call(body, deadline: now + timeout))
     }
 

@@ -2,17 +2,17 @@ import EtcdAPI
 
 extension MemberLoop {
     /// A request for the log.
-    public struct Proposal: Sendable {
-        public var id: UInt64
-        public var kind: RaftRequestView.Kind
+    package struct Proposal: Sendable {
+        package var id: UInt64
+        package var kind: RaftRequestView.Kind
         /// The request, encoded as its log entry.
-        public var entry: [UInt8]
+        package var entry: [UInt8]
         /// What the request counts against the quota; 0 when it takes no space.
-        public var cost: Int
+        package var cost: Int
         /// Under what the owner finds the call that waits.
-        public var ticket: UInt32
+        package var ticket: UInt32
 
-        public init(id: UInt64, kind: RaftRequestView.Kind, entry: [UInt8], cost: Int, ticket: UInt32) {
+        package init(id: UInt64, kind: RaftRequestView.Kind, entry: [UInt8], cost: Int, ticket: UInt32) {
             self.id = id
             self.kind = kind
             self.entry = entry
@@ -22,14 +22,14 @@ extension MemberLoop {
     }
 
     /// Requests that came together.
-    public struct Proposals: Sendable {
+    package struct Proposals: Sendable {
         /// Which of the owner's parts they come from, counted from 0; the answers go back there.
-        public var origin: Int
-        public var proposals: [Proposal]
+        package var origin: Int
+        package var proposals: [Proposal]
         /// When the first of them came, by the owner's finer clock.
-        public var arrival: Int64
+        package var arrival: Int64
 
-        public init(origin: Int, proposals: [Proposal], arrival: Int64) {
+        package init(origin: Int, proposals: [Proposal], arrival: Int64) {
             self.origin = origin
             self.proposals = proposals
             self.arrival = arrival
@@ -37,18 +37,18 @@ extension MemberLoop {
     }
 
     /// The answer to a ``Proposal``.
-    public struct Answer: Sendable {
-        public var ticket: UInt32
-        public var kind: RaftRequestView.Kind
-        public var reply: Result<[UInt8], EtcdError>
+    package struct Answer: Sendable {
+        package var ticket: UInt32
+        package var kind: RaftRequestView.Kind
+        package var reply: Result<[UInt8], EtcdError>
         /// When the request came and when it was proposed, by the owner's finer clock. A request that was not proposed has 0.
-        public var arrival: Int64
-        public var proposed: Int64
+        package var arrival: Int64
+        package var proposed: Int64
     }
 
     /// The answers of a turn by the origin of their requests.
-    public struct Answers {
-        public private(set) var byOrigin: [[Answer]] = []
+    package struct Answers {
+        package private(set) var byOrigin: [[Answer]] = []
 
         mutating func add(_ answer: Answer, to origin: Int) {
             while byOrigin.count <= origin { byOrigin.append([]) }

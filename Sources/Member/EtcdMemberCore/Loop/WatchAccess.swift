@@ -3,7 +3,7 @@ import EtcdAuth
 import EtcdWatch
 
 /// Who has a stream of watches, by a credential that may cease to count.
-public protocol WatchHolder: Sendable {
+package protocol WatchHolder: Sendable {
     var user: String { get }
 
     /// As whom the holder counts in `state`; throws when the credential counts no more.
@@ -14,15 +14,15 @@ public protocol WatchHolder: Sendable {
 ///
 /// etcd checks a watch when it begins, and lets it go on whatever happens then. Here a watch ends with what it rests on: a
 /// permission, a password, a user, or that permissions were not checked.
-public struct WatchAccess {
+package struct WatchAccess {
     /// By what a stream has its watches.
-    public struct Claim: Sendable {
+    package struct Claim: Sendable {
         /// Who has it; nil for one who has not logged in.
-        public var holder: (any WatchHolder)?
+        package var holder: (any WatchHolder)?
         /// The state that allows them.
-        public var state: AuthState
+        package var state: AuthState
 
-        public init(holder: (any WatchHolder)?, state: AuthState) {
+        package init(holder: (any WatchHolder)?, state: AuthState) {
             self.holder = holder
             self.state = state
         }
@@ -111,7 +111,7 @@ public struct WatchAccess {
     }
 
     /// The reason of an error as a watch's response gives it.
-    public static func text(_ error: EtcdError) -> String {
+    package static func text(_ error: EtcdError) -> String {
         "rpc error: code = \(error.code.goName) desc = \(error.message)"
     }
 }

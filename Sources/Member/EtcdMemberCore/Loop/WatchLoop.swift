@@ -13,9 +13,9 @@ import EtcdWatch
 ///     carry out loop.turn { newestView }
 ///
 /// The owner sleeps until the next event or ``deadline``. The server's thread for watchers owns one, and so does the simulator.
-public final class WatchLoop {
+package final class WatchLoop {
     /// What has happened since the last turn.
-    public enum Event: Sendable {
+    package enum Event: Sendable {
         case open(WatchStreamID)
         /// The client is gone, or has been told that its stream ends.
         case close(WatchStreamID)
@@ -38,13 +38,13 @@ public final class WatchLoop {
     }
 
     /// What a turn orders, in the order in which it is to be carried out.
-    public struct Orders {
+    package struct Orders {
         /// Streams that end, with the reasons to tell their clients.
-        public var ended: [(stream: WatchStreamID, reason: EtcdError)] = []
+        package var ended: [(stream: WatchStreamID, reason: EtcdError)] = []
         /// How many requests of a stream were taken: its client may ask for as many more.
-        public var taken: [(stream: WatchStreamID, requests: Int)] = []
+        package var taken: [(stream: WatchStreamID, requests: Int)] = []
         /// In order for each stream. Some may be for a stream that has ended since; nobody wants them.
-        public var deliveries: [WatchDelivery] = []
+        package var deliveries: [WatchDelivery] = []
     }
 
     /// etcd reports progress to idle watchers no more often than this, in milliseconds.
@@ -53,7 +53,7 @@ public final class WatchLoop {
     private static let standardProgressInterval: Int64 = 600_000
 
     /// Who has a stream that began while nobody had to log in; nil when nobody has.
-    public var identify: (WatchStreamID) throws(EtcdError) -> (any WatchHolder)? = { _ in nil }
+    package var identify: (WatchStreamID) throws(EtcdError) -> (any WatchHolder)? = { _ in nil }
     /// About how many bytes of history one turn reads for watchers that lag.
     package var historyBytes = 1 << 20
 
@@ -73,7 +73,7 @@ public final class WatchLoop {
     ///   - now: in milliseconds.
     ///   - progressInterval: the time between two reports of progress to idle watchers, in milliseconds; 0 is etcd's.
     ///   - countRead: called for each value that is read from the store because a watcher wants the one before a change.
-    public init(
+    package init(
         _ options: WatchOptions, currentRevision: Int64, now: Int64, progressInterval: Int64 = 0,
         countRead: @escaping @Sendable () -> Void = {}
     ) {
@@ -85,21 +85,21 @@ public final class WatchLoop {
         nextProgress = now + self.progressInterval
     }
 
-    public var streamCount: Int { hub.streamCount }
-    public var watcherCount: Int { hub.watcherCount }
+    package var streamCount: Int { hub.streamCount }
+    package var watcherCount: Int { hub.watcherCount }
     /// The watchers that have yet to read from the store what they missed.
-    public var slowWatcherCount: Int { hub.slowWatcherCount }
+    package var slowWatcherCount: Int { hub.slowWatcherCount }
 
     /// When the next turn is due though nothing has come; 0 for at once.
-    public var deadline: Int64 { hub.needsCatchUp ? 0 : nextProgress }
+    package var deadline: Int64 { hub.needsCatchUp ? 0 : nextProgress }
 
     /// A turn begins at `now`, in milliseconds. Responses carry Raft's `term`.
-    public func wake(at now: Int64, term: UInt64) {
+    package func wake(at now: Int64, term: UInt64) {
         self.now = now
         hub.setTerm(term)
     }
 
-    public func take(_ event: Event) {
+    package func take(_ event: Event) {
         switch event {
         case .open(let id):
             streams.insert(id)
@@ -130,7 +130,7 @@ public final class WatchLoop {
     }
 
     /// Lets everything that is due happen. `newest` is asked for the store's newest view when watchers lag.
-    public func turn(_ newest: () -> StoreView) -> Orders {
+    package func turn(_ newest: () -> StoreView) -> Orders {
         reviewAccess()
         acknowledgeRequests()
         if now >= nextProgress {

@@ -3,7 +3,7 @@ import EtcdMVCC
 import EtcdMembership
 
 /// What happened in a comparison of the members' data.
-public enum HashCheckNote {
+package enum HashCheckNote {
     case differs(own: RevisionHash, MemberHash)
     /// The comparison at the current revision is over, with so many members that answered.
     case finished(peers: Int)

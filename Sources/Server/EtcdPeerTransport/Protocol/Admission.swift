@@ -6,7 +6,7 @@ extension Message {
 
     /// Why this message, which came over the network to the member `receiver`, must not reach Raft; nil when it may.
     /// Snapshots arrive separately, because each comes with a database.
-    public func refusal(receiver: UInt64, isRemoved: (UInt64) -> Bool) -> MessageRefusal? {
+    package func refusal(receiver: UInt64, isRemoved: (UInt64) -> Bool) -> MessageRefusal? {
         switch type {
         case .hup, .beat, .unreachable, .snapshotStatus, .checkQuorum, .storageAppend, .storageAppendResponse,
             .storageApply, .storageApplyResponse, .forgetLeader:
@@ -52,7 +52,7 @@ extension Message {
 }
 
 /// Why a message from the network does not reach Raft.
-public enum MessageRefusal: Equatable, Sendable, CustomStringConvertible {
+package enum MessageRefusal: Equatable, Sendable, CustomStringConvertible {
     /// A kind of message that a member sends only to itself.
     case notForPeers(MessageType)
     /// A sender's id that no other member has.
@@ -66,7 +66,7 @@ public enum MessageRefusal: Equatable, Sendable, CustomStringConvertible {
     /// A term or an index that no cluster reaches, or no term where there must be one.
     case impossibleNumber
 
-    public var description: String {
+    package var description: String {
         switch self {
         case .notForPeers(let type): "a message of type \(type) does not travel between members"
         case .notAMember(let id): "the sender's id \(String(id, radix: 16)) is no other member's"

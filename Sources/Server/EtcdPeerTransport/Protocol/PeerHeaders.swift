@@ -1,30 +1,30 @@
 /// The names of the headers of the peer protocol, as etcd writes them.
-public enum PeerHeader {
-    public static let clusterID = "X-Etcd-Cluster-ID"
-    public static let serverFrom = "X-Server-From"
-    public static let serverVersion = "X-Server-Version"
-    public static let minimumClusterVersion = "X-Min-Cluster-Version"
-    public static let raftTo = "X-Raft-To"
-    public static let peerURLs = "X-PeerURLs"
+package enum PeerHeader {
+    package static let clusterID = "X-Etcd-Cluster-ID"
+    package static let serverFrom = "X-Server-From"
+    package static let serverVersion = "X-Server-Version"
+    package static let minimumClusterVersion = "X-Min-Cluster-Version"
+    package static let raftTo = "X-Raft-To"
+    package static let peerURLs = "X-PeerURLs"
     /// A trailer of a posted snapshot: the SHA-256 of the database in hexadecimal digits. etcd's members do not send
     /// it, and ignore it.
-    public static let databaseSHA256 = "X-Database-SHA256"
+    package static let databaseSHA256 = "X-Database-SHA256"
 }
 
 /// What the headers of a request say about its sender.
-public struct PeerHeaders: Sendable {
-    public var clusterID: String
-    public var serverVersion: String
-    public var minimumClusterVersion: String
+package struct PeerHeaders: Sendable {
+    package var clusterID: String
+    package var serverVersion: String
+    package var minimumClusterVersion: String
     /// The sender's id, if it gives one.
-    public var from: UInt64?
+    package var from: UInt64?
     /// The id of the member that the sender wants to reach, as text.
-    public var raftTo: String
+    package var raftTo: String
     /// Where the sender is reached; empty if it does not say.
-    public var peerURLs: [String]
+    package var peerURLs: [String]
 
     /// Reads the headers through `value`, which finds a header by name in any case.
-    public init(_ value: (String) -> String?) {
+    package init(_ value: (String) -> String?) {
         clusterID = value(PeerHeader.clusterID) ?? ""
         serverVersion = value(PeerHeader.serverVersion) ?? ServerVersion.untold
         minimumClusterVersion = value(PeerHeader.minimumClusterVersion) ?? ServerVersion.untold
@@ -34,49 +34,49 @@ public struct PeerHeaders: Sendable {
     }
 
     /// A member's id from hexadecimal digits.
-    public static func id(_ text: some StringProtocol) -> UInt64? {
+    package static func id(_ text: some StringProtocol) -> UInt64? {
         guard (1...16).contains(text.utf8.count), text.utf8.allSatisfy({ $0 != UInt8(ascii: "+") }) else { return nil }
         return UInt64(text, radix: 16)
     }
 }
 
 /// A refusal of a request: the status and the text, without the newline that ends it on the wire.
-public struct PeerRefusal: Equatable, Sendable {
-    public var status: Int
-    public var text: String
+package struct PeerRefusal: Equatable, Sendable {
+    package var status: Int
+    package var text: String
 
     /// A refusal with `status` that says `text`.
-    public init(status: Int, text: String) {
+    package init(status: Int, text: String) {
         self.status = status
         self.text = text
     }
 
-    public static let incompatibleVersion = PeerRefusal(status: 412, text: "incompatible version")
-    public static let clusterMismatch = PeerRefusal(status: 412, text: "cluster ID mismatch")
-    public static let receiverMismatch = PeerRefusal(status: 412, text: "to field mismatch")
-    public static let invalidPath = PeerRefusal(status: 404, text: "invalid path")
-    public static let invalidSender = PeerRefusal(status: 404, text: "invalid from")
-    public static let unknownSender = PeerRefusal(status: 404, text: "error sender not found")
-    public static let removedMember = PeerRefusal(status: 410, text: "removed member")
-    public static let methodNotAllowed = PeerRefusal(status: 405, text: "Method Not Allowed")
-    public static let unreadable = PeerRefusal(status: 400, text: "error reading raft message")
-    public static let undecodable = PeerRefusal(status: 400, text: "error unmarshalling raft message")
-    public static let notProcessed = PeerRefusal(status: 500, text: "error processing raft message")
-    public static let wrongMessageType = PeerRefusal(status: 400, text: "wrong raft message type")
+    package static let incompatibleVersion = PeerRefusal(status: 412, text: "incompatible version")
+    package static let clusterMismatch = PeerRefusal(status: 412, text: "cluster ID mismatch")
+    package static let receiverMismatch = PeerRefusal(status: 412, text: "to field mismatch")
+    package static let invalidPath = PeerRefusal(status: 404, text: "invalid path")
+    package static let invalidSender = PeerRefusal(status: 404, text: "invalid from")
+    package static let unknownSender = PeerRefusal(status: 404, text: "error sender not found")
+    package static let removedMember = PeerRefusal(status: 410, text: "removed member")
+    package static let methodNotAllowed = PeerRefusal(status: 405, text: "Method Not Allowed")
+    package static let unreadable = PeerRefusal(status: 400, text: "error reading raft message")
+    package static let undecodable = PeerRefusal(status: 400, text: "error unmarshalling raft message")
+    package static let notProcessed = PeerRefusal(status: 500, text: "error processing raft message")
+    package static let wrongMessageType = PeerRefusal(status: 400, text: "wrong raft message type")
 
     /// The answer to a removed member that posts a message. An etcd member that receives it stops.
-    public static let removedSender = "cannot process message from removed member"
+    package static let removedSender = "cannot process message from removed member"
 }
 
 /// What a member reports about itself, and checks others against.
-public struct PeerIdentity: Sendable {
-    public var memberID: UInt64
-    public var clusterID: UInt64
-    public var serverVersion: ServerVersion
-    public var minimumClusterVersion: ServerVersion
+package struct PeerIdentity: Sendable {
+    package var memberID: UInt64
+    package var clusterID: UInt64
+    package var serverVersion: ServerVersion
+    package var minimumClusterVersion: ServerVersion
 
     /// A member of a cluster.
-    public init(
+    package init(
         memberID: UInt64, clusterID: UInt64, serverVersion: ServerVersion, minimumClusterVersion: ServerVersion
     ) {
         self.memberID = memberID
@@ -86,13 +86,13 @@ public struct PeerIdentity: Sendable {
     }
 
     /// The cluster's id as text.
-    public var clusterText: String { String(clusterID, radix: 16) }
+    package var clusterText: String { String(clusterID, radix: 16) }
     /// The member's id as text.
-    public var memberText: String { String(memberID, radix: 16) }
+    package var memberText: String { String(memberID, radix: 16) }
 
     /// Why a request with `headers` is refused; nil if the sender belongs to this cluster and the two versions are
     /// compatible.
-    public func refusal(of headers: PeerHeaders) -> PeerRefusal? {
+    package func refusal(of headers: PeerHeaders) -> PeerRefusal? {
         guard let server = ServerVersion(headers.serverVersion),
             let minimum = ServerVersion(headers.minimumClusterVersion),
             !server.isEarlierRelease(than: minimumClusterVersion), !serverVersion.isEarlierRelease(than: minimum)
@@ -102,12 +102,12 @@ public struct PeerIdentity: Sendable {
 }
 
 /// What the path of a request for a stream names.
-public enum StreamTarget: Equatable, Sendable {
+package enum StreamTarget: Equatable, Sendable {
     case stream(StreamKind, UInt64)
     case refused(PeerRefusal)
 
     /// Reads `path`, which begins with `/raft/stream/`.
-    public init(path: String) {
+    package init(path: String) {
         guard let slash = path.lastIndex(of: "/"),
             let kind = StreamKind.allCases.first(where: { $0.path == path[..<slash] })
         else {

@@ -1,7 +1,7 @@
 import EtcdWireFormat
 
 /// What is wrong with bytes that a peer sent.
-public enum PeerProtocolError: Error, Equatable, Sendable, CustomStringConvertible {
+package enum PeerProtocolError: Error, Equatable, Sendable, CustomStringConvertible {
     /// A length that is above the limit.
     case tooLong(UInt64)
     /// More entries than the limit.
@@ -19,7 +19,7 @@ public enum PeerProtocolError: Error, Equatable, Sendable, CustomStringConvertib
     /// The bytes end within a message.
     case truncated
 
-    public var description: String {
+    package var description: String {
         switch self {
         case .tooLong(let length): "a message of \(length) bytes is longer than a peer may send"
         case .tooManyEntries(let count): "\(count) entries are more than one message may have"

@@ -1,20 +1,20 @@
 /// The answer to a probe (`/raft/probing`): whether the member is well, and the time on its clock.
-public struct ProbeAnswer: Equatable, Sendable {
-    public var isWell: Bool
+package struct ProbeAnswer: Equatable, Sendable {
+    package var isWell: Bool
     /// The member's clock in nanoseconds since 1970.
-    public var unixNanoseconds: Int64
+    package var unixNanoseconds: Int64
 
     /// An answer given at a time.
-    public init(isWell: Bool, unixNanoseconds: Int64) {
+    package init(isWell: Bool, unixNanoseconds: Int64) {
         self.isWell = isWell
         self.unixNanoseconds = unixNanoseconds
     }
 
     /// The JSON object that etcd's members send, with the newline that ends it.
-    public var json: String { "{\"OK\":\(isWell),\"Now\":\"\(Timestamp.text(unixNanoseconds))\"}\n" }
+    package var json: String { "{\"OK\":\(isWell),\"Now\":\"\(Timestamp.text(unixNanoseconds))\"}\n" }
 
     /// Reads the JSON object; nil if `text` does not have this form.
-    public init?(json text: String) {
+    package init?(json text: String) {
         guard let well = Self.value(of: "OK", in: text), let now = Self.value(of: "Now", in: text),
             now.hasPrefix("\""), now.hasSuffix("\""), now.utf8.count > 2,
             let time = Timestamp.nanoseconds(String(now.dropFirst().dropLast()))

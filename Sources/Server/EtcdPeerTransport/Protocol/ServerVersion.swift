@@ -1,11 +1,11 @@
 /// A version as members report it to each other, `major.minor.patch` with an optional suffix.
-public struct ServerVersion: Equatable, Sendable, CustomStringConvertible {
-    public var major: Int
-    public var minor: Int
-    public var patch: Int
+package struct ServerVersion: Equatable, Sendable, CustomStringConvertible {
+    package var major: Int
+    package var minor: Int
+    package var patch: Int
 
     /// Reads a version; nil if `text` is not one.
-    public init?(_ text: String) {
+    package init?(_ text: String) {
         let core = text.prefix { $0 != "-" && $0 != "+" }
         let parts = core.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 3 else { return nil }
@@ -20,11 +20,11 @@ public struct ServerVersion: Equatable, Sendable, CustomStringConvertible {
     }
 
     /// Whether this is of an earlier minor release than `other`; patches do not count.
-    public func isEarlierRelease(than other: ServerVersion) -> Bool {
+    package func isEarlierRelease(than other: ServerVersion) -> Bool {
         (major, minor) < (other.major, other.minor)
     }
 
-    public var description: String { "\(major).\(minor).\(patch)" }
+    package var description: String { "\(major).\(minor).\(patch)" }
 
     /// The version of a member that reports none, as members before 2.1 did.
     static let untold = "2.0.0"

@@ -2,24 +2,24 @@ import EtcdRaftMessages
 import EtcdWireFormat
 
 /// The body of a posted snapshot: the message as on a stream of messages, and after it the database.
-public enum SnapshotBody {
+package enum SnapshotBody {
     /// What comes before the database.
-    public static func preamble(_ message: Message) -> [UInt8] {
+    package static func preamble(_ message: Message) -> [UInt8] {
         var encoder = StreamEncoder(.messages)
         return encoder.encoded(message)
     }
 }
 
 /// Finds the message at the start of a posted snapshot.
-public struct SnapshotPreamble: Sendable {
+package struct SnapshotPreamble: Sendable {
     private var pending: [UInt8] = []
 
     /// A body of which nothing has arrived.
-    public init() {}
+    package init() {}
 
     /// Takes the next `bytes`. Returns the message once it is whole, with the number of bytes at the end of all so far
     /// that belong to the database already; after that no more bytes may be given.
-    public mutating func feed(
+    package mutating func feed(
         _ bytes: UnsafeRawBufferPointer
     ) throws(PeerProtocolError) -> (message: Message, rest: Int)? {
         pending.append(contentsOf: bytes)

@@ -5,7 +5,7 @@ import EtcdWireFormat
 ///
 /// Memory grows with what has arrived, not with what a length announces. After an error, the rest of the stream cannot
 /// be decoded.
-public struct StreamDecoder: Sendable {
+package struct StreamDecoder: Sendable {
     /// What the next bytes are.
     private enum Part {
         case frameType
@@ -30,7 +30,7 @@ public struct StreamDecoder: Sendable {
     private static let keptCapacity = 1 << 20
 
     /// Which stream this is.
-    public let kind: StreamKind
+    package let kind: StreamKind
     private let from: UInt64
     private let to: UInt64
     private var next: Part
@@ -45,7 +45,7 @@ public struct StreamDecoder: Sendable {
     private var entryBytes = 0
 
     /// The decoder of a stream that has just begun, from the member `from` to the member `to`.
-    public init(_ kind: StreamKind, from: UInt64, to: UInt64) {
+    package init(_ kind: StreamKind, from: UInt64, to: UInt64) {
         self.kind = kind
         self.from = from
         self.to = to
@@ -58,7 +58,7 @@ public struct StreamDecoder: Sendable {
 
     /// Takes the next `bytes` of the stream and appends the messages that they complete to `messages`. Heartbeats of the
     /// link are left out.
-    public mutating func feed(
+    package mutating func feed(
         _ bytes: UnsafeRawBufferPointer, into messages: inout [Message]
     ) throws(PeerProtocolError) {
         if pending.isEmpty {
@@ -79,7 +79,7 @@ public struct StreamDecoder: Sendable {
     }
 
     /// Whether the stream is between two frames.
-    public var isBetweenFrames: Bool {
+    package var isBetweenFrames: Bool {
         guard pending.isEmpty else { return false }
         switch next {
         case .frameType: return true

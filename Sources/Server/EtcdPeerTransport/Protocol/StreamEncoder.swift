@@ -3,25 +3,25 @@ import EtcdRaftMessages
 extension Message {
     /// The message that shows on an idle stream that both ends are alive. It has no sender and no receiver, unlike any
     /// message of Raft.
-    public static var linkHeartbeat: Message { Message(type: .heartbeat) }
+    package static var linkHeartbeat: Message { Message(type: .heartbeat) }
 
     /// Whether this is a ``linkHeartbeat``.
-    public var isLinkHeartbeat: Bool { type == .heartbeat && from == 0 && to == 0 }
+    package var isLinkHeartbeat: Bool { type == .heartbeat && from == 0 && to == 0 }
 }
 
 /// Encodes the frames of one stream.
 ///
 /// On a stream of appends, a message may continue where the last one ended. So messages must be sent in the order in
 /// which they are encoded, and one that is dropped must not be encoded.
-public struct StreamEncoder: Sendable {
+package struct StreamEncoder: Sendable {
     /// Which stream this is.
-    public let kind: StreamKind
+    package let kind: StreamKind
     /// The term of the last whole message, and the index that the next append continues from.
     private var term: UInt64 = 0
     private var index: UInt64 = 0
 
     /// The encoder of a stream that has just begun.
-    public init(_ kind: StreamKind) {
+    package init(_ kind: StreamKind) {
         self.kind = kind
     }
 
@@ -31,7 +31,7 @@ public struct StreamEncoder: Sendable {
     }
 
     /// The bytes that ``encode(_:into:)`` writes for `message` if it is the next.
-    public func size(of message: Message) -> Int {
+    package func size(of message: Message) -> Int {
         if kind == .messages { return 8 + message.encodedSize }
         if message.isLinkHeartbeat { return 1 }
         if goesOn(message) { return message.entries.reduce(1 + 8 + 8) { $0 + 8 + $1.encodedSize } }
@@ -39,7 +39,7 @@ public struct StreamEncoder: Sendable {
     }
 
     /// Writes `message` to the start of `memory`, which has room for ``size(of:)`` bytes.
-    public mutating func encode(_ message: Message, into memory: UnsafeMutableRawBufferPointer) {
+    package mutating func encode(_ message: Message, into memory: UnsafeMutableRawBufferPointer) {
         var writer = FrameWriter(memory)
         if kind == .messages {
             Self.whole(message, into: &writer)
@@ -66,7 +66,7 @@ public struct StreamEncoder: Sendable {
     }
 
     /// `message` as a frame of its own.
-    public mutating func encoded(_ message: Message) -> [UInt8] {
+    package mutating func encoded(_ message: Message) -> [UInt8] {
         let size = size(of: message)
         return [UInt8](unsafeUninitializedCapacity: size) { buffer, count in
             encode(message, into: UnsafeMutableRawBufferPointer(buffer))

@@ -6,7 +6,7 @@ import EtcdRaftMessages
 /// This module has etcd's peer protocol as bytes, without sockets; `PeerTransport` carries them. `StreamEncoder` and
 /// `StreamDecoder` have the streams' frames, `SnapshotBody` has posted snapshots, `PeerHeaders` who asks and how
 /// requests are refused, and `Message.refusal` which messages may reach Raft.
-public enum StreamKind: Sendable, Hashable, CaseIterable {
+package enum StreamKind: Sendable, Hashable, CaseIterable {
     /// Appends alone, in the form that etcd calls `msgappv2`: an append that continues where the previous one ended
     /// consists only of its entries and the commit index.
     case appends
@@ -14,7 +14,7 @@ public enum StreamKind: Sendable, Hashable, CaseIterable {
     case messages
 
     /// The path that a receiver asks for, before its id.
-    public var path: String {
+    package var path: String {
         switch self {
         case .appends: "/raft/stream/msgapp"
         case .messages: "/raft/stream/message"
@@ -22,7 +22,7 @@ public enum StreamKind: Sendable, Hashable, CaseIterable {
     }
 
     /// etcd's name of the stream, for log lines.
-    public var name: String {
+    package var name: String {
         switch self {
         case .appends: "stream MsgApp v2"
         case .messages: "stream Message"
@@ -38,11 +38,11 @@ enum AppendFrame {
 }
 
 /// The bounds of what a peer may send.
-public enum PeerLimit {
+package enum PeerLimit {
     /// The longest message on a stream, in bytes: etcd's.
-    public static let message = 512 << 20
+    package static let message = 512 << 20
     /// The longest message that is posted on its own, in bytes. Appends carry 512 KiB, or one entry if that is larger.
-    public static let postedMessage = 64 << 20
+    package static let postedMessage = 64 << 20
     /// The most entries in one frame, as in a message.
-    public static let entries = Message.largestEntryCount
+    package static let entries = Message.largestEntryCount
 }
