@@ -1,4 +1,4 @@
-/// Programs that use the client library against a cluster in trouble; see `docs/simulation.md`. All follows from the seed.
+/// Programs that use the client library against a cluster in trouble; see `docs/internals/simulation.md`. All follows from the seed.
 package final class ClientSimulation {
     private enum Fault: CaseIterable {
         case member, cut, cutOfNewConnection, forgottenConnection, goAway, election, permissions, compaction, latency

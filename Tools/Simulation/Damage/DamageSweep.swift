@@ -2,7 +2,7 @@ import EtcdDisk
 import EtcdMembership
 import EtcdRaftMessages
 
-/// Damages a data directory in every kind of place, and cuts the power at every operation; see `docs/damage.md`.
+/// Damages a data directory in every kind of place, and cuts the power at every operation; see `docs/internals/damage.md`.
 ///
 /// The seed decides what the directory has been through, and which place of each kind is hit.
 package struct DamageSweep {
