@@ -1,7 +1,8 @@
 """The manual in docs/operating: every command of its pages, typed as it stands there on machines of a network.
 
 A prompt names the machine: `infra1# `. What stands at `each# ` is typed on all machines one after the other, at `all# ` on all at
-once. The lines below a command are what it prints; in them … stands for anything, a number for any number, an id for any id.
+once, at `new# ` on the one that was added last. The lines below a command are what it prints; in them … stands for anything, a
+number for any number, an id for any id.
 """
 
 import re
@@ -20,7 +21,6 @@ from harness.machines import Machine, Network, clean_system, missing, packages
 pytestmark = pytest.mark.xdist_group("machines")
 MANUAL = settings.REPOSITORY / "docs/operating"
 KUBERNETES = [settings.REPOSITORY / ".kubernetes/bin" / name for name in ("kube-apiserver", "kubectl")]
-NAMES = ("infra1", "infra2", "infra3")
 
 
 @dataclass
@@ -41,7 +41,7 @@ def steps(page: str) -> list[Step]:
     lines = [line[4:] for line in (MANUAL / page).read_text().splitlines() if line.startswith("    ")]
     while lines:
         line = lines.pop(0)
-        if prompt := re.match(r"(infra\d|each|all)# ", line):
+        if prompt := re.match(r"(infra\d|each|all|new)# ", line):
             command = line[prompt.end():]
             while not is_whole(command):
                 command += "\n" + lines.pop(0)
@@ -63,14 +63,20 @@ class Site:
     """The machines of a page, as one person works with them."""
 
     def __init__(self, directory: Path, layers: str, network: Network):
-        self.machines = {}
-        for number, name in enumerate(NAMES, start=1):
-            self.machines[name] = machine = Machine(name, layers, directory / name)
-            machine.connect(network, f"10.0.0.{number}")
+        self.directory, self.layers, self.network = directory, layers, network
+        self.machines: dict[str, Machine] = {}
+        for _ in range(3):
+            self.add_machine()
+
+    def add_machine(self) -> None:
+        number = len(self.machines) + 1
+        name = f"infra{number}"
+        self.machines[name] = machine = Machine(name, self.layers, self.directory / name)
+        machine.connect(self.network, f"10.0.0.{number}")
 
     def type(self, machine: Machine, step: Step) -> None:
-        # One shell stays open on each machine: its variables and its folder are those of the command before.
-        keep = "{ export -p; echo \"cd '$PWD'\"; } >/run/shell"
+        # One shell stays open on each machine: its variables, functions and folder are those of the command before.
+        keep = "{ export -p; declare -f; echo \"cd '$PWD'\"; } >/run/shell"
         script = f"set -a; . /run/shell 2>/dev/null\n{step.command}\ncode=$?\n{keep}; exit $code"
         try:
             done = machine.run(script)
@@ -84,7 +90,8 @@ class Site:
 
     def follow(self, page: str) -> None:
         for step in steps(page):
-            chosen = list(self.machines.values()) if step.machine in ("each", "all") else [self.machines[step.machine]]
+            machines = list(self.machines.values())
+            chosen = {"each": machines, "all": machines, "new": machines[-1:]}.get(step.machine) or [self.machines[step.machine]]
             with ThreadPoolExecutor(len(chosen) if step.machine == "all" else 1) as pool:
                 list(pool.map(lambda machine, step=step: self.type(machine, step), chosen))
 
@@ -160,8 +167,30 @@ def lose(*names: str) -> Callable[[Site], None]:
     return happen
 
 
-# What has happened before a page is opened, where that is more than a cluster of three.
-BEFORE = {"replace-a-member.md": lose("infra2"), "lost-majority.md": lose("infra2", "infra3")}
+def keep_package(site: Site) -> None:
+    site.machines["infra1"].type("mkdir previous && cp swift-etcd_*.deb previous/")
+
+
+def add_fifth_member(site: Site) -> None:
+    site.add_machine()
+    site.follow("five-members.md")
+    members = site.machines["infra5"].type("etcdctl member list")
+    assert len(re.findall(r", started, .*, false$", members, re.M)) == 5, members
+
+
+def check_separate_cas(site: Site) -> None:
+    """The peer port takes a peer's certificate, and not a client's."""
+    get = "cd /etc/etcd; curl -fsS --cacert peer-ca.crt --cert {0}.crt --key {0}.key https://10.0.0.2:2380/version"
+    assert "etcdserver" in site.machines["infra1"].type(get.format("peer"))
+    assert site.machines["infra1"].run(get.format("server")).returncode != 0
+
+
+# What has happened before a page is opened, where that is more than a cluster of three, and what follows it.
+BEFORE: dict[str, Callable[[Site], None]] = {
+    "replace-a-member.md": lose("infra2"), "lost-majority.md": lose("infra2", "infra3"), "upgrade.md": keep_package,
+    "five-members.md": Site.add_machine,
+}
+AFTER = {"five-members.md": add_fifth_member, "tls.md": check_separate_cas}
 
 
 def test_install(site_with):
@@ -170,12 +199,13 @@ def test_install(site_with):
 
 @pytest.mark.parametrize("page", [
     "three-members.md", "tls.md", "users.md", "backup.md", "replace-a-member.md", "lost-majority.md", "disk-space.md",
-    "upgrade.md",
+    "upgrade.md", "five-members.md",
 ])
 def test_page(site_with, page):
     site = site_with("installed")
     site.follow("three-members.md")
     if page == "three-members.md":
+        site.follow("configuration.md")
         return
     site.machines["infra1"].type("for number in $(seq 20); do etcdctl put key/$number value/$number; done")
     # Members may be added once all have been connected for some seconds.
@@ -183,6 +213,7 @@ def test_page(site_with, page):
         "until etcdctl member add x --peer-urls=http://10.0.0.1:2380 2>&1 | grep -q 'already exists'; do sleep 0.1; done")
     BEFORE.get(page, lambda _: None)(site)
     site.follow(page)
+    AFTER.get(page, lambda _: None)(site)
     # Whatever was done, nothing is lost.
     for machine in site.machines.values():
         counted = machine.run(". /run/shell; etcdctl get key/ --prefix --keys-only | grep -c key")
