@@ -61,7 +61,9 @@ def test_requests_stay_within_their_budget(counter, operation, callers, connecti
     counter.benchmark(operation, callers, connections, calls // 4)
     before = counter.read()
     counter.benchmark(operation, callers, connections, calls)
-    stages = {thread: round((count - before.get(thread, 0)) / calls, 2) for thread, count in counter.read().items()}
+    after = counter.read()
+    # A thread that ends meanwhile takes its whole count from its name to "ended".
+    stages = {thread: round((after.get(thread, 0) - before.get(thread, 0)) / calls, 2) for thread in after | before}
     used = sum(stages.values())
     print(f"{operation} by {callers}: {used:.2f} allocations, {stages}")
     assert used <= BUDGETS[operation, callers, connections], stages
