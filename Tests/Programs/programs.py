@@ -94,12 +94,12 @@ def python_etcd(directory: Path, before: str) -> int:
     path = directory / "bin"
     path.mkdir(parents=True)
     (path / "etcd").symlink_to(settings.UNDER_TEST)
-    # They give a killed member two seconds to free its ports and a new one two to start, and never look. A member that waits
-    # for a busy disk does neither in time.
+    shutil.copy(HERE / "await_killed.py", directory)
+    # They give a new member two seconds to start, and never look. One that waits for a busy disk takes longer.
     variables = {"ETCD_ENABLE_V2": "true", "ETCD_UNSAFE_NO_FSYNC": "true"}
     # Older than the removal of `assertEquals` would be its only difference from its unit tests, which mock the server.
     return own_tests(
-        "python-etcd", "--pyargs", "etcd.tests.integration.test_simple", directory=directory,
+        "python-etcd", "-p", "await_killed", "--pyargs", "etcd.tests.integration.test_simple", directory=directory,
         PATH=f"{path}:{os.environ['PATH']}", **variables)
 
 

@@ -1,4 +1,3 @@
-import EtcdInvariants
 import EtcdPassword
 import Glibc
 import Synchronization
@@ -8,6 +7,9 @@ import Synchronization
 ///
 /// A thread of idle priority takes no lock, because it may be suspended for long at any point, and a thread that waited
 /// for the lock would be, too. It gets a job and returns an outcome.
+///
+/// Such a thread exists only while there is work. A killed process keeps its ports and file locks until its last thread has
+/// run once more, and on a busy machine that would take many seconds.
 final class HashingThreads: @unchecked Sendable {
     /// What remains to be done after a job, by the thread of ordinary priority.
     typealias Outcome = @Sendable () -> Void
@@ -29,20 +31,21 @@ final class HashingThreads: @unchecked Sendable {
         var isStopped = false
     }
 
+    /// How long a thread waits for another job, in milliseconds. Ending takes the allocator's locks, so a flood of logins
+    /// must not end a thread for each.
+    private static let idleTimeout: Int64 = 250
+
     private let incoming = Mutex(Incoming())
     private let wake = Semaphore()
-    private let workers: [Worker]
+    private let workerLimit: Int
     /// Used only by the dispatcher.
+    private var workers: [Worker] = []
     private var queue = HashingQueue<Job>()
     private var dispatcher: ServiceThread?
 
-    /// Starts `count` threads of idle priority and the dispatcher.
+    /// Starts the dispatcher, which starts up to `count` threads of idle priority.
     init(count: Int) {
-        workers = (0..<count).map { [wake] _ in Worker(wake: wake) }
-        for worker in workers {
-            // Not joined at the end: a thread of idle priority may take long to end.
-            invariant(ServiceThread.detach("etcd-password") { worker.run() }, "the system gives no thread")
-        }
+        workerLimit = count
         dispatcher = ServiceThread("etcd-passwords") { [self] in dispatch() }
     }
 
@@ -74,17 +77,37 @@ final class HashingThreads: @unchecked Sendable {
             for job in arrived.jobs { queue.add(job, now: now) }
             if arrived.isStopped { break }
             for worker in workers { serve(worker, now: now) }
+            while queue.count > 0, let worker = addWorker() { serve(worker, now: now) }
+            endIdleWorkers(now: now)
             now = Clock.milliseconds
             if let job = queue.rescue(now: now) {
                 let before = Clock.threadMicroseconds
                 answer(job, job.work())
                 queue.rescued(microseconds: Clock.threadMicroseconds - before, now: Clock.milliseconds)
             } else {
-                wake.wait(until: queue.nextRescue)
+                wake.wait(until: ([queue.nextRescue] + workers.map(\.endsAt)).compactMap { $0 }.min())
             }
         }
         while let job = queue.next(now: 0) { job.stopped() }
         for worker in workers { worker.end() }
+    }
+
+    /// Nil at the limit, or when the system gives no thread: then the rescuer does the jobs.
+    private func addWorker() -> Worker? {
+        guard workers.count < workerLimit else { return nil }
+        let worker = Worker(wake: wake)
+        // Never joined: a thread of idle priority may take long to end.
+        guard ServiceThread.detach("etcd-password", { worker.run() }) else { return nil }
+        workers.append(worker)
+        return worker
+    }
+
+    private func endIdleWorkers(now: Int64) {
+        workers.removeAll { worker in
+            guard let endsAt = worker.endsAt, endsAt <= now else { return false }
+            worker.end()
+            return true
+        }
     }
 
     private func serve(_ worker: Worker, now: Int64) {
@@ -92,8 +115,13 @@ final class HashingThreads: @unchecked Sendable {
             queue.ended(job)
             answer(job, outcome)
         }
-        guard !worker.isBusy, let job = queue.next(now: now) else { return }
-        worker.begin(job)
+        guard !worker.isBusy else { return }
+        if let job = queue.next(now: now) {
+            worker.endsAt = nil
+            worker.begin(job)
+        } else if worker.endsAt == nil {
+            worker.endsAt = now + Self.idleTimeout
+        }
     }
 
     private func answer(_ job: Job, _ outcome: Outcome) {
@@ -118,6 +146,8 @@ final class HashingThreads: @unchecked Sendable {
         private var job: Job?
         private var outcome: Outcome?
         private(set) var isBusy = false
+        /// When the dispatcher ends the thread unless a job comes; nil while it has one.
+        var endsAt: Int64?
 
         init(wake: Semaphore) { self.wake = wake }
 

@@ -3,7 +3,6 @@ import EtcdAPI
 import EtcdAuth
 import EtcdPassword
 import EtcdRPC
-import Glibc
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -18,17 +17,14 @@ import Synchronization
 final class PasswordPool: Sendable {
     /// The number of threads that hash; the other cores are left to the member.
     private static let threads = max(1, System.coreCount / 2)
-    /// The lowest ordinary priority, for making tokens. It is not idle priority, because that work takes locks that
-    /// other threads need, too.
-    private static let niceness: Int32 = 19
     /// The number of passwords that may wait: some four seconds of work at the usual cost.
     private static let waitingLimit = 128
     /// The number of users whose password is remembered.
     private static let rememberedLimit = 10_000
 
     private let hashing = HashingThreads(count: PasswordPool.threads)
-    /// For work that takes some time but is not hashing.
-    private let pool = NIOThreadPool(numberOfThreads: 1)
+    /// For signing tokens. That takes locks that other threads need, too, so it cannot have idle priority.
+    private let signing = LowPriorityQueue("etcd-tokens")
     private let cost: Int
     private let waiting = Atomic<Int>(0)
     private let key = SymmetricKey(size: .bits256)
@@ -36,12 +32,11 @@ final class PasswordPool: Sendable {
 
     init(cost: Int) {
         self.cost = Bcrypt.costs.contains(cost) ? cost : Bcrypt.defaultCost
-        pool.start()
     }
 
     func shutDown() async {
         hashing.stop()
-        try? await pool.shutdownGracefully()
+        await signing.stop()
     }
 
     /// Calls `body` with the hash of `password`. This must be called on the event loop of `call`, and so is `body`.
@@ -122,7 +117,7 @@ final class PasswordPool: Sendable {
 
     /// Runs `work` on a thread of low priority.
     func perform(_ work: @escaping @Sendable () -> Void) {
-        pool.submit { state in if state == .active { work() } }
+        signing.submit { isStopped in if !isStopped { work() } }
     }
 
     /// Runs `work`, which may take long, and then `body` on `eventLoop`.
@@ -131,11 +126,9 @@ final class PasswordPool: Sendable {
         _ work: @escaping @Sendable () -> Result<Value, EtcdError>
     ) {
         guard takePlace(body) else { return }
-        pool.submit { [self] state in
+        signing.submit { [self] isStopped in
             waiting.subtract(1, ordering: .relaxed)
-            // On Linux this is the thread's own niceness.
-            setpriority(__priority_which_t(PRIO_PROCESS.rawValue), 0, Self.niceness)
-            let result = state == .active ? work() : .failure(.stopped)
+            let result = isStopped ? .failure(.stopped) : work()
             eventLoop.execute { body(result) }
         }
     }
