@@ -201,7 +201,7 @@ def test_keys_that_only_verify_several_keys_and_keys_that_change(member_with, di
     assert [counts(number) for number in range(3)] == [True, True, False]
     # A file that cannot be read as keys changes nothing.
     keys.write_text("half a file")
-    wait_until(lambda: "the keys of auth tokens have changed" in member.log(), "the wrong file to be noticed")
+    wait_until(lambda: "the auth token keys have changed" in member.log(), "the wrong file to be noticed")
     assert [counts(number) for number in range(3)] == [True, True, False]
     keys.write_text(signers[2][0])
     wait_until(lambda: counts(2), "the new key to count")

@@ -186,7 +186,7 @@ def test_a_database_ahead_of_its_log_reaches_new_members_of_etcd(cluster_with, d
     shutil.rmtree(log)
     earlier.rename(log)
     member.start()
-    assert "going on from a snapshot of the database" in member.log()
+    assert "continuing from a snapshot of the database" in member.log()
     cluster.exchange(member, GO)
     assert cluster.add(GO).ask("KV.Range", key=b"k/", range_end=b"k0").count == 10
     cluster.assert_equal_hashes()

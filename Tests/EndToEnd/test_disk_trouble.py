@@ -170,14 +170,14 @@ def test_a_leader_whose_disk_stalls_hands_over(trouble):
     wait_until(
         lambda: {member.ask("Maintenance.Status").leader for member in others} in ({others[0].id}, {others[1].id}),
         "another member to lead")
-    assert "handing over leadership since the disk of the write-ahead log does not answer" in first.log()
+    assert "handing over leadership since the disk of the write-ahead log is stalled" in first.log()
     # The cluster goes on without it; what it could not write itself the others have, or not at all.
     others[0].put("b", "1")
     assert others[1].get("b") == "1"
     assert not answers or isinstance(answers[0], Failure), "acknowledged by a member that could not write it"
     mount.thaw()
     writer.join()
-    wait_until(lambda: "the disk of the write-ahead log answers again" in first.log(), "the disk to be noticed")
+    wait_until(lambda: "the disk of the write-ahead log has recovered" in first.log(), "the disk to be noticed")
     others[0].put("c", "1")
     assert first.get("c") == "1"
     cluster.assert_equal_hashes()
@@ -380,7 +380,7 @@ def test_a_member_uses_the_room_that_is_left(small, directory, member_with):
             os.posix_fallocate(file.fileno(), 0, 20 << 20)
     leave(5)
     member.start()
-    shortage = "failed to make the write-ahead log's next segment in advance"
+    shortage = "failed to preallocate the next segment of the write-ahead log"
     wait_until(lambda: shortage in member.log(), "a word about the room that is missing")
     assert not list(wal.glob("*.tmp"))
     written = 0

@@ -276,7 +276,7 @@ def test_a_certificate_is_exchanged_without_a_restart(tls):
         # Connections that are there go on.
         assert not isinstance(client.call("KV.Put", key=b"a"), Failure)
         client.close()
-    assert "failed to read changed TLS files; those read before stay in use" in members[1].log()
+    assert "failed to reload changed TLS files; the previous ones stay in use" in members[1].log()
 
 
 @pytest.mark.parametrize("version", (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3))

@@ -50,7 +50,7 @@ def test_writes_of_version_2_are_refused_where_newer_members_are(cluster_with, k
     ours.stop()
     ours.start("--enable-v2")
     answer = V2(ours).put("/x", "1")
-    assert answer.status == 500 and "of etcd 3.6 or newer" in answer.json()["cause"]
+    assert answer.status == 500 and "runs etcd 3.6 or newer" in answer.json()["cause"]
     cluster.members[1].put("a", "1")
     assert all(member.get("a") == "1" for member in cluster.members)
 

@@ -16,9 +16,9 @@ public struct EtcdError: Error, Hashable, Sendable, CustomStringConvertible {
 
     public var description: String { message }
 
-    /// Whether the member wants another token before it listens.
+    /// Whether the client must get a new token before it retries.
     package var isAboutToken: Bool {
-        // The last is for a request without a token, while users are being turned on.
+        // The last is for a request without a token while auth is being enabled.
         [Self.invalidAuthToken, .authOldRevision, .userEmpty].contains { $0.message == message }
     }
 }
@@ -30,9 +30,9 @@ extension EtcdError {
     public static let emptyKey = EtcdError(.invalidArgument, "etcdserver: key is not provided")
     /// A put that keeps value or lease names a key that does not exist.
     public static let keyNotFound = EtcdError(.invalidArgument, "etcdserver: key not found")
-    /// A put asks to keep the value and brings one.
+    /// A put asks to keep the value but also provides one.
     public static let valueProvided = EtcdError(.invalidArgument, "etcdserver: value is provided")
-    /// A put asks to keep the lease and brings one.
+    /// A put asks to keep the lease but also provides one.
     public static let leaseProvided = EtcdError(.invalidArgument, "etcdserver: lease is provided")
     /// A transaction has more operations or comparisons than `--max-txn-ops`.
     public static let tooManyOperations = EtcdError(.invalidArgument, "etcdserver: too many operations in txn request")
@@ -49,7 +49,7 @@ extension EtcdError {
     /// The write was applied, but there is no memory for its response. etcd has no such error: it takes whatever memory
     /// there is.
     public static let answerTooLarge = EtcdError(
-        .resourceExhausted, "etcdserver: the request was carried out, but there is no memory for its answer")
+        .resourceExhausted, "etcdserver: the request was applied, but there is not enough memory for its response")
 }
 
 // MARK: Revisions and space
@@ -60,7 +60,7 @@ extension EtcdError {
     /// The revision asked for does not exist yet.
     public static let futureRevision = EtcdError(
         .outOfRange, "etcdserver: mvcc: required revision is a future revision")
-    /// The backend is at its quota; only reads and deletes pass.
+    /// The backend is at its quota; only reads and deletes are allowed.
     public static let noSpace = EtcdError(.resourceExhausted, "etcdserver: mvcc: database space exceeded")
 }
 
@@ -166,7 +166,7 @@ extension EtcdError {
     public static let notCapable = EtcdError(.failedPrecondition, "etcdserver: not capable")
     /// The member is shutting down.
     public static let stopped = EtcdError(.unavailable, "etcdserver: server stopped")
-    /// No answer from the quorum in time.
+    /// The quorum did not respond in time.
     public static let timeout = EtcdError(.unavailable, "etcdserver: request timed out")
     /// As ``timeout``, and the leader was lost while the request waited.
     public static let timeoutDueToLeaderFailure = EtcdError(

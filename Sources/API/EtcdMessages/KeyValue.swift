@@ -4,7 +4,7 @@ import EtcdWireFormat
 public struct KeyValue: Equatable, Sendable {
     /// The key.
     public var key: [UInt8]
-    /// The revision at which the key's current life began.
+    /// The revision at which the key was last created.
     public var createRevision: Int64
     /// The revision of this version.
     public var modRevision: Int64
@@ -65,7 +65,7 @@ public struct KeyValueView {
     public let bytes: UnsafeRawBufferPointer
     /// The key, inside ``bytes``.
     public private(set) var key = UnsafeRawBufferPointer(start: nil, count: 0)
-    /// The revision at which the key's current life began.
+    /// The revision at which the key was last created.
     public private(set) var createRevision: Int64 = 0
     /// The revision of this version.
     public private(set) var modRevision: Int64 = 0

@@ -10,9 +10,9 @@ public struct PutRequest: Equatable, Sendable {
     public var lease: Int64 = 0
     /// Return the version that the put replaces.
     public var prevKV = false
-    /// Keep the present value; the key must exist.
+    /// Keep the current value; the key must exist.
     public var ignoreValue = false
-    /// Keep the present lease; the key must exist.
+    /// Keep the current lease; the key must exist.
     public var ignoreLease = false
 
     /// A put of `value` under `key`.

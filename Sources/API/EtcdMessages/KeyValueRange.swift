@@ -69,7 +69,7 @@ public struct RangeRequest: Equatable, Sendable {
     public var key: [UInt8] = []
     /// The exclusive end: empty asks for the one key, a single zero byte for everything from the key on.
     public var rangeEnd: [UInt8] = []
-    /// The most results to return; 0 is no limit.
+    /// The maximum number of results; 0 means no limit.
     public var limit: Int64 = 0
     /// The revision to read at; 0 or less is the newest.
     public var revision: Int64 = 0

@@ -8,7 +8,8 @@ public protocol Disk: Sendable {
     /// Opens the file at `path`. Throws a ``DiskError`` when it is absent and `access` does not create it.
     func open(_ path: String, _ access: FileAccess) throws(DiskError) -> any DiskFile
 
-    /// Creates the directory `path` with its missing parents, readable by its owner alone; one that exists is fine.
+    /// Creates the directory `path` with its missing parents, readable by its owner alone; it is not an error if it
+    /// exists.
     func createDirectory(_ path: String) throws(DiskError)
 
     /// The names in the directory `path`, in ascending order, without `.` and `..`.
@@ -94,7 +95,7 @@ public protocol DiskFile: AnyObject, Sendable {
     func close()
 }
 
-/// The kinds of advisory lock by which etcd's files are kept to one process.
+/// The kinds of advisory lock that restrict etcd's files to one process.
 public enum FileLock: Sendable {
     /// `flock`: on databases, as bbolt takes it.
     case database
@@ -106,7 +107,7 @@ public enum FileLock: Sendable {
 public protocol FileMapping: AnyObject, Sendable {
     /// The mapped bytes.
     var bytes: UnsafeRawBufferPointer { get }
-    /// Says that `range` of ``bytes`` is read soon, so that the disk may fetch it meanwhile.
+    /// Hints that `range` of ``bytes`` will be read soon, so that the disk can prefetch it.
     func willRead(_ range: Range<Int>)
 }
 
@@ -123,7 +124,7 @@ public struct DiskError: Error, Equatable, Sendable, CustomStringConvertible {
     public var path: String
     /// The system's error number (`errno`).
     public var code: Int32
-    /// The system's words for it.
+    /// The system's message for the error.
     public var reason: String
 
     /// A failure of `operation` on `path`.
@@ -138,13 +139,13 @@ public struct DiskError: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 extension DiskError {
-    /// Whether there was no room, either on the disk or within the user's quota.
+    /// Whether the disk or the user's quota is full.
     public var isOutOfSpace: Bool { code == ENOSPC || code == EDQUOT }
 
-    /// Whether the user may not do this.
+    /// Whether permission was denied.
     public var isDenied: Bool { code == EACCES || code == EPERM }
 
-    /// Whether the file system cannot do this at all.
+    /// Whether the file system does not support the operation.
     package var isUnsupported: Bool { [EINVAL, EROFS, ENOTSUP].contains(code) }
 }
 
@@ -154,7 +155,7 @@ extension DiskFile {
 
     public func modifiedAt() throws(DiskError) -> Int64? { nil }
 
-    /// A file that does not know counts as listed.
+    /// By default, a file counts as listed.
     public func hasName() throws(DiskError) -> Bool { true }
 
     public func isOpenElsewhere() -> Bool { true }

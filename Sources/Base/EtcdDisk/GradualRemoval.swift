@@ -1,19 +1,19 @@
 import Synchronization
 
-/// A disk whose removed files give their storage back piece by piece, while someone calls ``giveBack()``.
+/// A disk that frees the storage of removed files chunk by chunk, on each call of ``giveBack()``.
 ///
-/// A file system may tell the device at once which storage is free (`mount -o discard`, usual in clouds). A device that hears of a
-/// gigabyte answers nobody else for up to half a second, and the log's writes wait with all others.
+/// A file system may tell the device at once which storage is free (`mount -o discard`, usual in clouds). Discarding a
+/// gigabyte blocks the device for up to half a second, which stalls the log's writes too.
 public final class GradualRemoval: Disk {
-    /// How much goes back at a time: a device takes about as long for it as for a few synchronisations of the log.
+    /// The bytes freed at a time: a device takes about as long for that as for a few syncs of the log.
     public static let piece = 2 << 20
-    /// How many milliseconds lie between two pieces while little is left: a gigabyte takes 50 s.
+    /// The pause between two chunks while little is left, in milliseconds: a gigabyte takes 50 s.
     public static let pauseMilliseconds: Int64 = 100
-    /// The pace would give back all that is left within so many milliseconds, so that what is removed steadily does not pile up.
+    /// The pace is set to free all that is left within this many milliseconds, so that steady removals do not pile up.
     private static let horizon = 100_000
-    /// Pauses get shorter for that, down to so many milliseconds at 50 GB. Only then do pieces get larger.
+    /// For that, pauses shrink down to this many milliseconds, at 50 GB. Only then do chunks grow.
     private static let leastPause: Int64 = 4
-    /// With less room than this beside what has yet to go back, all of it goes back at once.
+    /// With less free space than this, not counting what is still to be freed, everything is freed at once.
     public static let scarceBytes = 1 << 30
 
     private struct Removed {
@@ -27,7 +27,7 @@ public final class GradualRemoval: Disk {
     private let piece: Int
     private let removed = Mutex<[Removed]>([])
 
-    /// Files are on `disk`.
+    /// Wraps `disk`.
     public convenience init(on disk: any Disk) {
         self.init(on: disk, piece: Self.piece)
     }
@@ -38,7 +38,7 @@ public final class GradualRemoval: Disk {
         self.piece = piece
     }
 
-    /// Removes a file whose storage has yet to go back; directories and small files go at once.
+    /// Removes a file and frees its storage gradually; directories and small files are freed at once.
     public func remove(_ path: String) throws(DiskError) {
         let file = try? disk.open(path, .write)
         try disk.remove(path)
@@ -47,36 +47,37 @@ public final class GradualRemoval: Disk {
 
     /// Takes over a file that has no name any more and that nobody will read.
     public func take(_ file: any DiskFile) {
-        // Under another name, the file is still somebody's.
+        // The file is still in use under another name.
         guard let size = try? file.size(), size > piece, (try? file.hasName()) == false else { return }
         removed.withLock { $0.append(Removed(file: file, size: size, left: size)) }
     }
 
-    /// Gives the next piece back.
+    /// Frees the next chunk.
     public func giveBack() { _ = giveBack(after: Self.pauseMilliseconds) }
 
-    /// Gives back what is due after a pause of so many milliseconds, and returns the next pause.
+    /// Frees what is due after a pause of the given milliseconds, and returns the next pause.
     package func giveBack(after pause: Int64) -> Int64 {
-        // Closing a file may free all of it, which those who remove others need not wait for.
+        // Closing a file may free all of it, which callers that remove other files need not wait for.
         let released = removed.withLock { $0.last?.file }
         defer { withExtendedLifetime(released) {} }
         return removed.withLock { removed in
             let left = removed.reduce(0) { $0 + $1.left }
             guard var last = removed.popLast() else { return Self.pauseMilliseconds }
-            // Whoever still has it open, such as a backup program, gets all of it, and frees it by closing it.
+            // A process that still has it open, such as a backup program, can read all of it, and frees it by closing
+            // it.
             guard !last.file.isOpenElsewhere() else { return Self.pauseMilliseconds }
             let eachMillisecond = max(1, left / Self.horizon)
             last.left = max(0, last.left - max(piece, eachMillisecond * Int(min(pause, Self.pauseMilliseconds))))
-            // A file that cannot be shortened is let go of whole.
+            // A file that cannot be truncated is released whole.
             if (try? last.file.truncate(to: last.left)) != nil, last.left > 0 { removed.append(last) }
             return min(max(Int64(piece / eachMillisecond), Self.leastPause), Self.pauseMilliseconds)
         }
     }
 
-    /// Whether files have yet to go back.
+    /// Whether storage remains to be freed.
     public var isUnderWay: Bool { removed.withLock { !$0.isEmpty } }
 
-    /// Who asks needs room, so that where it is scarce all of it goes back now.
+    /// The caller needs space, so if it is scarce, everything is freed now.
     public func freeBytes(_ path: String) throws(DiskError) -> Int {
         let free = try disk.freeBytes(path)
         let freedAll = removed.withLock { removed in

@@ -3,15 +3,14 @@ import Synchronization
 
 /// A disk in memory that crashes and fails on demand, for tests and the simulator.
 ///
-/// It is as forgetful as POSIX allows a disk to be. A write is durable after its file was synchronised; a name is
-/// durable after its directory was. ``crash(random:)`` keeps, drops or tears everything else: each write on its own, by
-/// sectors of 512 bytes; changes of a file's length, and of a directory's names, in their order up to some point. A
-/// rename within a directory is atomic; one across directories is a new name and a removal, each as durable as its own
-/// directory.
+/// It loses as much data as POSIX allows. A write is durable after its file was synchronised; a name is durable after
+/// its directory was. ``crash(random:)`` keeps, drops or tears everything else: each write on its own, by sectors of
+/// 512 bytes; changes of a file's length, and of a directory's names, in their order up to some point. A rename within
+/// a directory is atomic; one across directories is a new name and a removal, each as durable as its own directory.
 ///
 /// Locks are advisory and belong to an open file, as `flock`'s do. One that has to wait blocks its thread.
 public final class MemoryDisk: Disk {
-    /// The most that a single file may hold. Address space alone is reserved for it, no memory.
+    /// The maximum size of a file. Only address space is reserved for it, no memory.
     public static let largestFile = 1 << 34
 
     private let lock = Mutex(())
@@ -25,7 +24,7 @@ public final class MemoryDisk: Disk {
         self.stallObserver = stallObserver
     }
 
-    /// What goes wrong from now on.
+    /// The faults to inject from now on.
     public var faults: Faults {
         get { withWorld { $0.faults } }
         set { withWorld { $0.faults = newValue } }
@@ -51,7 +50,7 @@ public final class MemoryDisk: Disk {
         withWorld { $0.endProcess() }
     }
 
-    /// How another program keeps a file.
+    /// How another program holds a file.
     package enum Holder: Sendable {
         /// It has the file open, as `cp` and `tar` do.
         case descriptor
@@ -59,7 +58,7 @@ public final class MemoryDisk: Disk {
         case name
     }
 
-    /// Another program takes hold of the file at `path` for good; see ``harm``.
+    /// Simulates another program holding the file at `path` indefinitely; see ``harm``.
     package func hold(_ path: String, by holder: Holder) {
         withWorld { if case .file(let file) = $0.node(path) { file.holder = holder } }
     }
@@ -67,8 +66,8 @@ public final class MemoryDisk: Disk {
     /// The first operation that has emptied a held file, or changed one that was removed or replaced here.
     package var harm: String? { withWorld { $0.harm } }
 
-    /// Gives the file at `path` this content and time, durably and without counting as an operation: as a copy that keeps times
-    /// does, or as decay leaves it. Nobody may have the file open.
+    /// Gives the file at `path` this content and time, durably and without counting as an operation: like a copy that
+    /// preserves times, or bit rot. Nobody may have the file open.
     package func plant(_ bytes: [UInt8], at path: String, modifiedAt time: Int64?) throws(DiskError) {
         try withWorld { world throws(DiskError) in try world.plant(bytes, at: path, changedBy: time.map { Int($0) }) }
     }
@@ -133,7 +132,7 @@ public final class MemoryDisk: Disk {
         }
     }
 
-    /// Runs `body` alone with what is on the disk.
+    /// Runs `body` with exclusive access to the disk's contents.
     func withWorld<Result: Sendable, Failure: Error>(
         _ body: (MemoryWorld) throws(Failure) -> Result
     ) throws(Failure) -> Result {
@@ -142,7 +141,7 @@ public final class MemoryDisk: Disk {
 }
 
 extension MemoryDisk {
-    /// What a disk does wrong.
+    /// The faults that a disk injects.
     public struct Faults: Sendable {
         /// The operation that fails, counted from 1 for the next one, and its error number; later ones succeed again.
         /// The count goes down with each operation.
@@ -197,7 +196,7 @@ struct CrashChoice {
 }
 
 extension DiskError {
-    /// A simulated failure with the system's words for `code`.
+    /// A simulated failure with the system's message for `code`.
     init(_ operation: String, _ path: String, _ code: Int32) {
         self.init(operation: operation, path: path, code: code, reason: String(cString: strerror(code)))
     }

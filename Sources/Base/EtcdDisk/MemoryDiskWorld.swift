@@ -72,7 +72,8 @@ final class MemoryWorld: @unchecked Sendable {
 
     func isNamed(_ file: MemoryFileNode) -> Bool { root.contains(file) }
 
-    /// `file` is about to be changed. While it has its name here, whoever holds it has to expect that, but not to lose all of it.
+    /// `file` is about to be changed. While it has its name here, a holder has to expect changes, but not the loss of
+    /// all its content.
     func noteChange(of file: MemoryFileNode, _ operation: String, _ path: String, empties: Bool = false) {
         guard let holder = file.holder, harm == nil, empties || !isNamed(file) else { return }
         harm = "\(operation) \(path), which another program holds by a \(holder)"

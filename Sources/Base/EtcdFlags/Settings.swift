@@ -149,7 +149,7 @@ package final class Settings {
 
     package func choice(_ name: String) -> String {
         guard case .choice(let values) = definition(name).kind else {
-            invariantFailure("the flag \(name) is no choice")
+            invariantFailure("the flag \(name) has no fixed choices")
         }
         return read(name, { values.contains($0) ? $0 : nil }, reason: { "invalid value" })
     }
@@ -171,7 +171,7 @@ package final class Settings {
             refuse(given, reason())
         }
         guard let standard = parse(definition.fallback) else {
-            invariantFailure("the default of the flag \(name) is none of its values")
+            invariantFailure("the default of the flag \(name) is not one of its choices")
         }
         return standard
     }

@@ -41,18 +41,18 @@ struct Cells: ~Copyable, @unchecked Sendable {
     }
 
     func add(_ amount: UInt64, at index: Int) {
-        invariant(index >= 0 && index < count, "a number is added to a cell that there is not")
+        invariant(index >= 0 && index < count, "cannot add to a cell that is out of range")
         row[index].wrappingAdd(amount, ordering: .relaxed)
     }
 
     subscript(index: Int) -> UInt64 {
-        invariant(index >= 0 && index < count, "a cell is read that there is not")
+        invariant(index >= 0 && index < count, "cannot read a cell that is out of range")
         return (0..<Self.lanes).reduce(0) { $0 &+ base[$1 * stride + index].load(ordering: .relaxed) }
     }
 
     /// Adds to a cell that holds a fraction.
     func add(fraction: Double, at index: Int) {
-        invariant(index >= 0 && index < count, "a number is added to a cell that there is not")
+        invariant(index >= 0 && index < count, "cannot add to a cell that is out of range")
         let row = row
         var old = row[index].load(ordering: .relaxed)
         while true {

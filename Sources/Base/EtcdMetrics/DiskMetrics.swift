@@ -43,7 +43,7 @@ package final class DiskMetrics: Sendable {
             "Whether or not defrag is active on the member. 1 means active, 0 means not.")
         defragmentationPause = registry.histogram(
             "swift_etcd_disk_backend_defrag_pause_seconds",
-            "The time for which commits of the backend waited while defragmentation exchanged the files.",
+            "How long backend commits were blocked while defragmentation swapped the files.",
             bounds: Buckets.disk)
         snapshotEncoding = registry.histogram(
             "etcd_debugging_snap_save_marshalling_duration_seconds",

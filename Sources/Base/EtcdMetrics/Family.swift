@@ -23,7 +23,7 @@ package final class Family<Child: AnyObject & Sendable>: Sendable {
 
     /// The series with these values, in the order of the names; it is made when it is first looked up.
     package subscript(_ values: String...) -> Child {
-        invariant(values.count == names.count, "a series has another number of labels than its metric")
+        invariant(values.count == names.count, "a series must have as many labels as its metric")
         return children.withLock { children in
             if let child = children[values] { return child }
             let key = children.count < limit ? values : names.map { _ in "other" }

@@ -54,7 +54,7 @@ package final class Histogram: Instrument {
 
     /// - Parameter bounds: the upper bounds of the buckets, rising; the bucket without a bound is added.
     package init(bounds: [Double]) {
-        invariant(zip(bounds, bounds.dropFirst()).allSatisfy { $0 < $1 }, "a histogram's bounds do not rise")
+        invariant(zip(bounds, bounds.dropFirst()).allSatisfy { $0 < $1 }, "a histogram's bounds must increase")
         self.bounds = bounds
         cells = Cells(bounds.count + 2)
     }

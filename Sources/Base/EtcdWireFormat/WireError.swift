@@ -38,7 +38,7 @@
         case .overlongVarint: what = "integer of more than ten bytes"
         case .badFieldNumber: what = "field number out of range"
         case .badWireType(let type): what = "wire type \(type) is not one of proto3"
-        case .unexpectedWireType(let field): what = "field \(field) has another wire type than its own"
+        case .unexpectedWireType(let field): what = "field \(field) has the wrong wire type"
         case .nestedTooDeep: what = "messages nested too deep"
         case .badValue(let field): what = "field \(field) has a value that is not defined"
         case .tooMany(let field): what = "field \(field) has too many elements"

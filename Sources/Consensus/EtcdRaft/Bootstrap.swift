@@ -4,7 +4,7 @@ import EtcdRaftMessages
 /// A member of a new group.
 public struct BootstrapMember: Sendable {
     public var id: UInt64
-    /// The owner's bytes about the member, carried by the change that adds it.
+    /// The owner's opaque data about the member, carried by the change that adds it.
     public var context: [UInt8]
 
     /// A member `id`.

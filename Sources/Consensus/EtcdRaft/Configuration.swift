@@ -7,7 +7,7 @@ public enum ReadIndexMode: Sendable {
     case leaseBased
 }
 
-/// How much a log line matters.
+/// The severity of a log line.
 public enum LogLevel: Int, Sendable, Comparable {
     case debug = 0
     case info = 1
@@ -49,7 +49,8 @@ public enum ConfigurationError: Error, Equatable, CustomStringConvertible {
 public struct Configuration {
     /// The member's id; neither zero nor one of ``LocalThread``.
     public var id: UInt64
-    /// A follower starts an election after this many ticks without a leader, and a random number of up to as many more.
+    /// A follower starts an election after this many ticks without a leader, plus a random number of up to as many
+    /// again.
     public var electionTicks: Int
     /// A leader sends heartbeats at this interval.
     public var heartbeatTicks: Int
@@ -58,15 +59,15 @@ public struct Configuration {
     /// Whether storage work is requested and acknowledged by messages to and from the local threads, not by
     /// ``RawNode/advance()``.
     public var asynchronousStorageWrites: Bool
-    /// The most bytes of entries in one append message; zero means one entry a message.
+    /// The maximum bytes of entries in one append message; zero means one entry per message.
     public var maximumMessageSize: UInt64
-    /// The most bytes of committed entries handed out and not yet applied.
+    /// The maximum bytes of committed entries handed out and not yet applied.
     public var maximumCommittedSize: UInt64
-    /// The most bytes of proposals that a leader holds uncommitted before it refuses more.
+    /// The maximum bytes of proposals that a leader holds uncommitted before it refuses more.
     public var maximumUncommittedSize: UInt64
-    /// The most append messages in flight to one member.
+    /// The maximum number of append messages in flight to one member.
     public var maximumInflightMessages: Int
-    /// The most bytes in flight to one member.
+    /// The maximum bytes in flight to one member.
     public var maximumInflightBytes: UInt64
     /// Whether a leader steps down when it has not heard from a quorum for an election timeout, and members ignore vote
     /// requests while they hear from a leader (Raft thesis, sections 6.2 and 4.2.3).
@@ -80,9 +81,10 @@ public struct Configuration {
     public var disableConfigurationChangeValidation: Bool
     /// Whether a leader steps down once it is no longer a voter.
     public var stepDownOnRemoval: Bool
-    /// The most linearizable reads that a leader holds unanswered; further ones are dropped and must be retried.
+    /// The maximum number of linearizable reads that a leader holds unanswered; further ones are dropped and must be
+    /// retried.
     public var maximumPendingReads: Int
-    /// Returns a random number in `0..<bound`, by which election timeouts are spread.
+    /// Returns a random number in `0..<bound`, to randomize election timeouts.
     public var randomNumber: (_ bound: Int) -> Int
     /// Lines below this level are not written.
     public var logLevel: LogLevel

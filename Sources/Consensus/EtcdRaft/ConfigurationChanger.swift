@@ -203,7 +203,7 @@ extension ConfigurationChangeV2 {
 }
 
 extension ConfigurationChange {
-    /// The change in the form that allows several steps.
+    /// The change as a `ConfigurationChangeV2`.
     public var asV2: ConfigurationChangeV2 {
         ConfigurationChangeV2(changes: [.init(type: type, nodeID: nodeID)], context: context)
     }

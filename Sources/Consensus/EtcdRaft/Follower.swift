@@ -133,7 +133,7 @@ extension Replica {
             return false
         }
         guard isRestorable(confState) else {
-            note(.error, "\(id.hex) ignored a snapshot whose ConfState \(confState) is no configuration")
+            note(.error, "\(id.hex) ignored a snapshot whose ConfState \(confState) is invalid")
             return false
         }
         log.restore(snapshot)

@@ -31,7 +31,8 @@ extension Replica {
             handleAppendRejection(message)
             return
         }
-        // Nobody has what this leader has not sent. Believing it would commit what does not exist.
+        // No member can have entries that this leader has not sent. Trusting the response would commit entries that do
+        // not exist.
         guard message.index <= log.lastIndex else {
             note(.warning, "\(id.hex) ignored a MsgAppResp of \(member.hex) for index \(message.index) beyond the log")
             return
@@ -185,8 +186,8 @@ extension Replica {
             if makesQuorum(with: request.from) { return answer(request, index: log.committed) }
             confirm([request])
         } else {
-            // Even a member that decides alone may know a lower commit index than it has acknowledged: the index is
-            // stored without a sync, and a restart may find an earlier one.
+            // Even a sole voter may know a lower commit index than it has acknowledged: the index is stored without a
+            // sync, and a restart may find an earlier one.
             leadership.reads.postpone(request)
         }
     }

@@ -16,7 +16,7 @@ public enum LogDamage: Error, Equatable, Sendable, CustomStringConvertible {
             "tocommit(\(commit)) is out of range [lastIndex(\(lastIndex))]. Was the raft log corrupted, truncated, or lost?"
         case .shorterThanState(let committed, let lastIndex):
             "entries up to \(committed) were committed, and the log ends at \(lastIndex)"
-        case .configuration(let state): "the stored configuration \(state) is none"
+        case .configuration(let state): "the stored configuration \(state) is invalid"
         }
     }
 }

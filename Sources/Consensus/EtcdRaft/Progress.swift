@@ -102,7 +102,7 @@ public struct Progress: Equatable, Sendable, CustomStringConvertible {
     mutating func noteSentCommit(_ index: UInt64) { sentCommit = index }
 
     /// Records that the member's log agrees up to `index`.
-    /// - Returns: Whether that is news.
+    /// - Returns: Whether the progress changed.
     mutating func update(to index: UInt64) -> Bool {
         guard index > match else { return false }
         match = index
@@ -112,7 +112,7 @@ public struct Progress: Equatable, Sendable, CustomStringConvertible {
     }
 
     /// Records that the member rejected entries after `rejected`, hinting that it may agree at `hint`.
-    /// - Returns: Whether that is news, and not an outdated response.
+    /// - Returns: Whether the progress changed; false for a stale response.
     mutating func decrease(rejected: UInt64, hint: UInt64) -> Bool {
         if state == .replicate {
             if rejected <= match { return false }

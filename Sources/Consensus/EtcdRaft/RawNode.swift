@@ -27,7 +27,7 @@ public final class RawNode {
         previousHardState = replica.hardState
     }
 
-    /// Lets one unit of time pass.
+    /// Advances the logical clock by one tick.
     public func tick() {
         if damage == nil { replica.tick() }
     }
@@ -90,7 +90,7 @@ public final class RawNode {
         stepLocal(Message(type: .readIndex, entries: [Entry(data: context)]))
     }
 
-    /// Asks the leader to hand leadership to `member`.
+    /// Asks the leader to transfer leadership to `member`.
     public func transferLeadership(to member: UInt64) { stepLocal(Message(type: .transferLeader, from: member)) }
 
     /// Steps down to a follower without a leader, in the same term; nothing happens unless this member leads.

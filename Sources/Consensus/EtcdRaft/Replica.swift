@@ -38,7 +38,7 @@ public enum StepError: Error, Equatable, CustomStringConvertible {
 
 /// What a leader keeps besides its followers' progress; empty at the start of every term.
 struct Leadership {
-    /// The member that leadership is being handed to, or 0.
+    /// The target of the leadership transfer in progress, or 0.
     var transferee: UInt64 = 0
     /// A configuration change may be in the log up to this index; until it is applied no other is accepted.
     var pendingConfigurationIndex: UInt64 = 0

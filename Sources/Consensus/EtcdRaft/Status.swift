@@ -1,6 +1,6 @@
 import EtcdRaftMessages
 
-/// What a member is doing.
+/// A member's basic status.
 public struct BasicStatus: Sendable {
     public var id: UInt64
     public var hardState: HardState
@@ -9,11 +9,11 @@ public struct BasicStatus: Sendable {
     public var applied: UInt64
     /// The index of the last entry, stored or not.
     public var lastIndex: UInt64
-    /// The member that leadership is being handed to, or 0.
+    /// The target of the leadership transfer in progress, or 0.
     public var leadTransferee: UInt64
 }
 
-/// What a member is doing, and the configuration; on a leader the members' progress too.
+/// A member's status and configuration; on a leader, also the members' progress.
 public struct Status: Sendable {
     public var basic: BasicStatus
     public var configuration: MembershipConfiguration

@@ -11,9 +11,9 @@ public enum EntryType: UInt64, Sendable {
 public struct Entry: Equatable, Sendable {
     /// The term of the leader that made the entry.
     public var term: UInt64
-    /// The entry's place in the log, counted from 1.
+    /// The entry's index in the log, counted from 1.
     public var index: UInt64
-    /// What `data` is.
+    /// The type of `data`.
     public var type: EntryType
     /// The proposal's bytes; empty for the entry with which a leader opens its term.
     public var data: [UInt8]

@@ -31,7 +31,7 @@ public enum MessageType: UInt64, Sendable, CaseIterable {
 /// A Raft message. Its type decides which fields are used.
 ///
 /// This module has only the data that members exchange and store, in etcd's encoding (``RaftMessageCoding``): messages,
-/// log entries, snapshots and configurations. The algorithm is in the module `Raft`.
+/// log entries, snapshots and configurations. The algorithm is in the module `EtcdRaft`.
 public struct Message: Equatable, Sendable {
     public var type: MessageType
     public var to: UInt64
@@ -93,8 +93,8 @@ extension Message: RaftMessageCoding {
     /// Members of etcd 3.4 expect a snapshot in every message, so an empty one is written when there is none.
     private static let noSnapshot = Snapshot().encoded()
 
-    /// The most entries in one message. Members send 512 KiB of entries at a time, and the smallest entry takes six
-    /// bytes. A message of nothing but empty entries would need twenty times its length in memory.
+    /// The maximum number of entries in one message. Members send 512 KiB of entries at a time, and the smallest entry
+    /// takes six bytes. A message of nothing but empty entries would need twenty times its length in memory.
     public static let largestEntryCount = 1 << 20
 
     public init(decoding bytes: UnsafeRawBufferPointer) throws(WireError) {

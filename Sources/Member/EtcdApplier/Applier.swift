@@ -329,7 +329,7 @@ package final class Applier {
     /// Stops at a request that this member cannot decode, though others may.
     func undecodable(_ error: any Error) -> EtcdError {
         stop("the request does not decode: \(error)")
-        return EtcdError(.internal, "etcdserver: a log entry does not decode: \(error)")
+        return EtcdError(.internal, "etcdserver: cannot decode a log entry: \(error)")
     }
 
     /// A response's header at the store's revision.

@@ -80,7 +80,7 @@ package enum AuthAnswers {
         do {
             return try response.serializedBytes()
         } catch {
-            throw EtcdError(.internal, "etcdserver: an answer does not encode: \(error)")
+            throw EtcdError(.internal, "etcdserver: cannot encode the response: \(error)")
         }
     }
 }

@@ -74,7 +74,7 @@ extension Applier {
         do {
             return try message.serializedBytes()
         } catch {
-            throw EtcdError(.internal, "etcdserver: a response does not encode: \(error)")
+            throw EtcdError(.internal, "etcdserver: cannot encode the response: \(error)")
         }
     }
 }

@@ -117,7 +117,7 @@ package final class ReadAnswer: @unchecked Sendable {
         let piece = writer.bytes
         unwritten -= piece.count
         guard unwritten >= 0, unwritten == 0 || nextPart < parts.count else {
-            throw EtcdError(.unknown, "etcdserver: an answer is not as long as it was measured")
+            throw EtcdError(.unknown, "etcdserver: the response differs from its computed size")
         }
         return piece
     }

@@ -3,14 +3,14 @@ import EtcdFlags
 /// Flags of the audit log, which etcd does not have.
 extension MemberConfiguration {
     static let auditFlags: [FlagDefinition] = [
-        .text("audit-log-path", "File to which it is written what clients do, a line of JSON each; none when empty."),
-        .choice("audit-log-keys", ["plain", "hash"], "plain", "Tell keys as they are, or their SHA-256 alone."),
+        .text("audit-log-path", "Audit log file, one JSON line per client request; empty disables auditing."),
+        .choice("audit-log-keys", ["plain", "hash"], "plain", "Whether the audit log records keys in full or only their SHA-256."),
         .unsigned(
             "audit-log-sample", 1, upTo: UInt64(Int32.max),
-            "Tell one in so many calls that went well; those that failed are told all."),
+            "Record one in this many successful requests; failed requests are always recorded."),
         .unsigned(
-            "audit-log-max-megabytes", 100, upTo: 1_000_000, "Megabytes after which the file is moved aside."),
-        .unsigned("audit-log-max-files", 5, upTo: 1000, "Files that were moved aside and are kept."),
+            "audit-log-max-megabytes", 100, upTo: 1_000_000, "Size in megabytes at which the audit log is rotated."),
+        .unsigned("audit-log-max-files", 5, upTo: 1000, "Number of rotated audit log files to keep."),
     ]
 }
 

@@ -3,9 +3,9 @@ import EtcdFlags
 /// Flags of users' tokens and passwords.
 extension MemberConfiguration {
     static let authFlags: [FlagDefinition] = [
-        .text("auth-token", "simple", "Kind of token and its options: 'simple', or 'jwt,pub-key=…,sign-method=…'."),
-        .unsigned("bcrypt-cost", 10, upTo: UInt64(Int32.max), "Cost of the hashes of passwords, from 4 to 31."),
-        .unsigned("auth-token-ttl", 300, upTo: UInt64(Int32.max), "Seconds for which a simple token holds."),
+        .text("auth-token", "simple", "Auth token type and options: 'simple', or 'jwt,pub-key=…,sign-method=…'."),
+        .unsigned("bcrypt-cost", 10, upTo: UInt64(Int32.max), "bcrypt cost for password hashes, from 4 to 31."),
+        .unsigned("auth-token-ttl", 300, upTo: UInt64(Int32.max), "TTL of a simple auth token, in seconds."),
     ]
 }
 

@@ -4,28 +4,28 @@ import EtcdFlags
 extension MemberConfiguration {
     static let clusteringFlags: [FlagDefinition] = [
         .unsigned(
-            "heartbeat-interval", 100, upTo: UInt64(Int32.max), "Milliseconds between heartbeats of the leader."),
+            "heartbeat-interval", 100, upTo: UInt64(Int32.max), "Interval between the leader's heartbeats, in milliseconds."),
         .unsigned(
             "election-timeout", 1000, upTo: UInt64(Int32.max),
-            "Milliseconds without a leader after which an election starts."),
+            "Milliseconds without a heartbeat before a follower starts an election."),
         .toggle(
             "initial-election-tick-advance", true,
-            "Whether a starting member shortens its first wait for a leader once its peers are connected."),
-        .toggle("pre-vote", true, "Whether an election is preceded by a trial vote."),
-        .urls("initial-advertise-peer-urls", peerURL, "This member's peer URLs, told to the other members."),
+            "Shorten the first election timeout after startup, once peers are connected."),
+        .toggle("pre-vote", true, "Run Raft's pre-vote phase before an election, so that a rejoining member cannot disrupt the cluster."),
+        .urls("initial-advertise-peer-urls", peerURL, "Peer URLs that this member advertises to the other members."),
         .text("initial-cluster", "Members to bootstrap with, as name=URL,…; this member alone when empty."),
-        .choice("initial-cluster-state", ["new", "existing"], "new", "Whether the cluster is 'new' or 'existing'."),
-        .text("initial-cluster-token", "etcd-cluster", "Token that keeps clusters apart."),
-        .urls("advertise-client-urls", clientURL, "This member's client URLs, told to clients."),
+        .choice("initial-cluster-state", ["new", "existing"], "new", "Whether to bootstrap a 'new' cluster or join an 'existing' one."),
+        .text("initial-cluster-token", "etcd-cluster", "Token that distinguishes this cluster from others during bootstrap."),
+        .urls("advertise-client-urls", clientURL, "Client URLs that this member advertises."),
         .toggle(
             "strict-reconfig-check", true,
-            "Whether changes of the members that would put the quorum at risk are refused."),
-        .signed("max-learners", 1, "Most learners in the cluster; the same on all members.")
+            "Reject membership changes that could lose quorum."),
+        .signed("max-learners", 1, "Maximum number of learners in the cluster; must be the same on all members.")
             .formerly("experimental-max-learners"),
-        .duration("downgrade-check-time", "5s", "Time between two looks at a downgrade.")
+        .duration("downgrade-check-time", "5s", "Interval between checks of a downgrade's status.")
             .formerly("experimental-downgrade-check-time")
-            .withoutEffect("a downgrade is followed as it happens, without a timer"),
-        .duration("experimental-wait-cluster-ready-timeout", "5s", "How long a start waits for the cluster.")
+            .withoutEffect("downgrade status is tracked without polling"),
+        .duration("experimental-wait-cluster-ready-timeout", "5s", "Timeout for the cluster to become ready at startup.")
             .withoutEffect("a member serves its clients as soon as it has joined its cluster"),
         .toggle(
             "experimental-set-member-localaddr", false,

@@ -324,11 +324,11 @@ extension MemberConfiguration.AutoCompaction {
             } else if let nanoseconds = GoDuration.nanoseconds(text), nanoseconds >= 0 {
                 if nanoseconds > 0 { self = .periodic(milliseconds: max(1, nanoseconds / 1_000_000)) }
             } else {
-                reason = "no duration such as 5m, and no number of hours"
+                reason = "neither a duration such as 5m nor a number of hours"
             }
         case "revision":
             let count = Int64(text) ?? -1
-            if count < 0 { reason = "no number of revisions" }
+            if count < 0 { reason = "not a number of revisions" }
             if count > 0 { self = .revision(count: count) }
         // etcd 3.4 and 3.5 accept an empty mode if nothing is to be compacted.
         case "" where text == "0": break

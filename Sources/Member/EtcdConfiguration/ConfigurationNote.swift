@@ -32,7 +32,7 @@ package enum ConfigurationNote: Equatable, Sendable {
             }
         }
         if configuration.unsafeNoFsync {
-            notes.append(.warning("--unsafe-no-fsync: nothing is synchronised; a crash of the machine LOSES DATA"))
+            notes.append(.warning("--unsafe-no-fsync: fsync is disabled; a crash of the machine LOSES DATA"))
         }
         if configuration.name == "default" {
             notes.append(

@@ -3,49 +3,49 @@ import EtcdFlags
 /// Flags by which a new cluster's members find each other.
 extension MemberConfiguration {
     static let discoveryFlags: [FlagDefinition] = [
-        .text("discovery", "URL of the v2 discovery service to bootstrap by."),
+        .text("discovery", "v2 discovery URL for bootstrapping the cluster."),
         .choice(
             "discovery-fallback", ["exit", "proxy"], "exit",
-            "What follows when discovery fails: 'exit'; 'proxy' is not served."
+            "What to do when discovery fails: 'exit'; 'proxy' is not supported."
         )
-        .withoutEffectInFile("when discovery fails the member ends"),
+        .withoutEffectInFile("the member always exits when discovery fails"),
         .text("discovery-proxy", "HTTP proxy for requests to the v2 discovery service."),
-        .text("discovery-srv", "DNS domain whose SRV records name the members to bootstrap with."),
-        .text("discovery-srv-name", "Suffix of the service's name in those records."),
+        .text("discovery-srv", "DNS domain whose SRV records list the initial members."),
+        .text("discovery-srv-name", "Suffix of the SRV service name used for DNS discovery."),
         .list("discovery-endpoints", "gRPC endpoints of the v3 discovery service.")
             .inClientSection("endpoints"),
-        .text("discovery-token", "Token of the cluster to bootstrap, by v3 discovery.")
+        .text("discovery-token", "Token that identifies the cluster in v3 discovery.")
             .inFile("discovery-config", "token"),
-        .duration("discovery-dial-timeout", "2s", "Time to connect to the v3 discovery service.")
+        .duration("discovery-dial-timeout", "2s", "Dial timeout for the v3 discovery service.")
             .inClientSection("dial-timeout"),
-        .duration("discovery-request-timeout", "5s", "Time for a request to the v3 discovery service.")
+        .duration("discovery-request-timeout", "5s", "Request timeout for the v3 discovery service.")
             .inClientSection("request-timeout"),
-        .duration("discovery-keepalive-time", "2s", "Silence after which its connection is probed.")
+        .duration("discovery-keepalive-time", "2s", "Idle time before a keepalive ping to the v3 discovery service.")
             .inClientSection("keepalive-time"),
-        .duration("discovery-keepalive-timeout", "6s", "Time for the answer to such a probe.")
+        .duration("discovery-keepalive-timeout", "6s", "Keepalive timeout for the v3 discovery service.")
             .inClientSection("keepalive-timeout"),
-        .toggle("discovery-insecure-transport", true, "Connect to it without TLS.")
+        .toggle("discovery-insecure-transport", true, "Connect to the v3 discovery service without TLS.")
             .inClientSection("secure", "insecure-transport"),
-        .toggle("discovery-insecure-skip-tls-verify", false, "Take any certificate of the discovery service.")
+        .toggle("discovery-insecure-skip-tls-verify", false, "Do not verify the v3 discovery service's certificate.")
             .inClientSection("secure", "insecure-skip-tls-verify"),
-        .text("discovery-cert", "Client certificate for the v3 discovery service.")
+        .text("discovery-cert", "Client certificate file for the v3 discovery service.")
             .inClientSection("secure", "cert"),
-        .text("discovery-key", "Key of that certificate.").inClientSection("secure", "key"),
-        .text("discovery-cacert", "Certificates to verify the v3 discovery service by.")
+        .text("discovery-key", "Client key file for the v3 discovery service.").inClientSection("secure", "key"),
+        .text("discovery-cacert", "CA file for verifying the v3 discovery service.")
             .inClientSection("secure", "cacert"),
-        .text("discovery-server-name", "Name to look for in the certificate of the v3 discovery service.")
+        .text("discovery-server-name", "Server name expected in the v3 discovery service's certificate.")
             .inClientSection("secure", "server-name").onlyInFile(),
         .text("discovery-jwt", "JSON Web Token for the v3 discovery service, in place of user and password.").secret()
             .inClientSection("auth", "token").onlyInFile(),
-        .signed("discovery-max-request-bytes", 0, "Largest request to the v3 discovery service.")
+        .signed("discovery-max-request-bytes", 0, "Maximum size of a request to the v3 discovery service.")
             .inClientSection("max-request-bytes").onlyInFile()
-            .withoutEffect("what is asked of a discovery service is small"),
-        .signed("discovery-max-recv-bytes", 0, "Largest answer of the v3 discovery service.")
+            .withoutEffect("discovery requests are small"),
+        .signed("discovery-max-recv-bytes", 0, "Maximum size of a response from the v3 discovery service.")
             .inClientSection("max-recv-bytes").onlyInFile()
-            .withoutEffect("what a discovery service answers is small"),
-        .text("discovery-user", "User of the v3 discovery service, as name[:password].").secret()
+            .withoutEffect("discovery responses are small"),
+        .text("discovery-user", "User for the v3 discovery service, as name[:password].").secret()
             .inClientSection("auth", "username"),
-        .text("discovery-password", "Password of that user.").secret()
+        .text("discovery-password", "Password for the v3 discovery service.").secret()
             .inClientSection("auth", "password"),
     ]
 }

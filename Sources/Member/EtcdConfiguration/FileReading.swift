@@ -29,7 +29,7 @@ struct FileReading {
         guard let root else { return }
         guard case .mapping(let mapping) = root.content else {
             if root.text?.isEmpty != true {
-                settings.note("\(file): the file is no mapping of keys to values\(Self.hint(text))")
+                settings.note("\(file): the file is not a mapping of keys to values\(Self.hint(text))")
             }
             return
         }
@@ -44,7 +44,7 @@ struct FileReading {
             if line.first(where: { $0 != " " }) == "\t" {
                 return "; line \(index + 1) begins with a tab, not with spaces"
             }
-            if line.contains("\u{a0}") { return "; line \(index + 1) has a no-break space, not a usual one" }
+            if line.contains("\u{a0}") { return "; line \(index + 1) has a no-break space, not an ordinary space" }
         }
         return ""
     }
@@ -104,7 +104,7 @@ struct FileReading {
         }
         return mapping.enumerated().filter { index, pair in
             guard let name = pair.key.text, last[name, default: index] != index else { return true }
-            settings.warn("\(file):\(pair.key.line): the key \"\(name)\" stands there again further down, which counts")
+            settings.warn("\(file):\(pair.key.line): the key \"\(name)\" is repeated further down; the last value is used")
             return false
         }.map(\.element)
     }
@@ -116,7 +116,7 @@ struct FileReading {
         for (keyNode, value) in pairs {
             let line = keyNode.line
             guard let name = keyNode.text else {
-                settings.note("\(file):\(line): a key is no plain text")
+                settings.note("\(file):\(line): a key is not a plain string")
                 continue
             }
             let key = Self.key(path + [name])
@@ -137,9 +137,9 @@ struct FileReading {
     /// Where a key belongs that is in the wrong place.
     private func hint(_ name: String, _ path: [String]) -> String {
         guard let definition = settings.definitions[name.lowercased()] else { return "" }
-        guard let place = definition.filePath, let last = place.last else { return "; it is a flag only" }
+        guard let place = definition.filePath, let last = place.last else { return "; it is only a command-line flag" }
         let section = place.dropLast().joined(separator: ".")
-        return section.isEmpty ? "; write it outside of all sections" : "; write \"\(last)\" under \"\(section)\""
+        return section.isEmpty ? "; write it at the top level" : "; write \"\(last)\" under \"\(section)\""
     }
 
     private static func isNull(_ node: YAMLNode) -> Bool {
@@ -169,16 +169,16 @@ struct FileReading {
             guard let number = node.plainText.flatMap(Self.wholeNumber) else { return refuse("a whole number") }
             set(number)
         case .duration:
-            guard let text = node.text else { return refuse("a number of nanoseconds or a text such as 5s") }
+            guard let text = node.text else { return refuse("a number of nanoseconds or a duration such as 5s") }
             set(Self.wholeNumber(text).map { "\($0)ns" } ?? text)
         case .list(let form):
             if form != .text, case .sequence(let elements) = node.content {
                 let texts = elements.compactMap(\.text)
-                guard texts.count == elements.count else { return refuse("a list of texts") }
+                guard texts.count == elements.count else { return refuse("a list of strings") }
                 return set(texts.joined(separator: ","), list: texts)
             }
             guard form != .sequence, let text = node.text else {
-                return refuse(form == .text ? "a text" : "a list of texts")
+                return refuse(form == .text ? "a text" : "a list of strings")
             }
             set(text)
         case .choice where node.text?.isEmpty == true:

@@ -2,28 +2,28 @@ import EtcdFlags
 
 /// Flags of the v2 API, of the v2 proxy, and those that etcd has dropped but still accepts.
 extension MemberConfiguration {
-    private static let proxyReason = "the v2 proxy is not served, so it never waits"
+    private static let proxyReason = "the v2 proxy is not supported"
 
     static let legacyFlags: [FlagDefinition] = [
         .toggle("enable-v2", false, "Serve the v2 API."),
-        .text("experimental-enable-v2v3", "Serve the v2 API from the v3 store under this prefix; not served.")
-            .withoutEffectInFile("the v2 API is not served from the v3 store"),
+        .text("experimental-enable-v2v3", "Serve the v2 API from the v3 store under this prefix; not supported.")
+            .withoutEffectInFile("emulating the v2 API on the v3 store is not supported"),
         .choice(
             "v2-deprecation", ["not-yet", "write-only", "write-only-drop-data", "gone"], "write-only",
-            "Stage of the v2 store's retirement."
+            "Deprecation stage of the v2 store."
         )
-        .withoutEffect("etcd 3.6 and later do not follow it either")
+        .withoutEffect("etcd 3.6 and later ignore it too")
         .warning(
             "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, "
                 + "ignoring user input."),
-        .choice("proxy", ["off", "readonly", "on"], "off", "The v2 proxy; only 'off' is served."),
-        .unsigned("proxy-failure-wait", 5000, "Milliseconds for which a failed endpoint rests.")
+        .choice("proxy", ["off", "readonly", "on"], "off", "v2 proxy mode; only 'off' is supported."),
+        .unsigned("proxy-failure-wait", 5000, "How long the v2 proxy avoids a failed endpoint, in milliseconds.")
             .withoutEffect(proxyReason),
-        .unsigned("proxy-refresh-interval", 30_000, "Milliseconds between two refreshes of endpoints.")
+        .unsigned("proxy-refresh-interval", 30_000, "Interval at which the v2 proxy refreshes its endpoints, in milliseconds.")
             .withoutEffect(proxyReason),
-        .unsigned("proxy-dial-timeout", 1000, "Milliseconds to connect.").withoutEffect(proxyReason),
-        .unsigned("proxy-write-timeout", 5000, "Milliseconds for a write.").withoutEffect(proxyReason),
-        .unsigned("proxy-read-timeout", 0, "Milliseconds for a read.").withoutEffect(proxyReason),
+        .unsigned("proxy-dial-timeout", 1000, "Dial timeout of the v2 proxy, in milliseconds.").withoutEffect(proxyReason),
+        .unsigned("proxy-write-timeout", 5000, "Write timeout of the v2 proxy, in milliseconds.").withoutEffect(proxyReason),
+        .unsigned("proxy-read-timeout", 0, "Read timeout of the v2 proxy, in milliseconds.").withoutEffect(proxyReason),
     ]
 
     /// Flags of etcd's early days, which it accepts with a warning.
@@ -45,10 +45,10 @@ package struct V2Settings: Equatable, Sendable {
         _ = settings.choice("v2-deprecation")
         let proxy = settings.choice("proxy")
         if proxy != "off" {
-            settings.note("--proxy=\(proxy): the v2 proxy is not served (removed in v3.6); run etcd without it")
+            settings.note("--proxy=\(proxy): the v2 proxy is not supported (removed in v3.6); run etcd without it")
         }
         if !settings.text("experimental-enable-v2v3").isEmpty {
-            settings.note("--experimental-enable-v2v3: the v2 API is not served from the v3 store (removed in v3.6)")
+            settings.note("--experimental-enable-v2v3: emulating the v2 API on the v3 store is not supported (removed in v3.6)")
         }
     }
 }

@@ -7,27 +7,27 @@ extension MemberConfiguration {
     static let peerURL = "http://localhost:2380"
 
     static let listenerFlags: [FlagDefinition] = [
-        .urls("listen-peer-urls", peerURL, "URLs to listen on for other members."),
+        .urls("listen-peer-urls", peerURL, "URLs to listen on for peers."),
         .urls("listen-client-urls", clientURL, "URLs to listen on for clients."),
         .urls(
             "listen-client-http-urls", "",
-            "URLs to listen on for HTTP alone; listen-client-urls then serve gRPC alone."),
+            "URLs to listen on for HTTP only; listen-client-urls then serve only gRPC."),
         .unsigned(
             "max-concurrent-streams", UInt64(UInt32.max), upTo: UInt64(UInt32.max),
-            "Streams that each client may have open at a time."),
+            "Maximum number of concurrent streams per client connection."),
         .toggle("enable-grpc-gateway", true, "Serve the JSON gateway."),
         .choice(
             "grpc-gateway-errors", ["v1", "v2"], "v1",
-            "Form of errors in JSON: that of etcd 3.4 and 3.5, or that of 3.6 and 3.7. etcd does not have this flag."),
-        .duration("grpc-keepalive-min-time", "5s", "Shortest time between two pings of a client."),
-        .duration("grpc-keepalive-interval", "2h", "Silence after which a client's connection is probed; 0 is never."),
-        .duration("grpc-keepalive-timeout", "20s", "Time for the answer to such a probe; 0 is for ever."),
+            "JSON error format: that of etcd 3.4 and 3.5, or of 3.6 and 3.7. etcd does not have this flag."),
+        .duration("grpc-keepalive-min-time", "5s", "Minimum interval allowed between a client's keepalive pings."),
+        .duration("grpc-keepalive-interval", "2h", "Idle time before a keepalive ping to a client; 0 disables pings."),
+        .duration("grpc-keepalive-timeout", "20s", "Timeout for the response to a keepalive ping; 0 waits forever."),
         .toggle("socket-reuse-port", false, "Set SO_REUSEPORT on listeners.")
             .inFile("socket-options", "reuse-port"),
-        .toggle("socket-reuse-address", false, "Set SO_REUSEADDR on listeners, which is done anyhow, as Go does.")
+        .toggle("socket-reuse-address", false, "Set SO_REUSEADDR on listeners; it is always set, as in Go.")
             .inFile("socket-options", "reuse-address"),
-        .duration("raft-read-timeout", "5s", "Silence after which a stream of another member is given up."),
-        .duration("raft-write-timeout", "5s", "Time for a write to another member."),
+        .duration("raft-read-timeout", "5s", "Read timeout on peer streams."),
+        .duration("raft-write-timeout", "5s", "Write timeout on peer connections."),
     ]
 }
 

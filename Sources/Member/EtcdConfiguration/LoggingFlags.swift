@@ -3,21 +3,21 @@ import EtcdFlags
 /// Flags of the log.
 extension MemberConfiguration {
     static let loggingFlags: [FlagDefinition] = [
-        .choice("logger", ["zap", "capnslog"], "zap", "Form of the log lines; 'zap' is the only one.")
-            .withoutEffectInFile("log lines have the form of zap's"),
+        .choice("logger", ["zap", "capnslog"], "zap", "Logger; only 'zap' is supported.")
+            .withoutEffectInFile("logs are always in zap's format"),
         .list(
             "log-outputs", "default",
-            "Where log lines go: 'default', 'stderr', 'stdout', 'systemd/journal', or paths of files."
+            "Log destinations: 'default', 'stderr', 'stdout', 'systemd/journal', or file paths."
         )
         .formerly("log-output"),
-        .text("log-level", "info", "Least severe log lines to write: debug, info, warn, error, panic, fatal."),
-        .text("log-format", "json", "Form of a log line: 'json' or 'console'."),
-        .toggle("enable-log-rotation", false, "Rotate the file in log-outputs, of which there may be one."),
-        .text("log-rotation-config-json", LogRotation.standardText, "How to rotate it."),
-        .toggle("disable-log-sampling", false, "Write each line, however many are alike."),
-        .toggle("debug", false, "Write debug lines, as --log-level=debug does.")
+        .text("log-level", "info", "Minimum log level: debug, info, warn, error, panic or fatal."),
+        .text("log-format", "json", "Log format: 'json' or 'console'."),
+        .toggle("enable-log-rotation", false, "Rotate the log file; log-outputs must name exactly one file."),
+        .text("log-rotation-config-json", LogRotation.standardText, "Log rotation settings, as JSON."),
+        .toggle("disable-log-sampling", false, "Write every log line instead of sampling repeated ones."),
+        .toggle("debug", false, "Same as --log-level=debug.")
             .warning("'--debug' flag is deprecated; use '--log-level=debug' flag instead"),
-        .text("log-package-levels", "Levels of etcd's own packages.")
+        .text("log-package-levels", "Log levels for etcd's Go packages.")
             .withoutEffect("this server has no such packages; use --log-level"),
     ]
 }

@@ -6,49 +6,49 @@ extension MemberConfiguration {
         .text("name", "default", "Human-readable name for this member."),
         .text("data-dir", "Path to the data directory; ${name}.etcd when empty."),
         .text("wal-dir", "Path to a separate directory for the write-ahead log."),
-        .unsigned("snapshot-count", 10_000, "Applied entries after which a snapshot is written."),
+        .unsigned("snapshot-count", 10_000, "Number of applied entries between snapshots."),
         .unsigned(
             "snapshot-catchup-entries", 5000,
-            "Entries kept in memory behind a snapshot for members that are a little late."
+            "Number of entries kept in memory after a snapshot, so that slow followers can catch up."
         )
         .formerly("experimental-snapshot-catchup-entries")
         .inFileAlso(["experimental-snapshot-catch-up-entries"], ["SnapshotCatchUpEntries"]),
-        .unsigned("max-snapshots", 5, upTo: UInt64(Int32.max), "Snapshot files to keep; 0 keeps all.")
+        .unsigned("max-snapshots", 5, upTo: UInt64(Int32.max), "Number of snapshot files to keep; 0 keeps all.")
             .warning("--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8."),
         .unsigned(
-            "max-wals", 5, upTo: UInt64(Int32.max), "Segments of the write-ahead log to keep; 0 keeps all."),
-        .signed("quota-backend-bytes", 0, "Size of the backend file at which writes are refused; 0 is 2 GiB."),
-        .choice("backend-bbolt-freelist-type", ["array", "map"], "map", "How the free pages are kept in memory.")
+            "max-wals", 5, upTo: UInt64(Int32.max), "Number of WAL files to keep; 0 keeps all."),
+        .signed("quota-backend-bytes", 0, "Backend size in bytes at which the NOSPACE alarm is raised and writes are refused; 0 means 2 GiB."),
+        .choice("backend-bbolt-freelist-type", ["array", "map"], "map", "Freelist type of the backend.")
             .formerly("experimental-backend-bbolt-freelist-type")
-            .withoutEffect("free pages are always kept by size, as etcd's map does"),
+            .withoutEffect("free pages are always indexed by size, like etcd's 'map' freelist"),
         .duration(
-            "backend-batch-interval", "0s", "Longest time before a backend transaction is committed; 0 is 100ms."),
-        .signed("backend-batch-limit", 0, "Operations before a backend transaction is committed; 0 is 10000."),
-        .unsigned("max-txn-ops", 128, upTo: UInt64(Int32.max), "Most operations in one transaction."),
-        .unsigned("max-request-bytes", 1_572_864, upTo: UInt64(Int32.max), "Largest request of a client in bytes."),
-        .signed("compaction-batch-limit", 1000, "Revisions that one batch of a compaction deletes.")
+            "backend-batch-interval", "0s", "Maximum time before a backend transaction is committed; 0 means 100ms."),
+        .signed("backend-batch-limit", 0, "Number of operations after which a backend transaction is committed; 0 means 10000."),
+        .unsigned("max-txn-ops", 128, upTo: UInt64(Int32.max), "Maximum number of operations in a transaction."),
+        .unsigned("max-request-bytes", 1_572_864, upTo: UInt64(Int32.max), "Maximum size of a client request, in bytes."),
+        .signed("compaction-batch-limit", 1000, "Maximum number of revisions deleted per compaction batch.")
             .formerly("experimental-compaction-batch-limit"),
-        .duration("compaction-sleep-interval", "10ms", "Pause between two batches of a compaction.")
+        .duration("compaction-sleep-interval", "10ms", "Pause between compaction batches.")
             .formerly("experimental-compaction-sleep-interval"),
-        .text("auto-compaction-retention", "0", "What automatic compaction keeps: hours, a duration, or revisions."),
-        .text("auto-compaction-mode", "periodic", "Compacts by time ('periodic') or by 'revision'."),
+        .text("auto-compaction-retention", "0", "History that auto compaction keeps: hours, a duration, or a number of revisions."),
+        .text("auto-compaction-mode", "periodic", "Auto compaction mode: 'periodic' or 'revision'."),
         .unsigned(
             "bootstrap-defrag-threshold-megabytes", 0, upTo: UInt64(Int32.max),
-            "Defragment at the start when that frees at least so many megabytes; 0 is never."
+            "Defragment at startup if that frees at least this many megabytes; 0 disables it."
         )
         .formerly("experimental-bootstrap-defrag-threshold-megabytes"),
-        .duration("watch-progress-notify-interval", "10m", "Time between two progress notifications of a watcher.")
+        .duration("watch-progress-notify-interval", "10m", "Interval between watch progress notifications.")
             .formerly("experimental-watch-progress-notify-interval"),
-        .toggle("memory-mlock", false, "Keep the process's memory out of swap.")
+        .toggle("memory-mlock", false, "Lock the process's memory so that it is never swapped out.")
             .formerly("experimental-memory-mlock"),
         .toggle(
-            "experimental-txn-mode-write-with-shared-buffer", true, "Let transactions that write read a shared buffer."
+            "experimental-txn-mode-write-with-shared-buffer", true, "Use a shared read buffer in write transactions."
         )
         .switching("TxnModeWriteWithSharedBuffer")
-        .withoutEffect("transactions copy nothing to begin with"),
+        .withoutEffect("transactions never copy the read buffer"),
         .toggle(
             "experimental-stop-grpc-service-on-defrag", false,
-            "Let the health service say that the member does not serve while it defragments."
+            "Report NOT_SERVING on the gRPC health service during defragmentation."
         )
         .switching("StopGRPCServiceOnDefrag"),
     ]

@@ -5,34 +5,34 @@ import EtcdMembership
 extension MemberConfiguration {
     static let monitoringFlags: [FlagDefinition] = [
         .toggle("enable-pprof", false, "Serve profiles under /debug/pprof/.")
-            .withoutEffect("there is no Go runtime whose profiles could be shown"),
-        .text("metrics", "basic", "Detail of the metrics; 'extensive' has histograms of gRPC calls."),
+            .withoutEffect("there is no Go runtime to profile"),
+        .text("metrics", "basic", "Level of detail of the metrics; 'extensive' adds gRPC latency histograms."),
         .urls("listen-metrics-urls", "", "URLs to listen on for /metrics and /health."),
-        .duration("warning-apply-duration", "100ms", "Time to apply a request above which a line warns.")
+        .duration("warning-apply-duration", "100ms", "Log a warning when applying a request takes longer than this.")
             .formerly("experimental-warning-apply-duration"),
-        .duration("warning-unary-request-duration", "300ms", "Time of a call above which a line warns.")
+        .duration("warning-unary-request-duration", "300ms", "Log a warning when a unary request takes longer than this.")
             .formerly("experimental-warning-unary-request-duration"),
-        .toggle("experimental-initial-corrupt-check", false, "Compare the data with other members' before serving.")
+        .toggle("experimental-initial-corrupt-check", false, "Check for corruption against the other members before serving.")
             .switching("InitialCorruptCheck"),
-        .duration("corrupt-check-time", "0s", "Time between two comparisons of all members' data; 0s is never.")
+        .duration("corrupt-check-time", "0s", "Interval between cluster-wide corruption checks; 0s disables them.")
             .formerly("experimental-corrupt-check-time"),
         .toggle(
-            "experimental-compact-hash-check-enabled", false, "Compare the hashes that members keep of compactions."
+            "experimental-compact-hash-check-enabled", false, "Periodically compare the members' compaction hashes."
         )
         .switching("CompactHashCheck"),
-        .duration("compact-hash-check-time", "1m", "Time between two comparisons of compactions' hashes.")
+        .duration("compact-hash-check-time", "1m", "Interval between compaction hash checks.")
             .formerly("experimental-compact-hash-check-time"),
         .toggle(
             "experimental-enable-lease-checkpoint", false,
-            "Record the remaining TTL of long leases in the log; when not given, from cluster version 3.6 on."
+            "Checkpoint the remaining TTL of long leases through Raft; if unset, enabled from cluster version 3.6."
         )
         .switching("LeaseCheckpoint"),
         .toggle(
             "experimental-enable-lease-checkpoint-persist", false,
-            "Keep recorded TTLs over a restart also below cluster version 3.6."
+            "Persist lease checkpoints across restarts even below cluster version 3.6."
         )
         .switching("LeaseCheckpointPersist"),
-        .text("feature-gates", "Features to switch, as Name=true,…"),
+        .text("feature-gates", "Feature gates to enable or disable, as Name=true,…"),
     ]
 }
 

@@ -7,48 +7,48 @@ extension MemberConfiguration {
     private static let peer = "peer-transport-security"
 
     static let securityFlags: [FlagDefinition] = [
-        .text("cert-file", "Certificate that clients are shown.").inFile(client, "cert-file"),
-        .text("key-file", "Key of that certificate.").inFile(client, "key-file"),
-        .text("client-cert-file", "Certificate of this member as a client of itself; cert-file when empty.")
+        .text("cert-file", "TLS certificate file for serving clients.").inFile(client, "cert-file"),
+        .text("key-file", "Private key file for cert-file.").inFile(client, "key-file"),
+        .text("client-cert-file", "Client certificate file for this member's connections to itself; defaults to cert-file.")
             .inFile(client, "client-cert-file"),
-        .text("client-key-file", "Key of that certificate.").inFile(client, "client-key-file"),
-        .toggle("client-cert-auth", false, "Clients must show a certificate.").inFile(client, "client-cert-auth"),
-        .text("client-crl-file", "Certificates of clients that are revoked.").inFile(client, "crl-file"),
-        .list("client-cert-allowed-hostname", inFile: .either, "Names, one of which a client's certificate must have.")
+        .text("client-key-file", "Private key file for client-cert-file.").inFile(client, "client-key-file"),
+        .toggle("client-cert-auth", false, "Require clients to present a valid certificate.").inFile(client, "client-cert-auth"),
+        .text("client-crl-file", "Revocation list (CRL) file for client certificates.").inFile(client, "crl-file"),
+        .list("client-cert-allowed-hostname", inFile: .either, "Hostnames, one of which a client's certificate must match.")
             .inFile(client, "allowed-hostname"),
-        .list("client-cert-allowed-cn", inFile: .either, "Common names, one of which a client's certificate must have.")
+        .list("client-cert-allowed-cn", inFile: .either, "Common names (CN) allowed in client certificates.")
             .inFile(client, "allowed-cn").onlyInFile(),
-        .toggle("client-skip-client-san-verification", false, "Do not check the address of clients that connect.")
+        .toggle("client-skip-client-san-verification", false, "Do not check a client's address against its certificate's SANs.")
             .inFile(client, "skip-client-san-verification").onlyInFile()
-            .withoutEffect("the addresses of clients are never compared with their certificates"),
-        .text("trusted-ca-file", "Authorities by which clients' certificates are verified.")
+            .withoutEffect("client addresses are never checked against certificates"),
+        .text("trusted-ca-file", "CA file for verifying client certificates.")
             .inFile(client, "trusted-ca-file"),
-        .toggle("auto-tls", false, "Serve clients by TLS with a certificate made at the start.")
+        .toggle("auto-tls", false, "Serve clients over TLS with an automatically generated, self-signed certificate.")
             .inFile(client, "auto-tls"),
-        .text("peer-cert-file", "Certificate that members show each other.").inFile(peer, "cert-file"),
-        .text("peer-key-file", "Key of that certificate.").inFile(peer, "key-file"),
-        .toggle("peer-client-cert-auth", false, "Members that connect must show a certificate.")
+        .text("peer-cert-file", "TLS certificate file for peer connections.").inFile(peer, "cert-file"),
+        .text("peer-key-file", "Private key file for peer-cert-file.").inFile(peer, "key-file"),
+        .toggle("peer-client-cert-auth", false, "Require peers to present a valid certificate.")
             .inFile(peer, "client-cert-auth"),
-        .text("peer-trusted-ca-file", "Authorities by which members' certificates are verified.")
+        .text("peer-trusted-ca-file", "CA file for verifying peer certificates.")
             .inFile(peer, "trusted-ca-file"),
-        .list("peer-cert-allowed-cn", inFile: .either, "Common names, one of which a member's certificate must have.")
+        .list("peer-cert-allowed-cn", inFile: .either, "Common names (CN) allowed in peer certificates.")
             .inFile(peer, "allowed-cn"),
-        .list("peer-cert-allowed-hostname", inFile: .either, "Names, one of which a member's certificate must have.")
+        .list("peer-cert-allowed-hostname", inFile: .either, "Hostnames, one of which a peer's certificate must match.")
             .inFile(peer, "allowed-hostname"),
-        .toggle("peer-auto-tls", false, "Members talk by TLS with certificates made at the start.")
+        .toggle("peer-auto-tls", false, "Use TLS between peers with automatically generated, self-signed certificates.")
             .inFile(peer, "auto-tls"),
-        .text("peer-client-cert-file", "Certificate to connect to members with; peer-cert-file when empty.")
+        .text("peer-client-cert-file", "Client certificate file for connecting to peers; defaults to peer-cert-file.")
             .inFile(peer, "client-cert-file"),
-        .text("peer-client-key-file", "Key of that certificate.").inFile(peer, "client-key-file"),
-        .text("peer-crl-file", "Certificates of members that are revoked.").inFile(peer, "crl-file"),
-        .toggle("peer-skip-client-san-verification", false, "Do not check the address of members that connect.")
+        .text("peer-client-key-file", "Private key file for peer-client-cert-file.").inFile(peer, "client-key-file"),
+        .text("peer-crl-file", "Revocation list (CRL) file for peer certificates.").inFile(peer, "crl-file"),
+        .toggle("peer-skip-client-san-verification", false, "Do not check a peer's address against its certificate's SANs.")
             .formerly("experimental-peer-skip-client-san-verification").inFile(peer, "skip-client-san-verification"),
-        .unsigned("self-signed-cert-validity", 1, upTo: 1000, "Years for which certificates made at the start hold."),
-        .list("cipher-suites", "TLS cipher suites that may be used; all good ones when empty."),
-        .text("tls-min-version", "TLS1.2", "Lowest version of TLS: TLS1.2 or TLS1.3."),
-        .text("tls-max-version", "Highest version of TLS: TLS1.2 or TLS1.3."),
-        .list("cors", "*", inFile: .text, "Origins of web pages that may talk to the member; * and nothing are all."),
-        .list("host-whitelist", "*", inFile: .text, "Host names that HTTP requests without TLS may ask for."),
+        .unsigned("self-signed-cert-validity", 1, upTo: 1000, "Validity of the certificates that auto-tls and peer-auto-tls generate, in years."),
+        .list("cipher-suites", "Allowed TLS cipher suites; a secure default set when empty."),
+        .text("tls-min-version", "TLS1.2", "Minimum TLS version: TLS1.2 or TLS1.3."),
+        .text("tls-max-version", "Maximum TLS version: TLS1.2 or TLS1.3."),
+        .list("cors", "*", inFile: .text, "Origins allowed by CORS; * or empty allows all."),
+        .list("host-whitelist", "*", inFile: .text, "Host names accepted in HTTP requests without TLS."),
     ]
 }
 

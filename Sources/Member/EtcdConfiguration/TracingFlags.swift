@@ -5,13 +5,13 @@ extension MemberConfiguration {
     static let tracingFlags: [FlagDefinition] = [
         .toggle("enable-distributed-tracing", false, "Send spans to an OpenTelemetry collector.")
             .formerly("experimental-enable-distributed-tracing"),
-        .text("distributed-tracing-address", "localhost:4317", "Address of the collector.")
+        .text("distributed-tracing-address", "localhost:4317", "Address of the OpenTelemetry collector.")
             .formerly("experimental-distributed-tracing-address"),
-        .text("distributed-tracing-service-name", "etcd", "Name of the service; the same on all members.")
+        .text("distributed-tracing-service-name", "etcd", "Service name in traces; use the same on all members.")
             .formerly("experimental-distributed-tracing-service-name"),
-        .text("distributed-tracing-instance-id", "Name of this instance; another one on each member.")
+        .text("distributed-tracing-instance-id", "Instance ID in traces; must be unique to each member.")
             .formerly("experimental-distributed-tracing-instance-id"),
-        .signed("distributed-tracing-sampling-rate", 0, "Requests in a million that are traced.")
+        .signed("distributed-tracing-sampling-rate", 0, "Number of requests traced per million.")
             .formerly("experimental-distributed-tracing-sampling-rate"),
     ]
 }

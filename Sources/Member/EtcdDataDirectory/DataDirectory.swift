@@ -95,7 +95,7 @@ package struct DataDirectory {
             // Without this check, a member that should have joined others would become a cluster of its own.
             guard configuration.initialClusterState == .new else {
                 throw StartError(
-                    "a member with --initial-cluster-state existing was to be made without a cluster to join")
+                    "--initial-cluster-state is existing, but there is no cluster to join")
             }
         }
         try explaining("cannot use the data directory \(configuration.dataDirectory)") {
@@ -111,7 +111,7 @@ package struct DataDirectory {
         if isNew && backend.consistentIndex > 0 {
             throw StartError(
                 "the database \(paths.database) has applied entries up to index \(backend.consistentIndex), but there is no"
-                    + " write-ahead log in \(paths.wal): is --wal-dir the one that it was made with?")
+                    + " write-ahead log in \(paths.wal): check --wal-dir")
         }
         let snapshots = SnapshotDirectory(disk: disk, path: paths.snapshots)
         // The lock on the database keeps other processes out, so nothing will finish the unfinished files here. They

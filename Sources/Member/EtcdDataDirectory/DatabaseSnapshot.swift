@@ -22,9 +22,9 @@ extension RestoredLog {
                 // this server refuses, so the database is preferred.
                 guard mayBeMissing, applied >= record.index else { return }
             } else if !mayBeMissing || servesStoreV2 {
-                let otherwise = mayBeMissing ? ", or start without --enable-v2 if no version-2 keys were kept" : ""
+                let otherwise = mayBeMissing ? ", or start without --enable-v2 if no v2 keys were kept" : ""
                 throw StartError(
-                    "\(snapshots.path) has no good file of the snapshot at index \(record.index), and the write-ahead log "
+                    "\(snapshots.path) has no valid file for the snapshot at index \(record.index), and the write-ahead log "
                         + "\(log.path) lacks entries before it; \(Self.replacement)\(otherwise)")
             }
         } else if snapshot.isEmpty || !snapshot.data.isEmpty {
@@ -34,7 +34,7 @@ extension RestoredLog {
         let cluster = try explaining("cannot read \(backend.path)") { try Cluster(id: clusterID, storedIn: backend) }
         try beginAtDatabase(backend, with: cluster, term: knownTerm ?? backend.term, snapshots)
         notes.append(
-            "no snapshot file lists the members, as after etcd 3.8: made one of the database, at index \(applied)")
+            "no snapshot file lists the members, as after etcd 3.8: created one from the database at index \(applied)")
     }
 
     /// Saves a snapshot at the last entry that the database has applied, which has `term`, and lets the log begin there.
@@ -47,7 +47,7 @@ extension RestoredLog {
         try checkDistance(to: index)
         let made = try explaining("cannot make a snapshot of the database \(backend.path)") {
             if let refusal = StartError(unlessServed: cluster.version) { throw refusal }
-            guard !cluster.confState.voters.isEmpty else { throw StartError("it lists no member that votes") }
+            guard !cluster.confState.voters.isEmpty else { throw StartError("it lists no voting member") }
             let place = SnapshotMetadata(confState: cluster.confState, index: index, term: term)
             let made = Snapshot(data: try keyTree(upTo: index, cluster).encoded(), metadata: place)
             try snapshots.save(made)

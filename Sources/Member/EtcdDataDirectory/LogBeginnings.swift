@@ -113,6 +113,6 @@ extension RestoredLog {
         }
         try beginAtDatabase(
             backend, with: stored, term: max(backend.term, hardState.term, term(at: lastIndex) ?? 0), snapshots)
-        notes.append("\(gap): going on from a snapshot of the database; version-2 keys that they wrote are lost")
+        notes.append("\(gap): continuing from a snapshot of the database; v2 keys that they wrote are lost")
     }
 }

@@ -24,7 +24,7 @@ package enum OfflineCheck {
                 cluster: Cluster(id: 0), keyTree: KeyTree(), memberID: 0)
             var findings = applier.findings(appliedIndex: nil)
             if !freeListAgrees {
-                findings.append("member/free lists other pages than are free; remove that file")
+                findings.append("member/free does not match the database's free pages; remove that file")
             }
             return findings
         } catch {

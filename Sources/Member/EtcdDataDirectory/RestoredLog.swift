@@ -134,10 +134,10 @@ package struct RestoredLog {
                     + " does not belong to this log")
         }
         backend.close()
-        backend = try explaining("cannot go on with the snapshot at index \(index)") {
+        backend = try explaining("cannot recover from the snapshot at index \(index)") {
             try stateMachine.takeSentDatabase(index: index)
         }
-        notes.append("put the database of the leader's snapshot at index \(index) in place, as an earlier run began to")
+        notes.append("finished the interrupted installation of the leader's snapshot at index \(index)")
     }
 
     /// Counts what the database has applied as committed. The log's commit index is not synchronised, so a power loss may take it
@@ -171,7 +171,7 @@ package struct RestoredLog {
         }
         guard max(lastIndex, hardState.term) <= Self.largestNumber else {
             throw StartError(
-                "the write-ahead log \(log.path) names an index or a term that no cluster comes to; \(Self.replacement)"
+                "the write-ahead log \(log.path) has an impossibly large index or term; \(Self.replacement)"
             )
         }
     }
@@ -181,5 +181,5 @@ package struct RestoredLog {
 
     /// What to do with a member whose files are damaged.
     package static let replacement =
-        "remove this member from its cluster and add it anew with an empty data directory, or restore a backup"
+        "remove this member from its cluster and add it again with an empty data directory, or restore a backup"
 }

@@ -72,7 +72,7 @@ package struct SnapshotRestoration {
             try copyDatabase(to: paths.database, disk)
             try disk.synchronizeDirectory(paths.snapshots)
         }
-        try explaining("\(snapshot) is no whole snapshot") { try checkDatabase(paths.database, disk) }
+        try explaining("\(snapshot) is not a complete snapshot") { try checkDatabase(paths.database, disk) }
         // The log comes last: without it, the directory is no member's, and the restoration can be done again.
         let initial = try explaining("") { try configuration.initialCluster() }
         let members = initial.members(token: configuration.initialClusterToken)
@@ -104,7 +104,7 @@ package struct SnapshotRestoration {
             throw StartError("snapshot missing hash but --skip-hash-check=false")
         }
         let length = hasChecksum ? size - Self.checksumSize : size
-        guard length > 0 else { throw StartError("\(snapshot) is empty, and no snapshot") }
+        guard length > 0 else { throw StartError("\(snapshot) is empty, not a snapshot") }
         let target = try disk.open(path, .create)
         defer { target.close() }
         var hash = SHA256()
@@ -139,7 +139,7 @@ package struct SnapshotRestoration {
             throw StartError("\(damage)")
         }
         guard try transaction.bucket(BackendBucket.key.name) != nil else {
-            throw StartError("it has no bucket of keys")
+            throw StartError("it has no `key` bucket")
         }
     }
 

@@ -16,8 +16,8 @@ extension MemberCore {
         guard place.confState.isWhole else {
             throw SnapshotInstallationError(
                 description:
-                    "the leader's snapshot at index \(place.index) is in the middle of a change of several members,"
-                    + " which no etcd makes: \(place.confState)")
+                    "the leader's snapshot at index \(place.index) has a joint configuration,"
+                    + " which etcd never creates: \(place.confState)")
         }
         invariant(place.index > appliedIndex, "Raft restores only snapshots ahead of what is applied")
         let state =

@@ -19,7 +19,7 @@ extension Cluster {
         for name in tree.names(in: Self.membersPath) {
             guard let memberID = UInt64(name, radix: 16) else {
                 throw MalformedTree(
-                    description: "the snapshot has a member with the id \"\(name)\", which is no hexadecimal number")
+                    description: "the snapshot has a member with the id \"\(name)\", which is not a hexadecimal number")
             }
             let path = "\(Self.membersPath)/\(name)"
             guard let text = tree.value(at: "\(path)/raftAttributes"),
@@ -37,7 +37,7 @@ extension Cluster {
             let text = String(decoding: text, as: UTF8.self)
             version = ClusterVersion(text)
             guard version != nil else {
-                throw MalformedTree(description: "the snapshot's cluster version \"\(text)\" is none")
+                throw MalformedTree(description: "the snapshot has an invalid cluster version \"\(text)\"")
             }
         }
         self.init(id: id, members: members, removed: Set(removed), version: version)

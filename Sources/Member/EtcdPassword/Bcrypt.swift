@@ -27,7 +27,7 @@ package enum Bcrypt {
             switch self {
             case .tooLong: "bcrypt: password length exceeds \(Bcrypt.passwordLimit) bytes"
             case .containsZero: "bcrypt: password contains a zero byte"
-            case .refusedByLibrary: "bcrypt: the system's crypt library does not hash"
+            case .refusedByLibrary: "bcrypt: the system's crypt library failed to compute a hash"
             }
         }
     }

@@ -118,7 +118,7 @@ extension KeyTree {
         do {
             try reader.read()
         } catch {
-            throw Malformed(description: "the snapshot's version-2 store is not the JSON that etcd writes: \(error)")
+            throw Malformed(description: "the snapshot's v2 store is not the JSON that etcd writes: \(error)")
         }
         self.init(root: reader.root)
         index = reader.index
@@ -153,7 +153,7 @@ private struct ImageReader {
             case "CurrentIndex":
                 reader.index = try reader.scanner.number()
                 guard reader.index <= KeyTree.greatestIndex else {
-                    throw reader.scanner.malformed("an index from which there is none to go on with stands")
+                    throw reader.scanner.malformed("index out of range")
                 }
             case "Stats":
                 try reader.object { reader, name throws(JSONTokens.Malformed) in
@@ -238,7 +238,7 @@ private struct ImageReader {
     private mutating func time() throws(JSONTokens.Malformed) -> Int64? {
         let text = try scanner.string()
         if text.elementsEqual(GoTime.zero.utf8) { return nil }
-        guard let time = GoTime.nanoseconds(text) else { throw scanner.malformed("no time stands") }
+        guard let time = GoTime.nanoseconds(text) else { throw scanner.malformed("invalid time") }
         return time
     }
 

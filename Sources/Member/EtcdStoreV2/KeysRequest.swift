@@ -28,7 +28,7 @@ package struct KeysRequest: Equatable, Sendable {
     package init(method: String, path: [UInt8], form: Form, now: Int64) throws(StoreV2Error) {
         let path = KeyPath.clean(KeyTree.keysPath + [KeyPath.slash] + path)
         guard KeyPath.names(path).count <= Self.depthLimit else {
-            throw StoreV2Error(.invalidField, "the key has more than \(Self.depthLimit) names")
+            throw StoreV2Error(.invalidField, "the key has more than \(Self.depthLimit) path components")
         }
         let previousIndex = try Self.index(form, "prevIndex")
         let since = try Self.index(form, "waitIndex")

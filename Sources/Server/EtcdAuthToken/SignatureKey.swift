@@ -25,7 +25,7 @@ enum VerificationKey: Sendable {
             do {
                 keys.append(try VerificationKey(block, method))
             } catch {
-                throw KeyError(description: "\"\(block.kind)\" is no public key for \(method.rawValue): \(error)")
+                throw KeyError(description: "\"\(block.kind)\" is not a public key for \(method.rawValue): \(error)")
             }
         }
         return keys
@@ -120,7 +120,7 @@ enum SigningKey: Sendable {
         do {
             try self.init(block, method)
         } catch {
-            throw KeyError(description: "\"\(block.kind)\" is no private key for \(method.rawValue): \(error)")
+            throw KeyError(description: "\"\(block.kind)\" is not a private key for \(method.rawValue): \(error)")
         }
     }
 

@@ -73,14 +73,14 @@ package struct TokenOptions: Equatable, Sendable {
     private static func jwt(_ options: [String: String]) throws(Invalid) -> JWTOptions {
         guard let method = SignatureMethod(rawValue: options["sign-method"] ?? "") else {
             let names = SignatureMethod.allCases.map(\.rawValue).joined(separator: ", ")
-            throw Invalid("auth: invalid auth signature method: sign-method is none of \(names)")
+            throw Invalid("auth: invalid auth signature method: sign-method must be one of \(names)")
         }
         var result = JWTOptions(method: method, ttl: JWTOptions.defaultTTL)
         result.publicKeyPath = options["pub-key"].flatMap { $0.isEmpty ? nil : $0 }
         result.privateKeyPath = options["priv-key"].flatMap { $0.isEmpty ? nil : $0 }
         if let text = options["ttl"], !text.isEmpty {
             guard let nanoseconds = GoDuration.nanoseconds(text), nanoseconds > 0 else {
-                throw Invalid("auth: invalid auth options: ttl=\(text) is no time")
+                throw Invalid("auth: invalid auth options: ttl=\(text) is not a duration")
             }
             result.ttl = nanoseconds / 1_000_000
         }

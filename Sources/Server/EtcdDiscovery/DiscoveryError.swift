@@ -17,8 +17,8 @@ package enum DiscoveryError: Error, Equatable, Sendable, CustomStringConvertible
         case .sizeNotFound: "discovery: size key not found"
         case .badSize(let text): "discovery: size key is bad (\"\(text)\")"
         case .fullCluster:
-            "discovery: cluster is full: as many members as it has room for have registered under the token; "
-                + "members are added to a running cluster by member add, and a new one needs a token of its own"
+            "discovery: cluster is full: the expected number of members has already registered under the token; "
+                + "use member add to join a running cluster, or a new token for a new cluster"
         case .duplicateID:
             "discovery: found duplicate id: this member has registered before, but its data directory is not there; "
                 + "use a new discovery token if the earlier bootstrap failed"

@@ -93,7 +93,7 @@ package struct DiscoveryV2 {
             if isWaiting && !pauses {
                 pauses = true
                 return .pause(
-                    seconds: Self.secondsAfterEmptyWait, reason: "the service has ended a wait without an answer")
+                    seconds: Self.secondsAfterEmptyWait, reason: "the service ended the watch without a response")
             }
             return again()
         case .reply(let reply, let index):
@@ -170,7 +170,7 @@ package struct DiscoveryV2 {
 
     private func refuse(_ reply: KeysReply) throws(DiscoveryError) {
         guard reply.errorCode != 0 else { return }
-        throw .refused("the service answers \(reply.errorCode): \(reply.message) (\(reply.cause))")
+        throw .refused("the service returned \(reply.errorCode): \(reply.message) (\(reply.cause))")
     }
 
     private mutating func take(_ nodes: [KeysReply.Node], _ index: UInt64) throws(DiscoveryError) -> Step {

@@ -150,7 +150,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         value = []
         request = nil
         _ = http.keeps(0)
-        let text = "json: too many requests are unfinished"
+        let text = "json: too many requests in flight"
         if call == nil { return fail(Status(.resourceExhausted, text)) }
         refuseValue(text)
     }
@@ -237,7 +237,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
     /// Breaks off an incomplete answer, so that the client notices.
     private func breakOff() {
         call = nil
-        guard hasBegun else { return fail(Status(.internal, "the reply could not be read")) }
+        guard hasBegun else { return fail(Status(.internal, "the response could not be read")) }
         isOver = true
         http.abort()
     }

@@ -24,7 +24,7 @@ enum CrashGrace {
     static func install() {
         for (number, name) in signals {
             words[Int(number)] = strdup(
-                "etcd: ended by \(name), a fault of this program unless the lines before name another reason\n")
+                "etcd: terminated by \(name); this is a bug unless the lines above give another cause\n")
             var action = sigaction()
             action.__sigaction_handler.sa_handler = waitAndPassOn
             sigaction(number, &action, earlier + Int(number))

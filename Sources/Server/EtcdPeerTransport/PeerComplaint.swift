@@ -4,7 +4,7 @@ struct PeerComplaint: Equatable {
     var message = "prober detected unhealthy status"
     var error: String
     /// What an operator can do.
-    var advice = "check that the member runs, and that this address reaches it"
+    var advice = "check that the member is running and reachable at this address"
 
     init(_ reason: TransportError) {
         error = "\(reason)"
@@ -12,7 +12,7 @@ struct PeerComplaint: Equatable {
             if error.contains("tls: ") { advice = "check the peer certificates and CA files of both members" }
             return
         }
-        advice = "the member refuses this one; see its log"
+        advice = "the peer rejects this member; see its log"
         if text.hasPrefix(PeerRefusal.clusterMismatch.text) {
             message = "request sent was ignored by remote peer due to cluster ID mismatch"
             error = PeerRefusal.clusterMismatch.text
@@ -24,9 +24,9 @@ struct PeerComplaint: Equatable {
             error = PeerRefusal.incompatibleVersion.text
             advice = "run versions that are at most one minor version apart"
         } else if text.hasPrefix(PeerRefusal.receiverMismatch.text) {
-            advice = "another member answers at this address: correct it with `etcdctl member update`"
+            advice = "another member responds at this address: correct it with `etcdctl member update`"
         } else if text.hasPrefix(PeerRefusal.unknownSender.text) {
-            advice = "the member does not know this one yet, which is normal while it starts or catches up"
+            advice = "the peer does not know this member yet, which is normal while it starts or catches up"
         }
     }
 
@@ -35,7 +35,7 @@ struct PeerComplaint: Equatable {
         switch refusal.text {
         case PeerRefusal.clusterMismatch.text: "request cluster ID mismatch"
         case PeerRefusal.receiverMismatch.text: "ignored streaming request; ID mismatch"
-        default: "rejected a request of a peer"
+        default: "rejected a peer's request"
         }
     }
 }

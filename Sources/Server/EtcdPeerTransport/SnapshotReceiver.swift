@@ -45,7 +45,7 @@ final class SnapshotReceiver: @unchecked Sendable {
         guard !isOver else { return }
         if message != nil { return add(piece) }
         guard core.gatherSnapshotMessage(piece.readableBytes) else {
-            return refuse(503, "too many snapshots are on their way")
+            return refuse(503, "too many snapshots in flight")
         }
         gathered += piece.readableBytes
         do throws(PeerProtocolError) {
@@ -243,7 +243,7 @@ private final class DatabaseKeeper: @unchecked Sendable {
 
     /// Checks the whole file, and keeps it. A hash shows only that the file is what the sender had.
     func finish(hash expected: String?, announcesHash: Bool, _ metrics: DiskMetrics) throws {
-        guard let file else { throw Damaged(description: "no database came") }
+        guard let file else { throw Damaged(description: "no database was received") }
         if announcesHash {
             guard let expected else { throw Damaged(description: "the database's hash is missing") }
             let found = DatabaseHash.text(hash.finalize())

@@ -137,7 +137,7 @@ final class SnapshotSender: @unchecked Sendable {
             do throws(TransportError) {
                 try PostAnswer.check(result)
                 // A receiver that accepts the snapshot before its end has misunderstood something.
-                finish(isSent ? nil : .malformed("answered before the end of the snapshot"))
+                finish(isSent ? nil : .malformed("the peer responded before the end of the snapshot"))
             } catch { finish(error) }
         }
     }

@@ -29,7 +29,7 @@ package enum TransportError: Error, Equatable, Sendable, CustomStringConvertible
         case .connect(let reason): return reason
         case .timedOut: return "timed out"
         case .closed: return "connection closed by the peer"
-        case .tooLong: return "the answer is too long"
+        case .tooLong: return "the response is too long"
         case .status(let status, let text):
             let reason = text.split(separator: "\n").first.map(String.init) ?? ""
             return reason.isEmpty ? "unexpected http status \(status)" : "\(reason) (http status \(status))"

@@ -12,14 +12,14 @@ import Logging
 ///         }
 ///     }
 public final class TestCluster: Sendable {
-    /// Times that suit a machine on which nothing is far away, in milliseconds.
+    /// Timeouts for members on one machine, in milliseconds.
     private static let (heartbeat, election) = (10, 100)
-    /// How often ports are chosen anew when others have taken them meanwhile.
+    /// How often new ports are chosen if another process took them meanwhile.
     private static let attempts = 5
 
     /// The members, in the order of their names.
     public let members: [EtcdMember]
-    /// Where other programs reach them.
+    /// The members' client URLs, for other programs.
     public let endpoints: [String]
     /// A client of the whole cluster.
     public let client: Etcd
@@ -64,7 +64,7 @@ public final class TestCluster: Sendable {
             } catch {
                 await cluster.stop()
                 guard attempt < attempts else {
-                    // Why a member has ended says more than that it does not answer.
+                    // The reason why a member stopped is more useful than a timeout.
                     for run in cluster.runs { try await run.value }
                     throw error
                 }
@@ -73,7 +73,7 @@ public final class TestCluster: Sendable {
         }
     }
 
-    /// Ends the members and deletes their data.
+    /// Stops the members and deletes their data.
     public func stop() async {
         await client.close()
         for run in runs { run.cancel() }
@@ -87,12 +87,12 @@ public final class TestCluster: Sendable {
         let parent = getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp"
         var template = Array("\(parent)/etcd-test-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else {
-            throw EtcdMember.Failure.start("no directory in \(parent): \(String(cString: strerror(errno)))")
+            throw EtcdMember.Failure.start("cannot create a directory in \(parent): \(String(cString: strerror(errno)))")
         }
         return String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
-    /// Ports that nobody has now. All are held until the last is found, so that they differ.
+    /// Currently unused ports. All are held until the last is found, so that they differ.
     private static func freePorts(_ count: Int) throws -> [Int] {
         var descriptors: [Int32] = []
         defer { for descriptor in descriptors { close(descriptor) } }
@@ -114,7 +114,7 @@ public final class TestCluster: Sendable {
     }
 }
 
-/// Does `body` with a client of a fresh cluster.
+/// Runs `body` with a client of a fresh cluster.
 public func withTestCluster<Result>(
     members count: Int = 1, _ body: (Etcd) async throws -> Result
 ) async throws -> Result {

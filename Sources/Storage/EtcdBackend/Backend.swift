@@ -62,9 +62,9 @@ public final class Backend {
 
     /// Whether nothing may be committed.
     package var isReadOnly: Bool { options.database.readOnly }
-    /// The damage that was met in the file.
+    /// The damage that was found in the file.
     package var damage: DamageRecord { current.damage }
-    /// Makes, on the owner's thread, the check that a snapshot of this moment must pass before it is handed out.
+    /// Creates, on the owner's thread, the check that a snapshot of this moment must pass before it is handed out.
     package var snapshotCheck: (() -> BackendSnapshot.Check)?
     /// Whether the owner removes only changes that it knows to be there, so that one which is not found means damage.
     package var removesKnownChanges = false
@@ -86,7 +86,7 @@ public final class Backend {
         try self.init(disk: disk, path: path, options: options, saved: nil, waitingForLock: waitingForLock)
     }
 
-    /// The same, with the place where the file's free pages may have been saved when it was last closed.
+    /// The same, with the location where the file's free pages may have been saved when it was last closed.
     package convenience init(
         disk: any Disk, path: String, options: BackendOptions = .init(), saved: SavedFreeList?,
         waitingForLock: (() -> Void)?
@@ -117,7 +117,7 @@ public final class Backend {
         sizeInUse = database.sizeInUse
         consistentIndex = 0
         term = 0
-        // A lookup, unlike a walk, may take a damaged page for one without the key.
+        // Unlike a walk, a lookup may mistake a damaged page for one without the key.
         for bucket in [BackendBucket.meta, .auth, .cluster] { _ = try all(bucket) }
         consistentIndex = try storedNumber(MetaKey.consistentIndex)
         term = try storedNumber(MetaKey.term)
@@ -285,8 +285,8 @@ public final class Backend {
         throw .corrupt(path: path, what: "\(finding)")
     }
 
-    /// What tells this state of the database's file from every other; nil while it lacks something that was written here, and
-    /// where the disk does not say.
+    /// Identifies this state of the database file; nil while writes are uncommitted, or if the disk does not report
+    /// modification times.
     public func state() throws(BackendError) -> DatabaseState? {
         guard hasCommittedAll else { return nil }
         do throws(BoltError) {
@@ -298,7 +298,7 @@ public final class Backend {
         }
     }
 
-    /// What is wrong with the file's pages and with the list of those that are free, in words. No commit may be under way.
+    /// Describes what is wrong with the file's pages and its free list. No commit may be in flight.
     package func pageFindings() throws(BackendError) -> [String] {
         try onFile { () throws(BoltError) in try Check.findings(in: database).map(\.description) }
     }
@@ -342,8 +342,8 @@ public final class Backend {
         finishCommit(job)
     }
 
-    /// Stores the list of free pages in a large file, which makes its next opening quick for those who believe that list
-    /// (`synchronizesFreelist`). Everything is committed, and only ``close()`` may follow.
+    /// Stores the free list in a large file, so that a reader that trusts that list (`synchronizesFreelist`) opens it
+    /// quickly. Everything is committed, and only ``close()`` may follow.
     public func leaveForNextOpening() throws(BackendError) {
         guard hasCommittedAll, fileSize >= SavedFreeList.usualLeastBytes else { return }
         do throws(BoltError) { try database.storeFreeList() } catch { throw .bolt(error) }

@@ -1,7 +1,7 @@
 import EtcdBolt
 import EtcdDisk
 
-/// What can go wrong between the store and its file.
+/// An error of the backend.
 public enum BackendError: Error, Sendable, CustomStringConvertible {
     /// An operation on the database file failed.
     case bolt(BoltError)
@@ -12,7 +12,7 @@ public enum BackendError: Error, Sendable, CustomStringConvertible {
     /// The file opens, but it holds something that etcd never writes.
     case corrupt(path: String, what: String)
 
-    /// Whether the file's content is at fault.
+    /// Whether the file's content is corrupt.
     package var isDamage: Bool {
         switch self {
         case .bolt(let error): error.isDamage
@@ -26,7 +26,7 @@ public enum BackendError: Error, Sendable, CustomStringConvertible {
         case .bolt(let error): "\(error)"
         case .disk(let error): "\(error)"
         case .noSpace(let path, let needed, let free):
-            "no room for \(path): \(needed) bytes are needed, the log's share among them, and \(free) are free"
+            "not enough disk space for \(path): \(needed) bytes are needed, including the WAL's reserve, and \(free) are free"
         case .corrupt(let path, let what): "\(path): \(what)"
         }
     }

@@ -21,7 +21,8 @@ public final class BackendSnapshot: Sendable {
         pending = Mutex(check.map { PendingCheck(run: $0.run, backend: $0.backend) })
     }
 
-    /// Throws if damage was met in the file, or if ``Backend/snapshotCheck`` finds some. The first call reads all of the file.
+    /// Throws if damage was found in the file, or if ``Backend/snapshotCheck`` finds some. The first call reads all of
+    /// the file.
     package func check() throws(BackendError) {
         pending.withLock { pending in
             defer { pending = nil }
@@ -34,8 +35,8 @@ public final class BackendSnapshot: Sendable {
     /// The image's length in bytes.
     public var size: Int { file.transaction.fileSize }
 
-    /// Hands the file image, from its first byte to its last, to `sink` in pieces that are valid during the call. Of a
-    /// member's damaged file it hands out nothing, and throws.
+    /// Hands the file image, from its first byte to its last, to `sink` in pieces that are valid during the call. If a
+    /// member's file is damaged, it throws before handing out anything.
     public func write(to sink: (UnsafeRawBufferPointer) throws -> Void) throws {
         try check()
         try file.transaction.writeCopy(to: sink)

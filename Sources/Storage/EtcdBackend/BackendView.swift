@@ -1,10 +1,10 @@
 import EtcdBolt
 
-/// Where a view found a change. A change with a nearby revision is found faster from there.
+/// The position at which a view found a change. A change with a nearby revision is found faster from there.
 public struct RevisionPlace {
     fileprivate var leaf = LeafPlace()
 
-    /// A place before the first search.
+    /// The position before the first search.
     public init() {}
 }
 
@@ -16,7 +16,7 @@ public struct BackendView: Sendable {
     let frozen: RevisionLogView
     let active: RevisionLogView
 
-    /// The damage that was met in the file.
+    /// The damage that was found in the file.
     package var damage: DamageRecord { file.damage }
 
     /// Calls `body` with the stored bytes of the change at the revision, valid during the call, and returns whether there

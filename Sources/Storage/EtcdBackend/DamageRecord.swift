@@ -1,12 +1,12 @@
 import Synchronization
 
-/// The first damage that was met in a backend's file, by whatever thread. It stays until the backend is closed.
+/// The first damage found in a backend's file, by any thread. It stays until the backend is closed.
 package final class DamageRecord: Sendable {
-    /// Asked in every turn of a member, so without the lock.
+    /// Read in every turn of a member, so it takes no lock.
     private let isNoted = Atomic(false)
     private let text = Mutex<String?>(nil)
 
-    /// What was met; nil while nothing was.
+    /// The damage; nil if none was found.
     package var first: String? { isNoted.load(ordering: .acquiring) ? text.withLock { $0 } : nil }
 
     package func note(_ damage: some Error) {

@@ -67,7 +67,7 @@ public final class Defragmentation: @unchecked Sendable {
         if copy != nil { behind.append(job.generation) }
     }
 
-    /// Does one piece of the work. Not to be called again after an error, or once it is done.
+    /// Does one step of the work. Must not be called again after an error, or once it is done.
     public func step() throws(DefragmentationError) -> Progress {
         let isComplete: Bool
         do throws(BackendError) {

@@ -32,7 +32,8 @@ extension FrozenGeneration {
             for revision in dropped {
                 let key = revision.bytes
                 guard isWanted(.key, key), try !bucket.delete(key), dropsAreKnown, copy == nil else { continue }
-                // Damage may only hide it. Without its tombstone, which goes now, it would bring a deleted key back.
+                // The change may only be hidden by damage. Its tombstone is removed now, so it would resurrect a
+                // deleted key.
                 throw .invalidFile(
                     path: "bucket `key`", reason: "revision \(revision.main), which a compaction removes, is not found")
             }

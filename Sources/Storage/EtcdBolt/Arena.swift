@@ -1,4 +1,4 @@
-/// Memory for the keys and values that a transaction puts: handed out piece by piece, freed all at once.
+/// Memory for the keys and values that a transaction puts: allocated incrementally, freed all at once.
 final class Arena {
     /// Large enough that the allocator is asked rarely, small enough to keep one for the next transaction.
     private static let chunkSize = 1 << 20
@@ -6,7 +6,7 @@ final class Arena {
     private static let keptChunks = 8
 
     private var chunks: [UnsafeMutableRawPointer] = []
-    /// Pieces too large for a chunk.
+    /// Allocations too large for a chunk.
     private var large: [UnsafeMutableRawPointer] = []
     private var current = 0
     private var used = 0

@@ -71,7 +71,7 @@ public enum PageDefect: Equatable, Sendable, CustomStringConvertible {
     case overflow(pages: UInt32, limit: UInt64)
     /// The table of `count` elements does not fit in the page, or leaves out some of what the page holds.
     case elementCount(Int)
-    /// The key or value of element `index` lies outside the page, or not right behind the one before.
+    /// The key or value of element `index` lies outside the page, or not directly after the one before.
     case elementBounds(index: Int)
     /// A branch page without children.
     case emptyBranch

@@ -39,7 +39,8 @@ public struct Finding: Equatable, Sendable, CustomStringConvertible {
 /// Walks every page of a state and finds what is wrong: damaged pages, pages used twice, keys out of order within and
 /// across pages, and pages that are lost or both used and free.
 public struct Check {
-    /// Findings kept: a file with more is ruined, and one damaged page can make every other page lost.
+    /// The maximum number of findings kept: a file with more is ruined, and one damaged page can make every other page
+    /// lost.
     public static let findingLimit = 1000
 
     private let space: PageSpace

@@ -1,6 +1,7 @@
 import EtcdDisk
 
-/// A tightly packed copy of a database, made piece by piece in order of buckets and keys while the original goes on.
+/// A tightly packed copy of a database, made piece by piece in order of buckets and keys while the original stays in
+/// use.
 ///
 /// Each piece is read from the state that is the newest when it begins, so no old state is held for long. Later changes
 /// ahead of the copy's position are read when the copy gets there. Changes behind the position

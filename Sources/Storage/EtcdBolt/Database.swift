@@ -58,7 +58,7 @@ public final class Database: @unchecked Sendable {
         try self.init(disk: disk, path: path, options: options, saved: nil, waitingForLock: waitingForLock)
     }
 
-    /// The same, with the place where the free pages may have been saved when the file was last closed.
+    /// The same, with the location where the free pages may have been saved when the file was last closed.
     package init(
         disk: any Disk, path: String, options: DatabaseOptions, saved: SavedFreeList?, waitingForLock: (() -> Void)?
     ) throws(BoltError) {
@@ -82,7 +82,7 @@ public final class Database: @unchecked Sendable {
         if let known {
             free = known
         } else if !options.readOnly {
-            // The list in the file has no checksum, so it is believed only by those who ask for it.
+            // The list in the file has no checksum, so it is trusted only on request.
             if options.synchronizesFreelist && meta.freeList != Format.noFreeList {
                 free = try FreeListPage.load(meta.freeList, in: space)
             } else {
@@ -262,8 +262,8 @@ public final class Database: @unchecked Sendable {
         arena.reset()
     }
 
-    /// The number of the newest transaction, and the file's length and when it was last written, which no other state of the
-    /// file has; nil where the disk does not say.
+    /// The number of the newest transaction, and the file's length and when it was last written, which no other state
+    /// of the file has; nil if the disk does not report that.
     package func state() throws(BoltError) -> (transaction: UInt64, length: Int, modifiedAt: Int64)? {
         let file = file.file
         let (length, modified) = try onDisk { () throws(DiskError) in (try file.size(), try file.modifiedAt()) }

@@ -32,8 +32,9 @@ final class DatabaseFile {
         try onDisk { () throws(DiskError) in try file.write(pages, at: offset) }
     }
 
-    /// The process before may have ended between writing its last meta page and synchronising it. A power loss would then bring
-    /// back the state before, whose pages count as free. The page is written anew because Linux does not repeat a write that failed.
+    /// The previous process may have exited between writing its last meta page and synchronising it. A power loss would
+    /// then bring back the previous state, whose pages count as free. The page is rewritten because Linux does not
+    /// repeat a write that failed.
     private func secureInheritedMeta() throws(BoltError) {
         guard let offset = inheritedMetaOffset else { return }
         try onDisk { () throws(DiskError) in

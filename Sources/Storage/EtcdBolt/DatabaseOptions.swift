@@ -5,9 +5,9 @@ public struct DatabaseOptions: Sendable {
     /// Bytes of address space mapped at first. The file is mapped again when it outgrows this; old mappings live as
     /// long as their readers, so a generous length keeps that rare and costs no memory.
     public var initialMapLength: Int
-    /// Whether commits store the free list in the file, and opening believes it, though it has no checksum. Without it (as
-    /// etcd since 3.3 runs bbolt on Linux, `NoFreelistSync`), a commit is cheaper and opening walks the file. Files of both
-    /// kinds are opened with either.
+    /// Whether commits store the free list in the file, and opening trusts it, though it has no checksum. Without it
+    /// (as etcd since 3.3 runs bbolt on Linux, `NoFreelistSync`), a commit is cheaper and opening walks the file. Files
+    /// of both kinds are opened with either.
     public var synchronizesFreelist: Bool
     /// Whether the database is only read; the file must exist.
     public var readOnly: Bool

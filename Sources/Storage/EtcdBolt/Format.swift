@@ -43,7 +43,7 @@ public enum BoltLimit {
     /// Most adjacent empty leaves that a cursor passes. Stored trees have none below the root, but a transaction that has
     /// deleted much has one for each leaf it emptied.
     static let emptyLeaves = 1 << 20
-    /// Most elements in a page: the header's count is 16 bits and bbolt refuses 0xFFFF.
+    /// The maximum number of elements in a page: the header's count is 16 bits and bbolt refuses 0xFFFF.
     static let elementsPerPage = 0xFFFE
     /// Fewest elements that a split leaves in a page, as bbolt's minKeysPerPage.
     static let minimumElementsPerPage = 2

@@ -1,4 +1,4 @@
-/// A row of adjacent pages.
+/// A run of adjacent pages.
 struct PageRun: Equatable {
     var start: UInt64
     var count: UInt64

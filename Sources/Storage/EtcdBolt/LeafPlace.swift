@@ -3,7 +3,7 @@ import CEtcdShims
 /// Where a key of a bucket was found. The next key is often on the same page and, when keys are read in order, often
 /// right after it. Only for use with one bucket of one transaction.
 public struct LeafPlace {
-    /// The bytes that the processor fetches at once.
+    /// The size of a cache line.
     private static let line = 64
 
     private var page: PageView?
@@ -19,7 +19,7 @@ public struct LeafPlace {
     private var depth = 0
     private var elements = 0
 
-    /// A place before the first search.
+    /// The position before the first search.
     public init() {}
 
     /// Whether `key` belongs on the page. Reads the branch alone, which many keys share and which is therefore in the
@@ -48,7 +48,7 @@ public struct LeafPlace {
             try move(to: key, in: bucket)
             guard let page, page.count > 0 else { return }
             likely = expectedIndex(of: key, among: page.count)
-            // The processor follows a longer value by itself.
+            // The processor prefetches the rest of a longer value by itself.
             let start = try page.key(likely).start
             for line in 0..<3 { etcd_prefetch(start + line &* Self.line) }
         } else if !holds(key) {
@@ -101,7 +101,7 @@ public struct LeafPlace {
     }
 
     /// The index of `key` if the keys between the separators are evenly spaced, as revisions nearly are. A search that
-    /// begins there touches few parts of a page, and each part that is not in the processor's cache costs a wait.
+    /// begins there touches few parts of a page, and each part may be a cache miss.
     @inline(__always)
     private func expectedIndex(of key: ByteView, among count: Int) -> Int {
         let middle = count &>> 1

@@ -1,5 +1,5 @@
-/// A page that the transaction changes, unfolded so that elements can be put in and taken out. Keys and values point into
-/// the mapped file or the transaction's ``Arena``.
+/// A page that the transaction changes, materialized in memory so that elements can be inserted and removed. Keys and
+/// values point into the mapped file or the transaction's ``Arena``.
 final class Node {
     /// The pages that it was read from, which are freed when it is written again; empty for a new node.
     var run: PageRun

@@ -1,7 +1,7 @@
-// Pages have no checksums, but they say some things twice. These checks compare them, so that damage to a page's header or to its
-// table of elements is not taken for other contents.
+// Pages have no checksums, but they hold redundant information. These checks compare it, so that damage to a page's
+// header or to its table of elements is not taken for other contents.
 extension PageView {
-    /// The bytes behind the last element that must be zeros: enough to reach into an element that the count leaves out.
+    /// The bytes after the last element that must be zeros: enough to reach into an element that the count leaves out.
     private static let checkedGap = 8
 
     /// Checks that the page is as bbolt and this module write them: keys and values follow the table of elements and each other
@@ -45,8 +45,8 @@ extension PageSpace {
 }
 
 extension BoltError {
-    /// Whether the file's content is at fault, and neither the disk nor the caller. `incompatibleValue` counts, for callers who know
-    /// which keys are buckets.
+    /// Whether the file's content is corrupt, as opposed to a fault of the disk or the caller. `incompatibleValue`
+    /// counts, for callers that know which keys are buckets.
     package var isDamage: Bool {
         switch self {
         case .invalidFile, .damagedPage, .incompatibleValue, .bucketNotFound, .bucketsTooDeep: true

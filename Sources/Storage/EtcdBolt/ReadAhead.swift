@@ -1,15 +1,16 @@
 import EtcdDisk
 
-/// Announces the leaves that a cursor will come to next.
+/// Prefetches the leaves that a cursor will reach next.
 ///
 /// A file that is not in the system's cache is otherwise read one page at a time, each after the other. The branch above says where
 /// the leaves are, however they are scattered; their length is taken to be that of the leaf at hand.
 struct ReadAhead {
-    /// Between once and twice as many bytes are announced: few enough that the log does not wait long behind them for the disk.
+    /// Between this many bytes and twice as many are prefetched: few enough that the log does not wait long for the
+    /// disk.
     private static let distance = 128 << 10
 
     private var branch: UInt64?
-    /// The first child of `branch` that has not been announced.
+    /// The first child of `branch` that has not been prefetched.
     private var next = 0
     private var assumedBytes = 0
 

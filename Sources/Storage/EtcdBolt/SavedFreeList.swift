@@ -4,12 +4,12 @@ import EtcdDisk
 /// The free pages of a database, in a file beside it, so that a large database need not be walked when it is next opened. The list
 /// that bbolt can keep inside the database has no checksum, and one wrong bit in it has live pages overwritten.
 ///
-/// The file counts only for the very state that it was written for. It consists of little-endian numbers of 8 bytes: the magic, that
-/// state (transaction, length, time of modification, root page, number of pages), the first page and the length of each free run in
-/// ascending order, and the CRC-32C of all that.
+/// The file is valid only for the exact state that it was written for. It consists of little-endian numbers of 8 bytes:
+/// the magic, that state (transaction, length, time of modification, root page, number of pages), the first page and
+/// the length of each free run in ascending order, and the CRC-32C of all that.
 package struct SavedFreeList: Sendable {
     private static let magic: UInt64 = 0x6565_7266_2d74_6377  // "wct-free"
-    /// A smaller database is walked in a moment.
+    /// A smaller database is quick to walk.
     package static let usualLeastBytes = 64 << 20
 
     private let disk: any Disk
@@ -23,8 +23,8 @@ package struct SavedFreeList: Sendable {
         self.leastBytes = leastBytes
     }
 
-    /// Writes the list of `database`, which will not change any more. Nothing waits for stable storage: after a power failure the
-    /// file may be damaged, and then it does not count.
+    /// Writes the list of `database`, which will not change any more. Nothing waits for stable storage: after a power
+    /// failure the file may be damaged, and is then ignored.
     package func save(_ database: Database) throws(BoltError) {
         guard database.fileSize >= leastBytes else { return }
         let state = try database.beginRead()
@@ -42,15 +42,15 @@ package struct SavedFreeList: Sendable {
         }
     }
 
-    /// The free pages of the state `meta` of `database`, if they are known. The file is then gone: the first commit would make it
-    /// worthless.
+    /// The free pages of the state `meta` of `database`, if they are known. The file is then removed: the first commit
+    /// would make it stale.
     func take(for meta: Meta, of database: any DiskFile) -> [UInt64]? {
         guard disk.exists(path) else { return nil }
         defer { try? disk.remove(path) }
         return try? read(for: meta, of: database)
     }
 
-    /// Whether the list is right, or does not count for `database`. The file stays.
+    /// Whether the list is correct, or does not apply to `database`. The file stays.
     package func agrees(with database: Database) throws(BoltError) -> Bool {
         let state = try database.beginRead()
         defer { state.close() }
@@ -88,7 +88,7 @@ package struct SavedFreeList: Sendable {
         return ids
     }
 
-    /// Nil where the disk does not say when a file was written.
+    /// Nil if the disk does not report modification times.
     private static func head(_ meta: Meta, _ file: any DiskFile) throws(BoltError) -> [UInt64]? {
         let (length, modified) = try onDisk { () throws(DiskError) in (try file.size(), try file.modifiedAt()) }
         return modified.map {

@@ -158,14 +158,14 @@ extension WritableBucket {
         return bucket
     }
 
-    /// The nested bucket `name`, made when there is none. Throws `incompatibleValue`, `keyRequired`, `keyTooLarge` and
-    /// `damagedPage`.
+    /// The nested bucket `name`, created when there is none. Throws `incompatibleValue`, `keyRequired`, `keyTooLarge`
+    /// and `damagedPage`.
     public func createBucket(ifAbsent name: [UInt8]) throws(BoltError) -> WritableBucket {
         if let bucket = try bucket(name) { return bucket }
         return try newBucket(name)
     }
 
-    /// Makes the nested bucket `name`. Throws `bucketExists`, and what ``createBucket(ifAbsent:)`` throws.
+    /// Creates the nested bucket `name`. Throws `bucketExists`, and what ``createBucket(ifAbsent:)`` throws.
     public func createBucket(_ name: [UInt8]) throws(BoltError) -> WritableBucket {
         guard try bucket(name) == nil else { throw .bucketExists(name: name) }
         return try newBucket(name)
@@ -232,7 +232,7 @@ extension WritableBucket {
     }
 }
 
-// Unfolding pages into nodes.
+// Materializing pages as nodes.
 extension WritableBucket {
     /// The unfolded node of branch entry `entry`, or nil when the child is as it is in the file.
     @inline(__always)
@@ -243,7 +243,7 @@ extension WritableBucket {
     func unfoldedRoot() throws(BoltError) -> Node {
         if let rootNode { return rootNode }
         let page = try scope.space.root(of: header)
-        // Written anew, a damaged page would look sound.
+        // Once rewritten, a damaged page would look sound.
         try page.checkLayout(pageSize: scope.pageSize)
         // An inline bucket's page is part of its parent's value, so there are no pages of its own to free.
         let run = PageRun(start: header.root, count: header.inline == nil ? scope.space.pages(of: page) : 0)

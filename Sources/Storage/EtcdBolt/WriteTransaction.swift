@@ -16,7 +16,7 @@ public final class WriteTransaction {
 
     deinit { rollback() }
 
-    /// The bucket `name` of the top level, made when there is none. Throws `incompatibleValue`, `keyRequired`,
+    /// The bucket `name` of the top level, created when there is none. Throws `incompatibleValue`, `keyRequired`,
     /// `keyTooLarge` and `damagedPage`.
     public func createBucket(ifAbsent name: [UInt8]) throws(BoltError) -> WritableBucket {
         try root.createBucket(ifAbsent: name)

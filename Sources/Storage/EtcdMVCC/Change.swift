@@ -50,11 +50,11 @@ public struct Change: Sendable {
 public struct RawKeyValue {
     /// The key.
     public var key: UnsafeRawBufferPointer { keyBytes.bytes }
-    // Read only on demand: reading each key means waiting for memory.
+    // Read only on demand: each key is a likely cache miss.
     let keyBytes: KeyBytes
     /// The stored bytes of the key-value, as a response carries them.
     public let encoded: UnsafeRawBufferPointer
-    /// The revision that created the key in its present life.
+    /// The revision at which the key was last created.
     public let createRevision: Int64
     /// The revision of the newest change at the range's revision.
     public let modRevision: Int64
@@ -73,7 +73,7 @@ public struct RawKey {
     let keyBytes: KeyBytes
     /// The length of the stored bytes of the key-value.
     public let encodedCount: Int
-    /// The revision that created the key in its present life.
+    /// The revision at which the key was last created.
     public let createRevision: Int64
     /// The revision of the newest change at the range's revision.
     public let modRevision: Int64

@@ -1,7 +1,7 @@
 import EtcdBackend
 import EtcdWireFormat
 
-/// Follows the stored changes in order, and refuses what no etcd writes.
+/// Follows the stored changes in order, and rejects histories that etcd never writes.
 ///
 /// The file has no checksums. But a key-value repeats its revision, and above the compacted one no revision is left out, so changes
 /// that damage has hidden or moved are noticed.
@@ -67,14 +67,15 @@ struct HistoryCheck {
 }
 
 extension Store {
-    /// Reads all changes in `backend` as a start does, without the memory for an index, and throws what would fail it.
+    /// Reads all changes in `backend` as startup does, without the memory for an index, and throws the error that
+    /// startup would.
     package static func checkHistory(in backend: Backend) throws(StoreError) {
         try Restoration.read(backend) { _, _, _ in }
     }
 }
 
 extension StoreError {
-    /// Whether the file's content is at fault.
+    /// Whether the file's content is corrupt.
     package var isDamage: Bool {
         switch self {
         case .corrupt: true

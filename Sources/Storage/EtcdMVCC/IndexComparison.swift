@@ -1,13 +1,13 @@
 import EtcdBackend
 
-/// An index held against the `key` bucket, record by record.
+/// A comparison of an index with the `key` bucket, record by record.
 struct IndexComparison {
     /// Enough to show the kind of damage; one bad page can make millions of records differ.
     private static let differenceLimit = 20
 
     /// Records that the index does not know and that a compaction drops, in ascending order.
     private(set) var leftovers: [RevisionKey] = []
-    /// Everything else in which the two differ, in words.
+    /// Descriptions of all other differences.
     private(set) var differences: [String] = []
     /// Whether both have the same changes of the same keys, leftovers aside, whatever they say about them.
     private(set) var hasSameChanges = true

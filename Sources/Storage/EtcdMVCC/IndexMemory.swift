@@ -151,7 +151,7 @@ final class IndexMemory: @unchecked Sendable {
         return published
     }
 
-    /// The pieces of memory that wait for a snapshot to end, or for the next publication.
+    /// The allocations that wait for a snapshot to end, or for the next publication.
     var pinnedCount: Int { waiting.values.reduce(retired.count) { $0 + $1.count } }
 
     /// Records, from any thread, that no reader holds the snapshot of `epoch` any more.

@@ -66,7 +66,7 @@ struct HistoryRun {
 
     private static let headerSize = 32
     /// Runs double up to this many states (128 KiB), so that a key overwritten a million times costs no copying and its
-    /// compacted runs are freed piece by piece.
+    /// compacted runs are freed incrementally.
     static let largestCapacity = 4096
     static let smallestCapacity = 2
 
@@ -223,7 +223,7 @@ struct KeyRecord {
         historyEnd = UInt32(remaining)
     }
 
-    /// Gives back all of the record's runs.
+    /// Frees all of the record's runs.
     func releaseHistory(_ release: (HistoryRun) -> Void) {
         guard let history else { return }
         Self.forEachRun(history, fromStart: historyStart, release)

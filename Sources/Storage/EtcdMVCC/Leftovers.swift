@@ -1,13 +1,14 @@
 import EtcdBackend
 import EtcdDisk
 
-/// An index in the former format may have been saved in the middle of a compaction. The database then keeps records that no later
-/// compaction removes, and whoever reads it through takes deleted keys for live ones. Only that index can tell them apart.
+/// An index in the former format may have been saved in the middle of a compaction. The database then keeps records
+/// that no later compaction removes, and a full scan mistakes deleted keys for live ones. Only that index can tell them
+/// apart.
 extension SavedIndex {
     /// The records that such an index has forgotten; none if there is no such index.
     ///
-    /// It counts by its contents and not by the database's time, so that a copy, a defragmentation or an interrupted start changes
-    /// nothing. Nil if it is damaged, or differs from the database in any other record.
+    /// The index is matched by its contents and not by the database's time, so that a copy, a defragmentation or an
+    /// interrupted start changes nothing. Nil if it is damaged, or differs from the database in any other record.
     package func leftovers(in backend: Backend) throws(BackendError) -> [RevisionKey]? {
         var former: Restoration?
         do throws(DiskError) {

@@ -2,8 +2,8 @@ import EtcdBackend
 
 /// Looks up the stored bytes of a list's keys, and visits them in order.
 ///
-/// Keys that were written at different times lie on different pages, and each page costs the processor several waits for
-/// memory. So such keys are looked up in groups, whose waits overlap.
+/// Keys that were written at different times lie on different pages, and each page costs the processor several cache
+/// misses. So such keys are looked up in groups, whose misses overlap.
 struct ListLookups: ~Copyable {
     struct Lookup {
         let key: KeyBytes
@@ -11,7 +11,7 @@ struct ListLookups: ~Copyable {
         var place: RevisionPlace
     }
 
-    /// A core keeps about so many fetches under way.
+    /// A core keeps about this many fetches in flight.
     static let groupSize = 16
     /// A change within so many revisions of the one before is on the same page or close by.
     private static let nearRevisions: UInt64 = 16

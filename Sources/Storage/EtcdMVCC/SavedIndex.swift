@@ -2,9 +2,9 @@ import EtcdBackend
 import EtcdChecksum
 import EtcdDisk
 
-/// The key index in a file beside the database, so that a store with millions of keys need not be read through at the next
-/// start. Other servers do not know the file. It counts only for the very state of the database that it was written for;
-/// otherwise the index is made from the database, as it is when there is no such file.
+/// The key index in a file beside the database, so that a store with millions of keys need not be scanned at the next
+/// start. Other servers do not know the file. It is valid only for the exact state of the database that it was written
+/// for; otherwise the index is rebuilt from the database, as it is when there is no such file.
 ///
 /// All numbers are little-endian. After the head (`Head`) come blocks, each with its length and a CRC-32C. That continues the one
 /// of the block before, and the head has the last one, so no block of another index passes. Blocks hold entries in ascending order
@@ -18,7 +18,7 @@ import EtcdDisk
 public struct SavedIndex {
     /// When an index is saved, and how.
     package struct Sizes: Sendable {
-        /// A store with fewer keys is read through in a moment.
+        /// A store with fewer keys is quick to scan.
         package var leastKeys = 100_000
         /// The bytes that are read and checked at once.
         package var block = 1 << 20
@@ -72,7 +72,7 @@ public struct SavedIndex {
         var keyCount: Int
         /// The checksum of the last block; 0 in the former format.
         var lastChecksum: UInt32 = 0
-        /// The checksum of what the database says of itself; 0 in the former format.
+        /// The checksum of the database's own metadata; 0 in the former format.
         var marks: UInt32 = 0
 
         private var numbers: [UInt64] {
@@ -83,7 +83,7 @@ public struct SavedIndex {
             ]
         }
 
-        /// The numbers, and behind them their checksum.
+        /// The numbers, followed by their checksum.
         var bytes: [UInt8] {
             var bytes: [UInt8] = []
             for number in numbers { bytes.append(littleEndian: number) }
@@ -132,8 +132,8 @@ public struct SavedIndex {
 
     // MARK: Saving
 
-    /// Writes the index of `store`, all of whose changes are in the database's file, which will not change any more. Nothing
-    /// waits for stable storage: after a power failure the file may be damaged, and then it does not count.
+    /// Writes the index of `store`, all of whose changes are in the database's file, which will not change any more.
+    /// Nothing waits for stable storage: after a power failure the file may be damaged, and is then ignored.
     ///
     /// Nothing is saved while a compaction has taken changes out of the index that are still in the file. A store that began with
     /// such an index would never remove them.
@@ -231,8 +231,8 @@ public struct SavedIndex {
 
     // MARK: Reading
 
-    /// What the file says of the store in `backend`; nil if there is no such file, or one that does not fit. Unless the backend is
-    /// only read, the file is then gone: the first change to the database would make it worthless.
+    /// The saved index of the store in `backend`; nil if the file is missing or does not match. Unless the backend is
+    /// read-only, the file is then removed: the first change to the database would make it stale.
     func take(for backend: Backend) -> Restoration? {
         defer {
             for path in [unfinished, path] where !backend.isReadOnly && disk.exists(path) { try? disk.remove(path) }
@@ -247,7 +247,7 @@ public struct SavedIndex {
         return try? read(file, after: head)
     }
 
-    /// Nil unless the blocks are whole.
+    /// Nil unless the blocks are intact.
     func read(_ file: any DiskFile, after head: Head) throws(DiskError) -> Restoration? {
         var reader = SavedIndexReader(head)
         var offset = Head.size

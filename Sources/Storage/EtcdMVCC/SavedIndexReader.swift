@@ -1,5 +1,5 @@
-/// Makes the index of what the blocks of a ``SavedIndex`` hold. The checksums say that they are as they were written; all the
-/// same nothing is taken that the index could not have held.
+/// Builds the index from the blocks of a ``SavedIndex``. The checksums show that they are unchanged; even so, nothing
+/// is accepted that the index could not have held.
 struct SavedIndexReader {
     private let head: SavedIndex.Head
     private var builder = IndexBuilder()
@@ -11,7 +11,7 @@ struct SavedIndexReader {
         self.head = head
     }
 
-    /// Takes the entries of a block; false when they are not such.
+    /// Adds the entries of a block; false if they are invalid.
     mutating func take(_ block: UnsafeRawBufferPointer) -> Bool {
         var position = 0
         func number<Number: FixedWidthInteger>(at place: Int, as type: Number.Type) -> Number {
@@ -72,7 +72,7 @@ struct SavedIndexReader {
         return restoration
     }
 
-    /// Lets go of what was made.
+    /// Frees what was built.
     consuming func abandon() -> Restoration? {
         builder.abandon()
         return nil

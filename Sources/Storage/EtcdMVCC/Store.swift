@@ -30,7 +30,7 @@ public final class Store {
     /// Whether the index came from a ``SavedIndex``.
     package let hasSavedIndex: Bool
     /// The records that were removed as the store was opened; see `Leftovers.swift`. Nil if there may be some that
-    /// cannot be told.
+    /// cannot be identified.
     package let removedLeftovers: Int?
     package var dropQueueLimit = Store.usualDropQueueLimit
 

@@ -1,8 +1,9 @@
 import EtcdBackend
 
 extension Store {
-    /// In what the index and the revisions in memory differ from the database, in words. Reads the whole `key` bucket, between two
-    /// transactions and with no drop waiting for a commit. `leased` gets each key that is attached to a lease.
+    /// Describes how the index and the revisions in memory differ from the database. Reads the whole `key` bucket,
+    /// between two transactions and with no drop waiting for a commit. `leased` gets each key that is attached to a
+    /// lease.
     package func findings(leased: (_ key: [UInt8], _ lease: Int64) -> Void) throws(BackendError) -> [String] {
         let comparison = try IndexComparison(
             index.reader, with: backend.view(), compactedRevision: compactedRevision, leased: leased)

@@ -33,7 +33,7 @@ public final class StoreView: Sendable {
     ///   - key: The first key.
     ///   - end: The exclusive end; nil for `key` alone, a single zero byte for all keys from `key` on.
     ///   - revision: The revision to read at, 0 for the current one.
-    ///   - limit: The most key-values to visit, 0 for all.
+    ///   - limit: The maximum number of key-values to visit, 0 for all.
     ///   - countOnly: Whether to count without visiting.
     ///   - visit: Gets each key-value; its pointers are valid during the call.
     /// - Returns: How many key-values the whole range has, whatever the limit, and the view's current revision.
@@ -159,7 +159,7 @@ public final class StoreView: Sendable {
                 do throws(StoreError) {
                     let fields = try history.take(key, value)
                     guard key.main <= last else { return false }
-                    // The empty change by which a restore raises the revision is no event.
+                    // The empty change by which a restore raises the revision is not an event.
                     if !value.isEmpty { goesOn = body(key, fields, value) }
                 } catch {
                     failure = error

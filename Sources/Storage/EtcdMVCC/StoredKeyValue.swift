@@ -58,7 +58,7 @@ public enum StoredKeyValue {
 public struct KeyValueFields {
     /// The key.
     public var key = UnsafeRawBufferPointer(start: nil, count: 0)
-    /// The revision that created the key in its present life.
+    /// The revision at which the key was last created.
     public var createRevision: Int64 = 0
     /// The revision of this change.
     public var modRevision: Int64 = 0

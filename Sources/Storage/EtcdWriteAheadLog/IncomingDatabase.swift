@@ -15,7 +15,7 @@ public final class IncomingDatabase: @unchecked Sendable {
     public private(set) var size = 0
     /// The bytes that are on stable storage.
     private var synchronized = 0
-    /// A disk that is given gigabytes to synchronise at once keeps everybody else's log waiting for seconds.
+    /// A disk that has to sync gigabytes at once stalls every other log on it for seconds.
     private static let synchronizedPiece = 1 << 20
 
     private let path: String

@@ -5,10 +5,10 @@ struct LogDirectory {
     let disk: any Disk
     let path: String
 
-    /// The ending of files that are made in advance and are not segments yet. It follows a number, as in etcd.
+    /// The suffix of preallocated files that are not segments yet. It follows a number, as in etcd.
     private static let unusedSuffix = ".tmp"
 
-    /// The name of the file number `number` that is made in advance.
+    /// The name of preallocated file number `number`.
     static func unusedName(_ number: Int) -> String { "\(number)\(unusedSuffix)" }
 
     func path(of name: SegmentName) -> String { "\(path)/\(name.text)" }
@@ -52,7 +52,7 @@ struct LogDirectory {
         return RecordReader(windows)
     }
 
-    /// Removes the files that an earlier run made in advance and did not use. The caller has the log's lock.
+    /// Removes the files that an earlier run preallocated and did not use. The caller has the log's lock.
     func removeUnused() throws(WALError) {
         try onDisk { () throws(DiskError) in
             for name in try disk.list(path)

@@ -85,7 +85,7 @@ extension WriteAheadLog {
         guard collector.metStart else { throw .snapshotNotFound(directory: path, start) }
         guard let tail = segments.last else { throw .noSegment(directory: path, index: start.index) }
         let shortage = try clearTail(tail.file, from: reader.offset, options: options)
-        // The process before may have ended between giving the last segment its name and making that durable.
+        // The previous process may have exited after it renamed the last segment but before that was durable.
         if options.synchronizes { try directory.synchronize() }
         let contents = collector.contents
         let log = WriteAheadLog(

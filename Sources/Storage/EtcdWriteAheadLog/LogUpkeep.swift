@@ -36,7 +36,7 @@ extension WriteAheadLog {
             // An earlier copy is replaced and not overwritten, since somebody may have kept it by a link.
             if disk.exists(copy) {
                 try disk.remove(copy)
-                // Where room is scarce, that makes the disk give it back at once.
+                // Where space is scarce, this makes the disk reclaim it at once.
                 _ = try disk.freeBytes(path)
             }
             do throws(DiskError) {

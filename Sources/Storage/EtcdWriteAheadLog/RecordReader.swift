@@ -33,7 +33,7 @@ final class RecordReader {
     /// The checksum over all records so far.
     private(set) var crc: UInt32 = 0
     private var isFirstRecord = true
-    /// What is wrong where the reading ended, should that be no torn end.
+    /// What is wrong where the reading ended, in case that is not a torn tail.
     private(set) var flaw = WALError.CorruptReason.length(0)
 
     /// A reader of `segments`, which must not be empty.

@@ -2,14 +2,15 @@ import EtcdChecksum
 import EtcdRaftMessages
 import Glibc
 
-/// The last segment from where its good records end, which tells a torn end from damage.
+/// The last segment from the end of its valid records on, which distinguishes a torn tail from corruption.
 ///
 /// A crash leaves each sector as it was after some write, in any order. So what is missing reads as zeros up to the end of its
 /// sector, and a length field is either right or zero.
 struct SegmentEnd {
     /// The smallest unit that a disk writes as a whole.
     private static let sectorSize = 512
-    /// So many zeros in a row are the end of the log: more than the usual limit of a request, and little to read at a start.
+    /// This many consecutive zeros mark the end of the log: more than the usual request limit, yet little to read at
+    /// startup.
     private static let longestHole = 4 << 20
     private static let zeros = [UInt8](repeating: 0, count: 4096)
 
@@ -96,7 +97,7 @@ struct SegmentEnd {
     }
 }
 
-/// What the first bytes of a record with data say of it, as every writer lays them out.
+/// The header fields of a record with data, as every writer lays them out.
 private struct RecordHead {
     /// Three tags, the type, and two numbers of 32 bits.
     static let longest = 3 + 1 + 2 * 5

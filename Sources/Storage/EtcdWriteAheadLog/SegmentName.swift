@@ -1,4 +1,4 @@
-/// The name of a segment file: its place in the sequence and the first index that may be in it, in hexadecimal.
+/// The name of a segment file: its sequence number and the first index that may be in it, in hexadecimal.
 struct SegmentName: Equatable {
     var sequence: UInt64
     var firstIndex: UInt64
@@ -10,8 +10,8 @@ struct SegmentName: Equatable {
         self.firstIndex = firstIndex
     }
 
-    /// The name that `text` spells, or nil when it is not a segment's. A log never reaches the last sequence number,
-    /// which has no successor.
+    /// Parses `text`; nil if it is not a segment name. A log never reaches the last sequence number, which has no
+    /// successor.
     init?(_ text: String) {
         guard text.hasSuffix(Self.suffix) else { return nil }
         guard let pair = HexPair.parse(text.dropLast(Self.suffix.count)), pair.0 < .max else { return nil }
@@ -29,7 +29,7 @@ enum HexPair {
         return String(repeating: "0", count: 16 - digits.count) + digits
     }
 
-    /// The number that sixteen lower-case hexadecimal digits spell, or nil.
+    /// Parses sixteen lower-case hexadecimal digits, or returns nil.
     static func number(_ text: Substring) -> UInt64? {
         let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
         let letters = UInt8(ascii: "a")...UInt8(ascii: "f")

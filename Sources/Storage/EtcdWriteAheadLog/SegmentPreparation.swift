@@ -2,7 +2,7 @@ import EtcdDisk
 import Glibc
 import Synchronization
 
-/// Makes segment files ahead of their use, under temporary names.
+/// Preallocates segment files under temporary names.
 final class SegmentPreparation: Sendable {
     /// A locked file of zeros.
     struct Prepared: Sendable {
@@ -86,12 +86,12 @@ final class SegmentPreparation: Sendable {
 
 extension SegmentPreparation {
     /// Why no room is reserved even though there may be enough: the database is usually on the same disk, and its
-    /// writes must find as much room again.
+    /// writes need as much free space again.
     private func lackOfRoom() -> DiskError? {
         guard let free = try? directory.disk.freeBytes(directory.path), free / 2 < size else { return nil }
         return DiskError(
             operation: "reserve \(size) bytes in", path: directory.path, code: ENOSPC,
-            reason: "\(2 * size) are needed, the database's share among them, and \(free) are free")
+            reason: "\(2 * size) are needed, including the database's reserve, and \(free) are free")
     }
 }
 

@@ -24,7 +24,7 @@ public struct SnapshotDirectory: Sendable {
     public let path: String
     /// The disk that it is on.
     public let disk: any Disk
-    /// Whether a damaged file gets another name. A tool that only looks turns that off.
+    /// Whether a damaged file is renamed. Read-only tools turn that off.
     package var setsDamageAside = true
 
     /// The directory at `path`, which must exist.
@@ -59,7 +59,7 @@ public struct SnapshotDirectory: Sendable {
         }
     }
 
-    /// What the name of the newest file says of its snapshot; nil without a file.
+    /// The term and index in the name of the newest file; nil without a file.
     package func newestName() throws(SnapshotError) -> WALSnapshot? {
         try names().last.flatMap { SnapshotName($0) }.map { WALSnapshot(index: $0.index, term: $0.term) }
     }

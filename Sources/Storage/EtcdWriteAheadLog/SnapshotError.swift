@@ -9,9 +9,9 @@ public enum SnapshotError: Error, Equatable, Sendable, CustomStringConvertible {
     case empty(file: String)
     /// The file is larger than any snapshot that is read into memory.
     case tooLarge(file: String, size: Int)
-    /// The bytes are not those that were written.
+    /// The checksum does not match.
     case checksum(file: String, expected: UInt32, found: UInt32)
-    /// The bytes, from `offset` on, are not the message that they should be.
+    /// The bytes from `offset` on do not decode as the expected message.
     case message(file: String, offset: Int, WireError)
 
     public var description: String {

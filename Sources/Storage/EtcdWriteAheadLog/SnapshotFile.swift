@@ -72,7 +72,7 @@ struct SnapshotName: Equatable {
         self.index = index
     }
 
-    /// The name that `text` spells, or nil when it is not a snapshot's.
+    /// Parses `text`; nil if it is not a snapshot name.
     init?(_ text: String) {
         guard text.hasSuffix(Self.suffix), let pair = HexPair.parse(text.dropLast(Self.suffix.count)) else {
             return nil

@@ -36,11 +36,11 @@ public enum WALError: Error, Equatable, Sendable, CustomStringConvertible {
 
     /// How a record is damaged.
     public enum CorruptReason: Equatable, Sendable {
-        /// The length field is one that no writer makes.
+        /// The length field is invalid.
         case length(UInt64)
         /// The rolling checksum over all records up to here differs.
         case checksum(expected: UInt32, found: UInt32)
-        /// The bytes are not the message that they should be.
+        /// The bytes do not decode as the expected message.
         case message(WireError)
         /// A record of an unknown type.
         case recordType(Int64)
@@ -53,7 +53,7 @@ public enum WALError: Error, Equatable, Sendable, CustomStringConvertible {
     public var description: String {
         switch self {
         case .disk(let error): return "\(error)"
-        case .alreadyExists(let directory): return "wal: \(directory) holds a log already"
+        case .alreadyExists(let directory): return "wal: \(directory) already contains a log"
         case .noSegment(let directory, let index): return "wal: \(directory) has no segment that holds index \(index)"
         case .missingSegment(let directory, let before):
             return "wal: \(directory) lacks the segment before \(before)"

@@ -13,7 +13,7 @@ import Synchronization
 /// This is the place to begin reading the module. `LogOpening.swift` creates, opens and reads logs, `LogUpkeep.swift`
 /// repairs and purges them, and ``SnapshotDirectory`` keeps the snapshot files that belong to a log.
 public final class WriteAheadLog: @unchecked Sendable {
-    /// How a log is kept.
+    /// A log's options.
     public struct Options: Sendable {
         /// The size at which a segment is full, in bytes; etcd's is 64 million. A batch may exceed it.
         public var segmentSize = 64 * 1000 * 1000
@@ -124,8 +124,8 @@ public final class WriteAheadLog: @unchecked Sendable {
         if mustSynchronize, writtenBytes - before <= Self.smallBatch { try zeroAhead() }
     }
 
-    /// For larger batches it costs as much to write each block twice as ``zeroAhead()`` saves. Batches grow when a disk is at its
-    /// limit, so that then it is spared the zeros.
+    /// For larger batches it costs as much to write each block twice as ``zeroAhead()`` saves. Batches grow when the
+    /// disk is saturated, so it is then spared the zeros.
     private static let smallBatch = 64 << 10
     /// Enough for hundreds of small entries, and two milliseconds of a slow disk.
     private static let zerosAhead = 256 << 10
@@ -133,8 +133,8 @@ public final class WriteAheadLog: @unchecked Sendable {
     /// folio each time that a record dirties it (`write_bytes` in /proc/PID/io).
     private static let zeros = [UInt8](repeating: 0, count: 8 << 10)
 
-    /// Writes zeros where the next records will go. A file system must record the first write to each reserved block, in its journal,
-    /// and a synchronisation waits for that. This way one does it for many.
+    /// Writes zeros where the next records will go. A file system must record the first write to each reserved block,
+    /// in its journal, and a synchronisation waits for that. This way one sync does that for many blocks.
     private func zeroAhead() throws(WALError) {
         guard options.synchronizes, shortage == nil, offset > zeroed, offset < options.segmentSize else { return }
         let tail = try usableTail()
@@ -175,8 +175,8 @@ public final class WriteAheadLog: @unchecked Sendable {
         if try append(entries, hardState: hardState) { try synchronize() }
     }
 
-    /// Makes the next segment's file in advance, so that moving to it costs the owner little. Any thread may call this;
-    /// it does nothing when the file exists. An error does no harm: the log then makes the file when it needs it.
+    /// Preallocates the next segment's file, so that moving to it costs the owner little. Any thread may call this; it
+    /// does nothing when the file exists. An error does no harm: the log then makes the file when it needs it.
     public func prepareNextSegment() throws(WALError) {
         _ = try usableTail()
         try preparation.prepare()

@@ -32,7 +32,7 @@ import Testing
         "config-file":
             "keys without effect are warned of by name and line; durations may also be texts such as 5s",
         "experimental-enable-v2v3":
-            "refused unless empty, and in a file without effect: the v2 API is not served from the v3 store",
+            "refused unless empty, and in a file without effect: emulating the v2 API on the v3 store is not supported",
         "experimental-stop-grpc-service-on-defrag":
             "of etcd before 3.7, and still taken; health says so, and calls are served all the same",
         "proxy": "only 'off'; the v2 proxy is refused",

@@ -139,7 +139,7 @@ import Testing
                     "flag provided but not defined: -nonsense",
                     "'stray' is not a valid flag",
                     "invalid value \"many\" for flag -snapshot-count: parse error",
-                    "--proxy=on: the v2 proxy is not served (removed in v3.6); run etcd without it",
+                    "--proxy=on: the v2 proxy is not supported (removed in v3.6); run etcd without it",
                     "invalid value \"CompactHashCheck,Nonsense=true\" for flag -feature-gates: "
                         + "missing bool value for CompactHashCheck",
                     "invalid value \"CompactHashCheck,Nonsense=true\" for flag -feature-gates: "

@@ -150,7 +150,7 @@ import Testing
             ("max-wals: -5", ["etcd.yml:1: invalid value \"-5\" for max-wals: parse error"]),
             (
                 "log-outputs: stderr",
-                ["etcd.yml:1: the value of \"log-outputs\" must be a list of texts, not \"stderr\""]
+                ["etcd.yml:1: the value of \"log-outputs\" must be a list of strings, not \"stderr\""]
             ),
             ("name: [a]", ["etcd.yml:1: the value of \"name\" must be a text, not a list"]),
             (
@@ -165,13 +165,13 @@ import Testing
                 "grpc-keepalive-timeout: soon",
                 ["etcd.yml:1: invalid value \"soon\" for grpc-keepalive-timeout: parse error"]
             ),
-            ("- a", ["etcd.yml: the file is no mapping of keys to values"]),
-            ("a", ["etcd.yml: the file is no mapping of keys to values"]),
+            ("- a", ["etcd.yml: the file is not a mapping of keys to values"]),
+            ("a", ["etcd.yml: the file is not a mapping of keys to values"]),
             // What only looks like a space.
             (
                 "name:\u{a0}a",
                 [
-                    "etcd.yml: the file is no mapping of keys to values; line 1 has a no-break space, not a usual one"
+                    "etcd.yml: the file is not a mapping of keys to values; line 1 has a no-break space, not an ordinary space"
                 ]
             ),
             (
@@ -186,7 +186,7 @@ import Testing
                 "x:\n- &a [x]\n" + String(repeating: "- &a [*a]\n", count: 200),
                 ["etcd.yml: line 99: more than 100 levels"]
             ),
-            ("proxy: on", ["--proxy=on: the v2 proxy is not served (removed in v3.6); run etcd without it"]),
+            ("proxy: on", ["--proxy=on: the v2 proxy is not supported (removed in v3.6); run etcd without it"]),
             (
                 "discovery-config: {auth: {password: [hush]}}",
                 ["etcd.yml:1: the value of \"password\" must be a text, not something else"]
@@ -215,16 +215,16 @@ import Testing
                 ]
             ),
             ("client-transport-security: {ca-file: }", ["etcd.yml:1: unknown key \"ca-file\" is ignored"]),
-            ("config-file: c", ["etcd.yml:1: unknown key \"config-file\" is ignored; it is a flag only"]),
+            ("config-file: c", ["etcd.yml:1: unknown key \"config-file\" is ignored; it is only a command-line flag"]),
             ("discovery-fallback: 'exit'\nexperimental-enable-v2v3: ''", []),
             (
                 "discovery-fallback: 'proxy'",
-                ["etcd.yml:1: \"discovery-fallback\" has no effect: when discovery fails the member ends"]
+                ["etcd.yml:1: \"discovery-fallback\" has no effect: the member always exits when discovery fails"]
             ),
             (
                 "experimental-enable-v2v3: /v2",
                 [
-                    "etcd.yml:1: \"experimental-enable-v2v3\" has no effect: the v2 API is not served from the v3 store"
+                    "etcd.yml:1: \"experimental-enable-v2v3\" has no effect: emulating the v2 API on the v3 store is not supported"
                 ]
             ),
         ])
@@ -253,7 +253,7 @@ import Testing
         #expect(configuration.clientTLS.certificateFile == "a")
         #expect(configuration.peerTLS.certificateFile == "c")
         for text in ["etcd.yml:1: the key \"name\"", "etcd.yml:6: the key \"cert-file\""] {
-            #expect(configuration.notes.contains(.warning(text + " stands there again further down, which counts")))
+            #expect(configuration.notes.contains(.warning(text + " is repeated further down; the last value is used")))
         }
         #expect(try parse("{name: a, name: b}").name == "b")
     }

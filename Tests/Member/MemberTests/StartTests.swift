@@ -154,6 +154,6 @@ import Testing
         try member.stop()
         #expect {
             try member.reopen()
-        } throws: { "\($0)".contains("are committed; remove this member from its cluster and add it anew") }
+        } throws: { "\($0)".contains("are committed; remove this member from its cluster and add it again") }
     }
 }

@@ -83,7 +83,7 @@ import Testing
             let disk = try image.disk()
             for _ in 0..<2 {
                 #expect { try image.start(on: disk, arguments) } throws: {
-                    "\($0)".contains("has no good file of the snapshot")
+                    "\($0)".contains("has no valid file for the snapshot")
                 }
                 disk.endProcess()
             }

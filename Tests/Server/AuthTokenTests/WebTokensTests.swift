@@ -122,7 +122,7 @@ import X509
         let error = #expect(throws: KeyError.self) {
             try WebTokens.Keys(method: .es384, publicKeys: Array(rows[0].2.utf8), privateKey: nil)
         }
-        #expect(error?.description.hasPrefix("\"CERTIFICATE\" is no public key for ES384: ") == true)
+        #expect(error?.description.hasPrefix("\"CERTIFICATE\" is not a public key for ES384: ") == true)
     }
 
     @Test func keysThatOnlyVerify() throws {

@@ -43,5 +43,5 @@ extension MemberLoop {
 
 extension EtcdError {
     /// An entry with the id of a request was of another kind than the request.
-    static let answerOfAnotherKind = EtcdError(.internal, "etcdserver: an answer of another kind")
+    static let answerOfAnotherKind = EtcdError(.internal, "etcdserver: unexpected response type")
 }

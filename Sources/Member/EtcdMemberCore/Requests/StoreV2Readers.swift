@@ -60,7 +60,7 @@ struct StoreV2Readers {
         guard let other = others.first(where: { peers[$0.id]?.reads == false }) else { return nil }
         let name = other.name.isEmpty ? Identity.text(other.id) : other.name
         return StoreV2Error(
-            .raftInternal, "etcdserver: the member \(name) is of etcd 3.6 or newer, which ends on requests of version 2"
+            .raftInternal, "etcdserver: the member \(name) runs etcd 3.6 or newer, which crashes on v2 requests"
         )
     }
 }

@@ -68,12 +68,12 @@ package enum MessageRefusal: Equatable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch self {
-        case .notForPeers(let type): "a message of type \(type) does not travel between members"
-        case .notAMember(let id): "the sender's id \(String(id, radix: 16)) is no other member's"
+        case .notForPeers(let type): "a message of type \(type) is never sent between members"
+        case .notAMember(let id): "the sender's id \(String(id, radix: 16)) is not that of a peer"
         case .removedSender: "the sender was removed from the cluster"
         case .otherReceiver(let id): "the message is for member \(String(id, radix: 16))"
-        case .entriesOutOfOrder: "the entries of an append do not follow each other"
-        case .impossibleNumber: "no cluster comes to the message's term or index"
+        case .entriesOutOfOrder: "the entries of an append are not consecutive"
+        case .impossibleNumber: "the message's term or index is impossibly large"
         }
     }
 }

@@ -12,19 +12,19 @@ struct FrameWriter {
     }
 
     mutating func byte(_ value: UInt8) {
-        invariant(position < memory.count, "a frame is longer than it was reckoned to be")
+        invariant(position < memory.count, "a frame is longer than its computed size")
         memory[position] = value
         position += 1
     }
 
     mutating func bigEndian(_ value: UInt64) {
-        invariant(memory.count - position >= 8, "a frame is longer than it was reckoned to be")
+        invariant(memory.count - position >= 8, "a frame is longer than its computed size")
         memory.storeBytes(of: value.bigEndian, toByteOffset: position, as: UInt64.self)
         position += 8
     }
 
     mutating func bytes(_ value: [UInt8]) {
-        invariant(memory.count - position >= value.count, "a frame is longer than it was reckoned to be")
+        invariant(memory.count - position >= value.count, "a frame is longer than its computed size")
         UnsafeMutableRawBufferPointer(rebasing: memory[position...]).copyBytes(from: value)
         position += value.count
     }

@@ -72,8 +72,8 @@ final class AuditTrail: Sendable {
     /// Records an event that did not come as a gRPC call.
     func note(_ event: AuditEvent) { log.note(event) }
 
-    /// Records a call that was refused before it reached its method, so that its request is unknown. Called on its
-    /// event loop.
+    /// Records a call that was refused before it reached its method, so its request is unknown. Called on its event
+    /// loop.
     func noteUnheard(_ call: UnaryCall, _ path: String, _ code: Status.Code, _ authority: Authority) {
         // A call that its client canceled has requested nothing.
         guard code != .cancelled, EtcdMethod(path: path) != nil else { return }

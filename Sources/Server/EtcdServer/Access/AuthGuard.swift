@@ -111,8 +111,8 @@ final class AuthGuard: Sendable {
     }
 }
 
-/// A stream whose client has just logged in with another member. Its requests are kept until this member knows the
-/// login.
+/// A stream whose client has just logged in at another member. Its requests are buffered until this member knows the
+/// token.
 ///
 /// Used only on its event loop.
 private final class WaitingStream: StreamHandler, @unchecked Sendable {

@@ -37,7 +37,7 @@ extension HTTPCall: Identifiable {
 ///
 /// While auth is disabled, a check costs one relaxed load.
 final class Authority: Sendable {
-    /// How the member finds out whose token it is.
+    /// How the member resolves a token to its user.
     enum Provider: Sendable {
         case none
         case simple(SimpleTokens)

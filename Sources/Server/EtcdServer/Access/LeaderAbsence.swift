@@ -3,17 +3,17 @@ struct LeaderAbsence {
     /// Election timeouts without a leader after which open streams end. Ending a stream costs far more than refusing a
     /// call, so it waits longer, as in etcd.
     private static let streamTimeouts: Int64 = 3
-    /// Election timeouts for which calls are still taken after the leader's process has ended. A follower of etcd
-    /// believes in a dead leader for up to that long, and Go's client gives a refused watch up for good.
+    /// Election timeouts during which calls are still accepted after the leader's process has exited. An etcd follower
+    /// keeps trusting a dead leader for up to that long, and the Go client never retries a refused watch.
     private static let failoverTimeouts: Int64 = 2
 
     private let electionMilliseconds: Int64
     /// Since when there has been no leader.
     private var since: Int64?
-    /// Until when calls are taken without one.
+    /// When the grace period for calls without a leader ends.
     private var failoverEnd = Int64.min
 
-    /// Whether new calls are taken.
+    /// Whether new calls are accepted.
     private(set) var takesCalls = false
     /// Whether open streams end.
     private(set) var endsStreams = false

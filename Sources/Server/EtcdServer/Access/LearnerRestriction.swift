@@ -10,7 +10,7 @@ final class LearnerRestriction: Sendable {
         self.status = status
     }
 
-    /// The method at `path`, with the calls refused that a learner does not serve.
+    /// The method at `path`, refusing the calls that a learner does not serve.
     func guarding(_ method: Method, at path: String) -> Method {
         if path == EtcdMethod.status.path || path == EtcdMethod.snapshot.path { return method }
         let isRange = path == EtcdMethod.range.path

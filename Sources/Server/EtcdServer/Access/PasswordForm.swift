@@ -20,7 +20,7 @@ enum PasswordForm: Equatable {
         } else if others.contains(where: { $0.map { $0.series < first } ?? false }) {
             self = .hashAndPassword
         } else if cluster == ClusterVersion(3, 4) {
-            // One of the members was of 3.4 when all could be asked, or the cluster is being downgraded to it.
+            // A member ran 3.4 when all were last reachable, or the cluster is being downgraded to 3.4.
             self = others.contains(nil) ? .hashAndPassword : .hashAndFiller
         } else {
             self = others.contains(nil) ? .hashAndFiller : .hash

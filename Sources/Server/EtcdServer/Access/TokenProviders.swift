@@ -80,9 +80,9 @@ final class TokenProviders: Sendable {
         guard let jwt = options.jwt, let files = try? KeyFiles(jwt), contents.withLock({ $0 != files }) else { return }
         do {
             tokens.replaceKeys(try Self.keys(jwt, files))
-            logger.info("the keys of auth tokens were read anew")
+            logger.info("reloaded the auth token keys")
         } catch {
-            logger.warning("the keys of auth tokens have changed", metadata: ["error": .string("\(error)")])
+            logger.warning("the auth token keys have changed", metadata: ["error": .string("\(error)")])
         }
         contents.withLock { $0 = files }
     }

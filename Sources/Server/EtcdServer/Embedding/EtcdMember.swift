@@ -25,30 +25,32 @@ import Synchronization
 ///
 ///     try await ServiceGroup(services: [member, app], gracefulShutdownSignals: [.sigterm], logger: logger).run()
 ///
-/// Several members can be in one program. None ends the process: one that cannot go on, because its disk fails for example, throws
-/// out of ``run()``.
+/// A program may contain several members. None of them exits the process: a member that cannot continue, after a disk
+/// failure for example, throws from ``run()``.
 public final class EtcdMember: Sendable {
-    /// How a member starts. Everything that etcd's flags say can be said here.
+    /// A member's startup settings. Every etcd flag can be set here.
     public struct Configuration: Sendable {
-        /// The name by which the cluster's members know each other.
+        /// The member's name in the cluster.
         public var name = "default"
-        /// Where the member keeps its data. It is made if it is not there.
+        /// The member's data directory. It is created if it does not exist.
         public var dataDirectory: String
-        /// Where other programs reach the member, such as `http://127.0.0.1:2379`. This program needs none.
+        /// The URLs at which other programs reach the member, such as `http://127.0.0.1:2379`. The embedding program
+        /// needs none.
         public var clientURLs: [String] = []
-        /// Where other members reach this one, such as `http://10.0.0.1:2380`. A member that stays alone needs none.
+        /// The URLs at which peers reach the member, such as `http://10.0.0.1:2380`. A single-member cluster needs
+        /// none.
         public var peerURLs: [String] = []
-        /// The URLs of all members of a new cluster by their names; those of the existing ones and this one if it ``joins``. Empty for
-        /// a member that begins alone.
+        /// The initial cluster as peer URLs by member name: all members of a new cluster, or the existing members and
+        /// this one if it ``joins``. Empty for a single-member cluster.
         public var cluster: [String: [String]] = [:]
-        /// Whether the cluster exists already, and this member was added to it.
+        /// Whether the member joins an existing cluster, to which it has already been added.
         public var joins = false
-        /// Any other of etcd's flags by their names without dashes, such as `["quota-backend-bytes": "8589934592"]`.
+        /// Any other etcd flags, by name without the leading dashes, such as `["quota-backend-bytes": "8589934592"]`.
         public var flags: [String: String] = [:]
-        /// Whether the member belongs to a cluster that is made for a test and forgotten after it. It asks no other member whether it was
-        /// there before, and leaves without a word.
+        /// Whether the member belongs to a throwaway test cluster. It does not ask its peers whether it was
+        /// bootstrapped before, and it stops without notifying them.
         package var isForgotten = false
-        /// What the member says goes there.
+        /// Receives the member's log messages.
         public var logger = Logger(label: "etcd.server")
 
         /// A member that keeps its data in `dataDirectory`.
@@ -57,26 +59,26 @@ public final class EtcdMember: Sendable {
         }
     }
 
-    /// Why there is no member, or no more.
+    /// Why a member failed to start, or stopped.
     public enum Failure: Error, Hashable, Sendable, CustomStringConvertible {
-        /// The configuration says what cannot be; each text is one mistake.
+        /// The configuration is invalid; each string describes one problem.
         case configuration([String])
         /// The member cannot start: an address is in use, or the data belongs to another cluster.
         case start(String)
-        /// The member could not go on. What it had acknowledged is on its disk.
+        /// The member could not continue. Everything that it acknowledged is on its disk.
         case lost(String)
         /// The cluster has removed the member.
         case removed
-        /// A member runs once. Make another one for the same directory.
+        /// A member can run only once. Create a new one with the same directory.
         case hasRun
 
         public var description: String {
             switch self {
             case .configuration(let mistakes): mistakes.joined(separator: "; ")
             case .start(let reason): "the member cannot start: \(reason)"
-            case .lost(let reason): "the member cannot go on: \(reason)"
+            case .lost(let reason): "the member cannot continue: \(reason)"
             case .removed: "the member was removed from its cluster"
-            case .hasRun: "a member runs once; make another one for the same directory"
+            case .hasRun: "a member can run only once; create a new one with the same directory"
             }
         }
     }
@@ -87,10 +89,11 @@ public final class EtcdMember: Sendable {
     private let group: MultiThreadedEventLoopGroup
     private let door: Door
     private let hasBegun = Atomic(false)
-    /// A client that reaches the member without a socket. Its calls wait until the member serves, as long as the client waits.
+    /// A client that reaches the member without a socket. Its calls wait, up to the client's timeout, until the member
+    /// serves.
     public let client: Etcd
 
-    /// A member that begins with ``run()``.
+    /// Creates a member; ``run()`` starts it.
     public init(_ configuration: Configuration) throws(Failure) {
         self.configuration = try Self.settings(configuration)
         isForgotten = configuration.isForgotten
@@ -103,7 +106,7 @@ public final class EtcdMember: Sendable {
         var settings = Etcd.Configuration(endpoints: [endpoint])
         settings.eventLoop = group.next()
         settings.logger = configuration.logger
-        // Whoever has the client may still hand it something after the member's end.
+        // The client may still be used after the member has stopped.
         settings.ended = { [group] in Task { try? await group.shutdownGracefully() } }
         do {
             client = try Etcd(settings)
@@ -142,9 +145,9 @@ public final class EtcdMember: Sendable {
             throw .configuration(error.mistakes.map(\.text))
         }
         guard case .run(var settings) = request else {
-            throw .configuration(["help and version are no settings of a member"])
+            throw .configuration(["help and version are not member settings"])
         }
-        // What nobody asked for is not opened.
+        // Listen only on URLs that were configured.
         if configuration.clientURLs.isEmpty, configuration.flags["listen-client-urls"] == nil {
             settings.listenClientURLs = []
             settings.advertiseClientURLs = []
@@ -153,8 +156,8 @@ public final class EtcdMember: Sendable {
         return settings
     }
 
-    /// Runs the member until the task is cancelled or the service group shuts down. Then it hands over its leadership, finishes what
-    /// is under way, and closes its files.
+    /// Runs the member until the task is cancelled or the service group shuts down. It then transfers its leadership,
+    /// finishes the requests in flight, and closes its files.
     public func run() async throws {
         guard !hasBegun.exchange(true, ordering: .sequentiallyConsistent) else { throw Failure.hasRun }
         let end = EndSignal()
@@ -189,7 +192,7 @@ public final class EtcdMember: Sendable {
         if let reason { throw reason }
     }
 
-    /// Returns when the member serves, or throws what its client does when it does not within the client's time-out.
+    /// Returns once the member serves. Throws the client's error if that does not happen within the client's timeout.
     public func waitUntilServing() async throws { _ = try await client.cluster.members() }
 
     private func takeDown() async {
@@ -198,7 +201,7 @@ public final class EtcdMember: Sendable {
     }
 }
 
-/// Where clients in this process wait for the member, and come in.
+/// Where in-process clients wait until the member serves, and then connect.
 private final class Door: Sendable {
     private struct Visitor: @unchecked Sendable {
         var loop: any EventLoop
@@ -261,7 +264,7 @@ private final class Door: Sendable {
 /// Wakes the task that waits for the member's end.
 private final class EndSignal: Sendable {
     private struct State {
-        /// Why the member ends, if it does; nil inside for no failure.
+        /// The outer optional is set once the member stops; the inner one is nil if it did not fail.
         var reason: EtcdMember.Failure??
         var waiter: CheckedContinuation<EtcdMember.Failure?, Never>?
     }

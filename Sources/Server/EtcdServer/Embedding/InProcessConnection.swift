@@ -3,13 +3,14 @@ import EtcdRPC
 import EtcdRPCClient
 import NIOCore
 
-/// A client's way to a member in the same process: its calls go straight to the methods. Belongs to an event loop of the server.
+/// A client's connection to a member in the same process: calls go straight to the methods. Confined to one of the
+/// server's event loops.
 final class InProcessConnection: CallConnection, @unchecked Sendable {
     private let server: Server
     private let eventLoop: any EventLoop
     private var metadata: [(String, String)] = []
     private var calls: [ObjectIdentifier: Call] = [:]
-    /// What came while the client was still asking. It hears of that when it is done.
+    /// Events that arrived while the client was still sending. They are delivered when it is done.
     private var untold: [() -> Void] = []
     private var isAsking = false
     private(set) var isUsable = true
@@ -124,7 +125,7 @@ final class InProcessConnection: CallConnection, @unchecked Sendable {
             remote.observer.finished(outcome)
         }
 
-        /// Tells the client nothing more.
+        /// Stops delivering events to the client.
         func end() -> LocalCall? {
             isOver = true
             return local

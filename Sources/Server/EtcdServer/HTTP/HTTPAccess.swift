@@ -4,7 +4,7 @@ import EtcdJSONGateway
 import EtcdJSONMapping
 import EtcdRPC
 
-/// Decides which HTTP requests are served, and pages of which origins may read the responses.
+/// Decides which HTTP requests are served, and which origins may read the responses (CORS).
 struct HTTPAccess: Sendable {
     private let hosts: Set<String>
     private let origins: Set<String>

@@ -100,7 +100,7 @@ final class HTTPService: Sendable {
         case "/debug/vars" where ownsProcess: variables(call)
         case "/config/local/log" where ownsProcess: setLogLevel(call)
         case let path where settings.servesProfiles && path.hasPrefix("/debug/pprof"):
-            call.respond(.plain(status: 501, "There are no Go profiles of this program; use perf.\n"))
+            call.respond(.plain(status: 501, "This program has no Go profiles; use perf.\n"))
         default: call.respond(.notFound)
         }
     }
@@ -157,7 +157,7 @@ final class HTTPService: Sendable {
         return HTTPResponse(status: status, headers: [("Content-Type", "application/json")], body: Array(body.utf8))
     }
 
-    // MARK: Redirections
+    // MARK: Redirects
 
     /// The path without empty, `.` and `..` parts, to which Go's servers redirect; nil if there are none.
     static func redirection(of path: String, servesGateway: Bool) -> String? {
@@ -187,7 +187,7 @@ final class HTTPService: Sendable {
                 status: 301, headers: type + [("Location", target)], body: hasBody ? Array(body.utf8) : []))
     }
 
-    /// `text` as it reads in a page, whatever it holds.
+    /// `text`, escaped for HTML.
     static func escaped(_ text: String) -> String {
         var result = ""
         for character in text {

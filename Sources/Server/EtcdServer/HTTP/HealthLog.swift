@@ -1,19 +1,19 @@
 import Logging
 import Synchronization
 
-/// Decides which answers of health checks are worth a line: those that differ from the last one to the same question.
+/// Decides which health check results are logged: those that differ from the previous result of the same probe.
 struct HealthChanges {
-    /// By the questions whose last answer was bad. Clients cannot make up questions: see ``question(_:)``.
+    /// The probes whose last result was a failure. Clients cannot invent new probes: see ``question(_:)``.
     private var failures: [String: String] = [:]
 
-    /// Whether `failure`, which is nil for a good answer, is news.
+    /// Whether `failure`, which is nil for success, differs from the previous result.
     mutating func isNews(_ failure: String?, of question: String) -> Bool {
         defer { failures[question] = failure }
         return failures[question] != failure
     }
 
-    /// `/health` with the parts of `query` that can change its answer. Probes that ask differently get different answers
-    /// side by side, which is no change.
+    /// `/health` with the parts of `query` that can affect the result. Different probes may get different results at
+    /// the same time, which is not a change.
     static func question(_ query: HTTPQuery) -> String {
         var parts = query.all("exclude").intersection(["CORRUPT", "NOSPACE"]).sorted().map { "exclude=\($0)" }
         if query.first("serializable") == "true" { parts.append("serializable=true") }

@@ -4,7 +4,7 @@ import EtcdMVCC
 import EtcdMetrics
 import Logging
 
-/// Times the application of each entry, and tells of those that take too long. Belongs to the member's thread.
+/// Times how long each entry takes to apply, and logs the slow ones. Confined to the member's thread.
 final class ApplyObservation: ApplyObserver {
     private var durations: KindHistograms
     private let slow: SlowRequests
@@ -35,7 +35,7 @@ extension Applier.Reply {
     }
 }
 
-/// Counts and times reads, which no entry carries. Any thread.
+/// Counts and times reads, which do not go through the log. Any thread.
 final class ReadObservation: Sendable {
     private let store: StoreMetrics
     private let succeeded: Histogram
@@ -64,12 +64,12 @@ final class ReadObservation: Sendable {
         self.slow = slow
     }
 
-    /// Notes a range that came at `arrival` and is refused before anything is read.
+    /// Records a range that arrived at `arrival` and is refused before anything is read.
     func noteRefusedRange(arrival: Int64) {
         ranges.failed.observe(nanoseconds: Clock.nanoseconds - arrival)
     }
 
-    /// Notes a transaction that only reads, came at `arrival` and is refused before anything is read.
+    /// Records a read-only transaction that arrived at `arrival` and is refused before anything is read.
     func noteRefusedTransaction(arrival: Int64) {
         transactions.failed.observe(nanoseconds: Clock.nanoseconds - arrival)
     }
@@ -80,7 +80,7 @@ final class ReadObservation: Sendable {
     ) throws(EtcdError) -> [UInt8]? {
         let start = Clock.nanoseconds
         do throws(EtcdError) {
-            // What is large is noted later, by `noteRange`.
+            // Large ranges are recorded later, by `noteRange`.
             guard let reply = try body() else { return nil }
             store.ranges.add()
             let end = Clock.nanoseconds
@@ -142,7 +142,7 @@ final class ReadObservation: Sendable {
         SlowRequests.ReadStages(index: start - arrival, read: end - start)
     }
 
-    /// Runs a transaction that only reads.
+    /// Runs a read-only transaction.
     func transaction(
         _ request: TxnRequest, arrival: Int64, _ body: (inout OperationCounts) throws(EtcdError) -> [UInt8]
     ) throws(EtcdError) -> [UInt8] {

@@ -10,8 +10,7 @@ final class CallObservation: CallObserver {
     private let network: NetworkMetrics
     private let versions: ClientVersions
     private let slow: SlowRequests
-    /// Counts streams that ended for another reason than their client's wish, for the methods for which etcd counts
-    /// them.
+    /// Counts streams that ended other than at their client's request, for the methods for which etcd counts them.
     private let streamFailures: (receiving: Counter, sending: Counter)?
     private let path: String
     private let tracer: Tracer?

@@ -4,9 +4,9 @@ import Logging
 import NIOCore
 import Synchronization
 
-/// Shows when the member's certificates end: in a metric, and in the log when ``CertificateExpiry`` says so.
+/// Reports when the member's certificates expire: in a metric, and in the log when ``CertificateExpiry`` says so.
 final class CertificateMonitor: Sendable {
-    /// The time between two looks. Files are read only when they have changed.
+    /// The interval between checks. Files are read only when they have changed.
     private static let interval = TimeAmount.seconds(10)
 
     private let listeners: [(kind: String, tls: TLSListener)]
@@ -23,7 +23,7 @@ final class CertificateMonitor: Sendable {
         guard !listeners.isEmpty else { return }
         metrics.registry.observed(
             "swift_etcd_certificate_expiry_timestamp_seconds",
-            "When a file of certificates that is in use expires, in seconds since 1970.", labels: ["listener", "path"]
+            "Expiry time of each certificate file in use, in seconds since the Unix epoch.", labels: ["listener", "path"]
         ) {
             listeners.flatMap { kind, tls in
                 tls.validities.map { (labels: [kind, $0.path], value: Double($0.notAfter)) }
@@ -31,7 +31,7 @@ final class CertificateMonitor: Sendable {
         }
     }
 
-    /// Looks now, and from then on regularly on `eventLoop`.
+    /// Checks now, and then periodically on `eventLoop`.
     func start(on eventLoop: any EventLoop) {
         guard !listeners.isEmpty else { return }
         look()

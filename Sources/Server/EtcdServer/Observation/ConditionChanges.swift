@@ -1,11 +1,11 @@
 import EtcdApplier
 
-/// Decides which changes of a member's leader, readiness and alarms are due a line in the log.
+/// Decides which changes of a member's leader, readiness and alarms are logged.
 ///
-/// Each change has one line. A member that goes on without serving is reminded of after a request's timeout, and then
-/// whenever that time has doubled. Times are in milliseconds.
+/// Each change is logged once. While a member does not serve, a reminder is logged after one request timeout, and again
+/// each time the outage has doubled. Times are in milliseconds.
 struct ConditionChanges {
-    /// How the member is at one moment.
+    /// The member's state at one moment.
     struct Condition {
         var leader: UInt64 = 0
         var term: UInt64 = 0
@@ -43,10 +43,10 @@ struct ConditionChanges {
         firstReminder = requestTimeout
     }
 
-    /// Whether alarms were raised at the last look.
+    /// Whether alarms were raised at the last check.
     var hasAlarms: Bool { !last.alarms.isEmpty }
 
-    /// What is to be said now that the member is in `condition`.
+    /// What to log now that the member is in `condition`.
     mutating func changes(to condition: Condition, now: Int64) -> [Change] {
         var changes: [Change] = []
         if condition.leader != last.leader {

@@ -3,8 +3,8 @@ import EtcdMemberCore
 import EtcdMembership
 import Logging
 
-/// Writes the lines that ``ConditionChanges`` finds due, with the addresses and sizes that explain them. The messages are
-/// etcd's where it has one. Belongs to the member's thread.
+/// Logs the changes that ``ConditionChanges`` reports, with the addresses and sizes that explain them. The messages are
+/// etcd's where it has one. Confined to the member's thread.
 struct ConditionLog {
     private var changes: ConditionChanges
     private let settings: MemberCore.Settings
@@ -16,7 +16,7 @@ struct ConditionLog {
         changes = ConditionChanges(memberID: settings.memberID, requestTimeout: settings.requestTimeout)
     }
 
-    /// Looks at the member after a turn that gave these `orders`.
+    /// Checks the member after a turn that produced `orders`.
     mutating func note(_ orders: MemberLoop.Orders, _ core: MemberCore, now: Int64) {
         let applier = core.applier
         let hasAlarms = applier.isOutOfSpace || applier.isCorrupt
@@ -34,7 +34,7 @@ struct ConditionLog {
         case .lostLeader(let leader, let cause):
             var fields = describe(leader: leader, core)
             fields["cause"] = .string(Self.text(cause))
-            // Every handover is an election too.
+            // A leadership transfer is an election too.
             if cause == .election { return write(.info, "lost leader", fields) }
             fields["advice"] = .string("nothing, if a leader is elected next; \(Advice.noLeader)")
             write(.warning, "lost leader", fields.merging(quorum(core)) { $1 })
@@ -67,9 +67,9 @@ struct ConditionLog {
 
     private static func text(_ cause: ConditionChanges.Cause) -> String {
         switch cause {
-        case .processEnded: "the leader's process has ended"
+        case .processEnded: "the leader's process has exited"
         case .silence: "nothing was heard from the leader for an election timeout"
-        case .steppedDown: "this member stepped down: no quorum answers it, or its disk does not"
+        case .steppedDown: "this member stepped down: it lost contact with a quorum, or its disk stalled"
         case .election: "an election has begun"
         }
     }
@@ -98,7 +98,7 @@ struct ConditionLog {
         return fields
     }
 
-    /// How many voters it takes, and which cannot be reached.
+    /// The size of the quorum, and the voters that are unreachable.
     private func quorum(_ core: MemberCore) -> Logger.Metadata {
         let voters = core.applier.cluster.sortedMembers.filter { !$0.isLearner }
         // A member that joins learns of the others from its first leader.

@@ -51,10 +51,10 @@ struct Observation: Sendable {
             throw StartError("--distributed-tracing-address \(settings.address): not an address as host:port")
         }
         metrics.registry.observed(
-            "swift_etcd_spans_sent_total", "Spans that the collector took.", .counter
+            "swift_etcd_spans_sent_total", "Total number of spans that the collector accepted.", .counter
         ) { Double(exporter.sentCount) }
         metrics.registry.observed(
-            "swift_etcd_spans_dropped_total", "Spans that were lost because the collector took none.", .counter
+            "swift_etcd_spans_dropped_total", "Total number of spans dropped because the collector did not accept them.", .counter
         ) { Double(tracer.dropped) }
         return exporter
     }

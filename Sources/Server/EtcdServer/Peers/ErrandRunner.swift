@@ -5,8 +5,8 @@ import FoundationEssentials
 import Logging
 import NIOCore
 
-/// Does the ``Errand``s of the member's loop: encodes its questions for other members' peer ports and decodes their answers, and
-/// has the store hashed. It decides nothing and repeats nothing.
+/// Carries out the ``Errand``s of the member's loop: encodes its requests to peers, decodes their responses, and has
+/// the store hashed. It makes no decisions and never retries.
 struct ErrandRunner: Sendable {
     let peers: PeerTransport
     let hashes: HashStore
@@ -52,7 +52,7 @@ struct ErrandRunner: Sendable {
         }
     }
 
-    /// The hash of `member`'s data at `revision`; nil if it gives none, which is logged.
+    /// The hash of `member`'s data at `revision`; nil on failure, which is logged.
     func hash(of member: Member, at revision: Int64, timeout: TimeAmount) async -> MemberHash? {
         do {
             let question = try JSONEncoder().encode(HashQuestion(revision: revision))

@@ -3,7 +3,7 @@ import EtcdMemberCore
 import EtcdMembership
 import Logging
 
-/// How comparisons of the members' data read in the log.
+/// The log lines of corruption checks.
 struct HashCheckLog {
     let logger: Logger
     let memberID: UInt64

@@ -66,7 +66,7 @@ final class HashStore: Sendable {
         }
     }
 
-    /// Rests now and then unless other work waits for the thread; nil when the member stops meanwhile.
+    /// Pauses now and then unless other work waits for the thread; nil if the member stops meanwhile.
     private func hashAtLeisure(_ view: StoreView, at revision: Int64) throws(StoreError) -> RevisionHash? {
         var pace = HashPace(startingAt: Clock.nanoseconds)
         return try view.hashByRevision(revision) {

@@ -2,8 +2,9 @@ import EtcdAPI
 import EtcdMemberCore
 import EtcdWireFormat
 
-/// The messages by which members ask the leader about leases. A renewal is the client's own message. A question for the time
-/// that is left and its answer (`leasepb.LeaseInternalRequest` and `LeaseInternalResponse`) contain the client's in field 1.
+/// The messages by which members ask the leader about leases. A renewal is the client's own message. A time-to-live
+/// request and its response (`leasepb.LeaseInternalRequest` and `LeaseInternalResponse`) contain the client's in field
+/// 1.
 enum LeaseInternal {
     static let renewalPath = "/leases"
     static let questionPath = "/leases/internal"

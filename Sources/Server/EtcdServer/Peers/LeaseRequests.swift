@@ -25,7 +25,7 @@ extension PeerService {
             })
     }
 
-    /// Answers with the time that the lease in `call` has left.
+    /// Responds with the remaining TTL of the lease in `call`.
     func leaseTimeToLive(_ call: PeerCall) {
         if refuseAllBut(["POST"], call) { return }
         guard let question = LeaseInternal.question(in: call.request.body) else { return Self.refuseUnreadable(call) }

@@ -4,7 +4,7 @@ import FoundationEssentials
 import Logging
 import NIOCore
 
-/// What a member asks others over their peer ports to find out about their cluster and versions.
+/// Requests to peers that discover their cluster and versions.
 struct PeerQueries {
     /// The versions that a member reports; nil where it reports no valid one.
     struct Versions: Equatable {
@@ -16,11 +16,11 @@ struct PeerQueries {
         /// How servers of this project name themselves in that header.
         static let ownProduct = "swift-etcd"
 
-        /// Whether the member can apply an entry with a write of the version-2 API; others stop at it.
+        /// Whether the member can apply an entry with a v2 write; other members crash on it.
         var readsStoreV2: Bool { isOurs || server.map { $0 < .storageVersions } ?? false }
     }
 
-    /// How long one question may take: etcd's timeout of a connection and an election.
+    /// The timeout of one request: etcd's dial timeout plus an election timeout.
     static let timeout = TimeAmount.seconds(2)
 
     private let peers: PeerTransport
@@ -101,10 +101,10 @@ struct PeerQueries {
         let response = try await get("/members", at: [url], timeout: timeout)
         let header = response.headers.first { $0.name.lowercased() == "x-etcd-cluster-id" }
         guard let members = MemberJSON.members(response.body) else {
-            throw Refused("the answer is not a list of members")
+            throw Refused("the response is not a list of members")
         }
         guard let id = header.flatMap({ UInt64($0.value, radix: 16) }) else {
-            throw Refused("the answer does not name a cluster")
+            throw Refused("the response does not name a cluster")
         }
         return RunningCluster(id: id, members: members)
     }
@@ -131,7 +131,7 @@ struct PeerQueries {
 
     private func get(_ target: String, at urls: [String], timeout: TimeAmount) async throws -> PeerResponse {
         let response = try await peers.request(PeerRequest("GET", target), urls: urls, timeout: timeout)
-        guard response.status == 200 else { throw Refused("the answer has the status \(response.status)") }
+        guard response.status == 200 else { throw Refused("the response has status \(response.status)") }
         return response
     }
 }

@@ -10,9 +10,8 @@ import SwiftProtobuf
 
 /// `etcdserverpb.Auth`.
 ///
-/// Changes go through the log. Questions are answered here, once this member has everything that was committed. That
-/// gives the same answer as a log entry for each question, and needs none; members of 3.4 do not know some of those
-/// entries.
+/// Changes go through the log. Queries are served here, once this member has everything that was committed. That gives
+/// the same result as a log entry for each query, and needs none; members of 3.4 do not know some of those entries.
 final class AuthService: Sendable {
     /// How often a login is checked, at most, when users or roles change during the check.
     private static let attempts = 10
@@ -109,7 +108,7 @@ final class AuthService: Sendable {
     private func grantPermission(_ call: UnaryCall, _ message: [UInt8]) {
         call.answering {
             let request = try Etcdserverpb_AuthRoleGrantPermissionRequest(request: message)
-            // Neither mistake may get into the log: members of 3.4 stop at a missing permission, and members disagree
+            // Neither mistake may get into the log: members of 3.4 crash on a missing permission, and members disagree
             // about an invalid one.
             guard request.hasPerm else { throw EtcdError.permissionNotGiven }
             guard Permission(request.perm).isValid else { throw EtcdError.invalidAuthManagement }
@@ -180,7 +179,7 @@ final class AuthService: Sendable {
         }
     }
 
-    // MARK: Questions
+    // MARK: Queries
 
     private func question<Request: SwiftProtobuf.Message & Sendable>(
         _ type: Request.Type,

@@ -56,7 +56,7 @@ final class ClusterService: Sendable {
     private func update(_ call: UnaryCall, _ message: [UInt8]) {
         call.answering {
             let request = try Etcdserverpb_MemberUpdateRequest(serializedBytes: message)
-            // etcd accepts any text here, and its members stop at invalid URLs.
+            // etcd accepts any text here, and its members crash on invalid URLs.
             let urls = try Self.peerURLs(request.peerUrls)
             change(.update(request.id, peerURLs: urls), call) { header, members in
                 var response = Etcdserverpb_MemberUpdateResponse()

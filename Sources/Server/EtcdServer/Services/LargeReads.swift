@@ -10,13 +10,13 @@ import Synchronization
 /// There are limits on the number of such reads, on their share of the memory for replies, and on how long each may
 /// hold its view of the store.
 final class LargeReads: Sendable {
-    /// The memory for replies that clients have not taken, over all connections.
+    /// The memory for responses that clients have not read yet, over all connections.
     static let memoryLimit = 512 << 20
     /// Reads under way, waiting ones included. Each holds a view, which pins pages of the file and memory of the index.
     private static let limit = 512
     /// The size of a piece of an answer. An answer that is not larger is sent as a whole.
     static let pieceBytes = 512 << 10
-    /// How long a client may take to read one piece, and the whole answer.
+    /// The timeouts for a client to read one chunk, and the whole response.
     static let patience = ReplyPatience.Limits(piece: .seconds(60), whole: .minutes(10))
 
     let memory: ResponseMemory
@@ -46,11 +46,11 @@ final class LargeReads: Sendable {
         var answer: Result<ReadAnswer, EtcdError>
     }
 
-    /// Takes a place among the reads under way; nil if there is none, or no memory.
+    /// Takes a slot among the reads in progress; nil if no slot or no memory is free.
     func takePlace() -> Place? { Place(self, bytes: Self.pieceBytes) }
 
-    /// A place among the reads under way, with its share of the memory. Both are given back when it is released. Used
-    /// by one thread at a time.
+    /// A slot among the reads in progress, with its share of the memory. Both are returned when it is released. Used by
+    /// one thread at a time.
     final class Place: @unchecked Sendable {
         let reads: LargeReads
         private var bytes: Int
@@ -90,7 +90,7 @@ final class LargeReads: Sendable {
 
     /// The status for a client that is too slow. etcd has no such case, because it holds the whole answer in memory.
     static let tooSlow = Status(
-        .resourceExhausted, "etcdserver: the response was not read in time, and what it is read from cannot be kept")
+        .resourceExhausted, "etcdserver: the response was not read in time, and its view of the store cannot be kept")
 }
 
 /// A unary read under way. The answer's length is measured and its pieces are made on the readers' threads; everything

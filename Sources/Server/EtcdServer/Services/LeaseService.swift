@@ -68,7 +68,7 @@ final class LeaseService: Sendable {
         var writer = WireWriter()
         header.encodeField(into: &writer)
         writer.int64(2, lease)
-        // A lease that is gone is not an error: its time is minus one.
+        // A missing lease is not an error: its TTL is -1.
         writer.int64(3, found?.remainingTTL ?? -1)
         writer.int64(4, found?.grantedTTL ?? 0)
         if let found { writer.bytes += found.encodedKeys.bytes }
@@ -93,7 +93,7 @@ final class LeaseService: Sendable {
         return writer.bytes
     }
 
-    /// The answer to one renewal; a lease that is gone has no time to live.
+    /// The response to one keepalive; a missing lease has no TTL.
     static func keepAliveResponse(_ header: ResponseHeader, lease: Int64, ttl: Int64) -> [UInt8] {
         var writer = WireWriter()
         header.encodeField(into: &writer)
@@ -103,7 +103,7 @@ final class LeaseService: Sendable {
     }
 }
 
-/// One stream of renewals.
+/// One keepalive stream.
 final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
     /// How many renewals of one stream may wait for the member; beyond that, no more are read.
     private static let waitingLimit = 1000

@@ -37,7 +37,7 @@ struct ReflectionService {
             guard !isOver else { return }
             do throws(ReflectionStream.Failure) {
                 call.send(try stream.answer(message))
-                // A client that asks must also read the answers.
+                // Backpressure: a client must read its responses before it may send more.
                 if !call.isWritable { call.pauseReading() }
             } catch .undecodable {
                 finish(Status(.internal, "grpc: failed to unmarshal the received message"))

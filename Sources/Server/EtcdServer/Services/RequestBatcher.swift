@@ -8,8 +8,8 @@ import EtcdMetrics
 import EtcdRPC
 import NIOCore
 
-/// The way from one event loop's calls to the member and back. What the calls of one turn ask goes over together, and so do the
-/// answers. The calls themselves stay here: the member knows each by a ticket.
+/// Carries one event loop's calls to the member and back. The requests of one turn are handed over as a batch, and so
+/// are the responses. The calls themselves stay here: the member knows each by a ticket.
 ///
 /// Used on its event loop alone, except for the functions marked "any thread".
 final class RequestBatcher: @unchecked Sendable {
@@ -35,7 +35,7 @@ final class RequestBatcher: @unchecked Sendable {
     private var calls = Tickets<WaitingCall>()
     private var readers = Tickets<[Read]>()
     private var renewing = Tickets<LeaseKeepAliveStream>()
-    /// What this turn's calls have asked so far.
+    /// The proposals of this turn so far.
     private var proposals: [MemberLoop.Proposal] = []
     private var proposalsArrival: Int64 = 0
     private var reads: [Read] = []
@@ -48,7 +48,7 @@ final class RequestBatcher: @unchecked Sendable {
         self.needs = needs
     }
 
-    // MARK: What calls ask
+    // MARK: Requests
 
     /// Sends `entry`, the request of `call`, to the log under `id`.
     func propose(
@@ -80,7 +80,7 @@ final class RequestBatcher: @unchecked Sendable {
             Renewal(lease: lease, caller: caller, reply: .client(origin: origin, ticket: renewing.add(stream))))
     }
 
-    /// Hands over what this turn's calls have asked. The member's turn may happen within this call, and ask for more.
+    /// Hands over this turn's requests. The member's turn may run within this call and add more.
     func flush() {
         if !proposals.isEmpty {
             let batch = MemberLoop.Proposals(origin: origin, proposals: proposals, arrival: proposalsArrival)
@@ -103,13 +103,13 @@ final class RequestBatcher: @unchecked Sendable {
 
     // MARK: Answers
 
-    /// The lowest bit of a call's ticket says that the memory for its reply is on the account already, as it is for calls whose
-    /// outcome goes elsewhere first.
+    /// The lowest bit of a call's ticket says that the memory for its response is already reserved, as it is for calls
+    /// whose outcome goes elsewhere first.
     private static func ticket(_ place: UInt32, accountsForReply: Bool) -> UInt32 {
         place << 1 | (accountsForReply ? 1 : 0)
     }
 
-    /// What a reply is to have on the account of the memory for replies until its call has it.
+    /// The bytes that a response is charged against the response memory until its call has it.
     private static func accountedBytes(_ answer: MemberLoop.Answer) -> Int {
         guard answer.ticket & 1 == 0, case .success(let message) = answer.reply,
             message.count > ResponseMemory.dueOfConnection
@@ -165,7 +165,7 @@ final class RequestBatcher: @unchecked Sendable {
         }
     }
 
-    /// Answers renewals, none of which is another member's to make. Any thread.
+    /// Completes renewals that need no forwarding to another member. Any thread.
     func deliver(_ answers: [RenewalAnswer], _ header: ResponseHeader) {
         eventLoop.execute { [self] in
             for answer in answers {
@@ -173,7 +173,7 @@ final class RequestBatcher: @unchecked Sendable {
                     switch answer.outcome {
                     case .renewed(let ttl):
                         .success(LeaseService.keepAliveResponse(header, lease: answer.lease, ttl: ttl))
-                    // A lease that is gone has no time to live; that is no error.
+                    // A missing lease has no TTL; that is not an error.
                     case .gone, .notPrimary:
                         .success(LeaseService.keepAliveResponse(header, lease: answer.lease, ttl: 0))
                     case .refused(let error), .failed(let error): .failure(error)
@@ -184,7 +184,7 @@ final class RequestBatcher: @unchecked Sendable {
     }
 }
 
-/// What waits for an answer from another thread, by small numbers that are used again.
+/// Calls that wait for another thread, indexed by small, reused numbers.
 private struct Tickets<Waiting> {
     private var places: [Waiting?] = []
     private var free: [UInt32] = []
@@ -207,7 +207,7 @@ private struct Tickets<Waiting> {
 
 /// The batchers of all event loops.
 final class RequestBatchers: Sendable {
-    /// What batchers reach for.
+    /// The batchers' dependencies.
     struct Needs: Sendable {
         var member: MemberThread
         var status: MemberStatus
@@ -216,11 +216,11 @@ final class RequestBatchers: Sendable {
         var slow: SlowRequests
     }
 
-    /// Log entries that clients wait for may take this much memory; beyond it clients are told to come later.
+    /// The memory limit for pending log entries; beyond it, clients are told to retry later.
     static let pendingByteLimit = 512 << 20
 
     private let batchers: [RequestBatcher]
-    /// Who makes calls, and what they may do.
+    /// Identifies callers and checks their permissions.
     let authority: Authority
 
     init(_ loops: [any EventLoop], authority: Authority, needs: Needs) {
@@ -248,12 +248,12 @@ final class RequestBatchers: Sendable {
         }
     }
 
-    /// Sends a client's request to the log, with who made the call. The outcome answers the call, or goes to `then`.
+    /// Proposes a client's request, with the caller's identity. The outcome answers the call, or goes to `then`.
     func propose(
         _ kind: RaftRequestView.Kind, _ request: some LogRequest, cost: Int, _ call: UnaryCall, limit: Int,
         status: MemberStatus, then: RequestBatcher.Reply? = nil
     ) throws(EtcdError) {
-        // Whoever logs in has no token yet, or an outdated one.
+        // A client that logs in has no token yet, or a stale one.
         let caller = authority.isEnabled && kind != .authenticate ? try authority.caller(of: call) : nil
         let id = status.nextRequestID()
         let entry = LogEntry.encode(kind, request, id: id, caller: caller)

@@ -18,8 +18,8 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     /// Snapshots that may be sent at once; each pins the file's pages of its moment and has a thread.
     private static let runningLimit = 8
 
-    /// How long a client may leave sent pieces unread. During that time none of the file's pages can be used again, so
-    /// that it grows with each write. Even a client that writes to the slowest of disks takes a few pieces a second.
+    /// The timeout for a client to read the chunks already sent. Meanwhile none of the file's pages can be reused, so
+    /// the file grows with each write. Even a client that writes to a very slow disk reads a few chunks a second.
     private static let patience = ReplyPatience.Limits(piece: .minutes(10))
 
     private let call: StreamCall
@@ -67,7 +67,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
                 let (snapshot, version) = (copy.snapshot, copy.storageVersion?.description ?? "")
                 // A slow client would hold one of the readers for long, so each snapshot has a thread of its own.
                 if !ServiceThread.detach("etcd-snapshot", { [self] in run(snapshot, version, place) }) {
-                    end(Status(.resourceExhausted, "etcdserver: the system gives no thread for a snapshot"))
+                    end(Status(.resourceExhausted, "etcdserver: cannot start a thread for the snapshot"))
                 }
             })
     }

@@ -122,7 +122,7 @@ final class WatchStreamHandler: StreamHandler, @unchecked Sendable {
         var create = WatchCreate(key: [UInt8](request.key), rangeEnd: [UInt8](request.rangeEnd))
         create.watchID = request.watchID
         create.startRevision = request.startRevision
-        // Writes that were acknowledged before this moment are not news to the client.
+        // Writes acknowledged before this moment are not events for this client.
         create.askedAt = publisher.latest().currentRevision
         create.progressNotify = request.progressNotify
         create.previousKeyValue = request.prevKv

@@ -9,8 +9,8 @@ import Logging
 import NIOCore
 import NIOPosix
 
-/// What a new member learns from others before it makes its data directory: that they do not know it as started
-/// already, or which cluster it joins.
+/// What a new member learns from its peers before it creates its data directory: that it has not been bootstrapped
+/// before, or which cluster it joins.
 struct Bootstrap {
     /// The cluster that is joined, and which of its members this one is.
     var joined: (cluster: RunningCluster, own: Member)?
@@ -97,7 +97,7 @@ struct Bootstrap {
         throw StartError("member \(Identity.text(known.id)) has already been bootstrapped")
     }
 
-    /// Finds the place of this member in the cluster whose members listen at `others`.
+    /// Identifies this member in the cluster whose members listen at `others`.
     private mutating func join(
         _ configuration: MemberConfiguration, _ others: [String], _ queries: PeerQueries, logger: Logger
     ) async throws {

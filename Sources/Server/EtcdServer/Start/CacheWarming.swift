@@ -16,7 +16,7 @@ final class CacheWarming: Sendable {
     private let thread = Mutex<ServiceThread?>(nil)
 
     func start(_ path: String) {
-        // A file that cannot be read is reported by whoever needs it.
+        // An unreadable file is reported by the code that needs it.
         let started = ServiceThread("etcd-warming") { [self] in try? read(path) }
         thread.withLock { $0 = started }
     }

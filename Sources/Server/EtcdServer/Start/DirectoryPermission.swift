@@ -3,8 +3,7 @@ import EtcdMemberCore
 import Glibc
 import Logging
 
-/// Warns at the start about directories with another permission than the owner's alone, because they hold the clients'
-/// data.
+/// Warns at startup about directories that others than the owner can access, because they hold the clients' data.
 enum DirectoryPermission {
     private static let wanted: mode_t = 0o700
 

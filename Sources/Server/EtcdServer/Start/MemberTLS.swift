@@ -8,8 +8,7 @@ import NIOCore
 
 /// TLS for a member's listeners and for its connections to other members, as the flags describe it.
 struct MemberTLS: Sendable {
-    /// For clients on https and unixs URLs, those that only read metrics or speak only HTTP included; nil without a
-    /// certificate.
+    /// For clients on https and unixs URLs, including metrics and HTTP-only listeners; nil without a certificate.
     let clients: TLSListener?
     /// For other members.
     let peers: TLSListener?
@@ -57,7 +56,7 @@ struct MemberTLS: Sendable {
     /// How often open connections are checked for revoked certificates.
     private static let revocationInterval = TimeAmount.seconds(1)
 
-    /// Starts to look, on `eventLoop`, for open connections whose certificates have been revoked, and to close them.
+    /// Starts checking on `eventLoop` for open connections with revoked certificates, and closes them.
     func followRevocations(on eventLoop: any EventLoop) {
         eventLoop.scheduleRepeatedTask(initialDelay: Self.revocationInterval, delay: Self.revocationInterval) { _ in
             clients?.endRevoked()
@@ -120,7 +119,7 @@ struct MemberTLS: Sendable {
         settings.identity = try SelfSignedCertificate.pair(
             in: "\(fixtures)/\(kind)", hosts: urls.map(\.host), years: policy.selfSignedValidityYears
         ) { path in
-            logger.info("created a self-signed certificate's file", metadata: ["path": .string(path)])
+            logger.info("created a self-signed certificate file", metadata: ["path": .string(path)])
         }
         return true
     }
@@ -142,7 +141,7 @@ struct MemberTLS: Sendable {
             ])
         for suite in settings.cipherSuites where !CipherSuites.isServed(suite) {
             logger.warning(
-                "a TLS cipher suite is not served any more",
+                "a TLS cipher suite is no longer supported",
                 metadata: ["cipher-suite": .string("0x" + String(suite, radix: 16))])
         }
         return try TLSListener(settings, protocols: protocols) { complain(kind, $0, logger) }
@@ -151,8 +150,8 @@ struct MemberTLS: Sendable {
     private static func complain(_ kind: String, _ complaint: TLSComplaint, _ logger: Logger) {
         let message: Logger.Message =
             switch complaint {
-            case .unusable: "failed to read changed TLS files; those read before stay in use"
-            case .leftOut: "a trusted certificate cannot be used; the others are"
+            case .unusable: "failed to reload changed TLS files; the previous ones stay in use"
+            case .leftOut: "skipped a CA certificate that cannot be used"
             }
         logger.warning(message, metadata: ["listener": .string(kind), "error": .string(complaint.description)])
     }

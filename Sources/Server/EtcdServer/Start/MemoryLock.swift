@@ -21,6 +21,6 @@ enum MemoryLock {
         guard mlockall(Int32(MCL_CURRENT) | Int32(MCL_FUTURE) | onFault) == 0 else {
             throw StartError("--memory-mlock: mlockall: \(String(cString: strerror(errno)).lowercased())")
         }
-        logger.info("the process's memory is kept out of swap")
+        logger.info("locked the process's memory")
     }
 }

@@ -8,7 +8,7 @@ package enum ProcessArguments {
     /// might run with another directory, or be open to everybody.
     package static func read() throws(InvalidConfiguration) -> [String] {
         guard var next = kernel_arguments() else {
-            throw InvalidConfiguration("the system does not tell the arguments of this process")
+            throw InvalidConfiguration("cannot read the arguments of this process")
         }
         var arguments: [String] = []
         while let bytes = next.pointee {

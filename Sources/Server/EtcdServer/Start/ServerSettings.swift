@@ -11,7 +11,7 @@ extension Server.Configuration {
     /// How often a client may ping when the flag says zero, which leaves it to grpc-go.
     private static let standardPingInterval = TimeAmount.minutes(5)
 
-    /// The limits and intervals that a member's flags ask for, and the account of the memory that responses take.
+    /// The limits and intervals from a member's flags, and the budget for response memory.
     init(_ configuration: MemberConfiguration, memory: ResponseMemory = ResponseMemory(limit: .max)) {
         self.init()
         responseMemory = memory
@@ -21,7 +21,7 @@ extension Server.Configuration {
         // In JSON, bytes take a third more, and there is some text around them.
         maximumHTTPBody = 2 * maximumMessageSize
         let grpc = configuration.grpc
-        // etcd's default means no limit, and so does zero; then this server has its own.
+        // etcd's default means no limit, and so does zero; this server then applies its own.
         let streams = grpc.maximumConcurrentStreams
         if streams != .max && streams != 0 { maximumConcurrentStreams = streams }
         minimumPingInterval =
@@ -36,7 +36,7 @@ extension Server.Configuration {
 }
 
 extension PeerTransport.Settings {
-    /// These settings with what a member's flags say of connections to others.
+    /// These settings with the peer connection flags applied.
     func following(_ configuration: MemberConfiguration) -> Self {
         var settings = self
         settings.checkDatabase = { [disk = snapshots.disk] in try SentDatabase.check($0, index: $1, on: disk) }

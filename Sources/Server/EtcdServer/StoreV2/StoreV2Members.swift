@@ -5,7 +5,7 @@ import EtcdStoreV2
 
 /// `/v2/members` and `/v2/machines`.
 extension StoreV2Service {
-    /// Answers a request about members; `rest` is what the path names behind `/v2/members`.
+    /// Answers a request about members; `rest` is the path after `/v2/members`.
     func members(_ call: HTTPCall, _ rest: String) {
         if refuseAllBut(["GET", "POST", "DELETE", "PUT"], call) { return }
         switch call.request.method {
@@ -52,7 +52,7 @@ extension StoreV2Service {
                 switch result {
                 case nil: refuseForAuth(call)
                 case .success(let members):
-                    // No other member has the same.
+                    // No other member has the same URLs.
                     guard let added = members.value.first(where: { $0.peerURLs == urls }) else { return failed(call) }
                     json(call, 201, MembersText.one(Self.entry(added)))
                 case .failure(.refused(let refusal)) where refusal == .idExists || refusal == .peerURLExists:
@@ -99,7 +99,7 @@ extension StoreV2Service {
     /// The peer URLs in the body, in ascending order; nil when the request was refused.
     private func peerURLs(_ call: HTTPCall) -> [String]? {
         let given = call.request.header("content-type") ?? ""
-        // etcd forgives capitals and blanks only before a parameter.
+        // etcd tolerates upper case and spaces only before a parameter.
         let type =
             given.firstIndex(of: ";").map { given[..<$0].lowercased().filter { $0 != " " } } ?? given
         guard type == "application/json" else {
@@ -150,8 +150,8 @@ extension StoreV2Service {
         json(call, status, MembersText.message(message))
     }
 
-    /// Nobody has a name here, so where the cluster asks for one, by either version's users, its members are changed in
-    /// another way.
+    /// v2 requests are anonymous here, so while v2 or v3 auth is enabled, membership must be changed through another
+    /// API.
     private func refuseForAuth(_ call: HTTPCall) {
         // The only answer about members in which etcd does not name the cluster.
         call.respond(

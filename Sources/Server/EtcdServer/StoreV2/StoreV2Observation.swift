@@ -31,7 +31,7 @@ final class StoreV2Observation: Sendable {
         state.withLock { $0.messages }.followers(of: id, members)
     }
 
-    /// Has the metrics show what the store counts, once a turn.
+    /// Copies the store's counters to the metrics, once a turn.
     func showCounts(of tree: KeyTree) {
         let now = (tree.statistics, tree.watcherCount)
         let isNew = state.withLock { state in

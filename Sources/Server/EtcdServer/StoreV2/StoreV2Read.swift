@@ -6,16 +6,16 @@ import NIOCore
 
 /// A request that reads version-2 keys.
 ///
-/// What it found is a value that nobody changes, so the member's thread only finds it. A short answer is written on the
-/// connection's event loop; a long one on a reader's thread, piece by piece as the client takes them.
+/// The result is an immutable value, so the member's thread only looks it up. A short response is written on the
+/// connection's event loop; a long one on a reader's thread, chunk by chunk as the client reads.
 ///
-/// Belongs to the connection's event loop, but for the writing of a piece, during which the loop leaves it alone.
+/// Confined to the connection's event loop, except while a chunk is written; the loop does not touch it then.
 final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
-    /// What of an answer is written at once: the time that this takes is not noticed by other connections.
+    /// How much of a response is written inline: too little to delay other connections.
     private static let shortBytes = 16 << 10
-    /// The nodes that are looked at for it.
+    /// The number of nodes visited for that.
     private static let shortNodes = 256
-    /// Nodes that are looked at in one go on a reader's thread, after which others have their turn.
+    /// Nodes visited in one step on a reader's thread before it yields to other reads.
     private static let nodesOfStep = 10_000
 
     private let call: HTTPCall
@@ -77,7 +77,7 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
         call.respond(HTTPResponse(status: 200, headers: headers, body: piece))
     }
 
-    /// Has a reader's thread write, up to a piece or to a step's end.
+    /// Has a reader's thread write until a chunk is full or the step ends.
     private func writeNext() {
         guard !isOver, !isWriting, !hasBegun || call.isWritable, text != nil else { return }
         isWriting = true
@@ -106,7 +106,7 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
             progress = ReplyPatience(call.eventLoop, LargeReads.patience) { [weak self] in self?.giveUp() }
         }
         progress?.note()
-        // A connection that takes all at once asks for the next piece from within.
+        // A connection that accepts everything at once asks for the next chunk reentrantly.
         let ready = piece
         piece = []
         if text.isOver { end() }
@@ -120,7 +120,7 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
         call.end()
     }
 
-    /// The client takes too long: what it reads from cannot be kept for it.
+    /// The client is too slow: the tree that it reads from cannot be kept for it.
     private func giveUp() {
         end()
         call.abort()

@@ -6,8 +6,8 @@ import EtcdMetrics
 import EtcdRPC
 import EtcdStoreV2
 
-/// The version-2 API over plain HTTP (`--enable-v2`), as etcd 3.4 serves it: keys, members, machines and statistics. There
-/// is no `/v2/auth`, so version-2 keys have no users. Where etcd 3.4 has switched its users on, nobody is let in.
+/// The version-2 API over plain HTTP (`--enable-v2`), as etcd 3.4 serves it: keys, members, machines and statistics.
+/// There is no `/v2/auth`, so version-2 keys have no users. If etcd 3.4 has enabled v2 auth, access is denied.
 ///
 /// This folder contains the paths of the API. The member's loop carries their requests out, and the tree itself is in
 /// `EtcdStoreV2`.
@@ -36,10 +36,10 @@ final class StoreV2Service: Sendable {
         name = configuration.name
     }
 
-    /// Whether a request to `path` is this service's to answer.
+    /// Whether this service handles requests to `path`.
     func takes(_ path: String) -> Bool { path == "/v2" || path.hasPrefix("/v2/") }
 
-    /// Answers a request whose body has come.
+    /// Handles a request whose body has arrived.
     func answer(_ call: HTTPCall) {
         guard let path = cleanPath(call) else { return }
         if let rest = Self.rest(of: path, behind: Self.keysPath) {
@@ -57,7 +57,7 @@ final class StoreV2Service: Sendable {
         }
     }
 
-    /// What answers a request that reads keys or waits for them, before its body has come; nil when it is another one.
+    /// The handler for a request that reads or watches keys, chosen before its body arrives; nil for other requests.
     func stream(_ call: HTTPCall) -> (any HTTPStreamHandler)? {
         guard ["GET", "HEAD"].contains(call.request.method), call.request.path.hasPrefix(Self.keysPath),
             let path = try? Form.unescaped(call.request.escapedPath.utf8),
@@ -71,7 +71,7 @@ final class StoreV2Service: Sendable {
         return StoreV2Read(call, parsed, self)
     }
 
-    /// What stands behind `prefix`, which must end there or at a slash.
+    /// The path after `prefix`, which must end there or at a slash.
     static func rest(of path: [UInt8], behind prefix: String) -> [UInt8]? {
         guard path.starts(with: prefix.utf8) else { return nil }
         let rest = path.dropFirst(prefix.utf8.count)
@@ -102,7 +102,7 @@ final class StoreV2Service: Sendable {
         } catch {
             return refuse(call, error)
         }
-        // What only reads or waits was taken before its body came.
+        // Reads and watches were handled before their body arrived.
         guard parsed.kind == .logged else {
             return refuse(call, StoreV2Error(.invalidField, "a request that reads has no body"))
         }
@@ -111,7 +111,8 @@ final class StoreV2Service: Sendable {
         }
     }
 
-    /// Calls `body`, on the member's thread or at once on the caller's, with what comes of a request that does not wait.
+    /// Calls `body` with the outcome of a request that is not a watch, on the member's thread or at once on the
+    /// caller's.
     func outcome(
         of parsed: KeysRequest, method: String,
         _ then: @escaping @Sendable (Result<StoreV2Event, StoreV2Error>, LogPosition) -> Void
@@ -134,7 +135,7 @@ final class StoreV2Service: Sendable {
             return member.ask(.readStoreV2(request) { body($0.result, $0.position) })
         }
         request.id = status.nextRequestID()
-        // As much as the entry takes, but for a few bytes.
+        // The size of the entry, to within a few bytes.
         let bytes = request.path.count + request.value.count + request.previousValue.count
         guard status.pendingBytes.load(ordering: .relaxed) < RequestBatchers.pendingByteLimit else {
             return body(.failure(StoreV2Error(EtcdError.tooManyRequests)), LogPosition())
@@ -170,7 +171,7 @@ final class StoreV2Service: Sendable {
         call.respond(Self.refusal(error, clusterID: status.clusterID))
     }
 
-    /// The answer that tells of `error`.
+    /// The response for `error`.
     static func refusal(_ error: StoreV2Error, clusterID: UInt64) -> HTTPResponse {
         HTTPResponse(
             status: error.code.status,
@@ -197,7 +198,7 @@ final class StoreV2Service: Sendable {
         call.respond(HTTPResponse(status: status, headers: headers + fields, body: Array(text.utf8)))
     }
 
-    /// The decoded path of a request; nil when it was answered because its path has a shorter form, as Go's server does.
+    /// The decoded path of a request; nil when it was answered because its path is not canonical, as Go's server does.
     private func cleanPath(_ call: HTTPCall) -> [UInt8]? {
         guard let path = try? Form.unescaped(call.request.escapedPath.utf8) else {
             Self.text(call, 400, "400 Bad Request")
@@ -221,7 +222,7 @@ final class StoreV2Service: Sendable {
         return path.last == UInt8(ascii: "/") && clean.count > 1 ? clean + [UInt8(ascii: "/")] : clean
     }
 
-    /// A path as it stands in a URL.
+    /// A path, percent-encoded for a URL.
     private static func escaped(_ path: [UInt8]) -> String {
         let plain = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~$&+,/:;=@".utf8)
         return path.reduce(into: "") { text, byte in

@@ -2,7 +2,7 @@ import EtcdMemberCore
 import EtcdRPC
 import EtcdStoreV2
 
-/// `/v2/stats`, and what it tells.
+/// `/v2/stats` and its contents.
 extension StoreV2Service {
     func storeStatistics(_ call: HTTPCall) {
         if refuseAllBut(["GET"], call) { return }

@@ -4,7 +4,7 @@ import EtcdRPC
 import EtcdStoreV2
 import NIOCore
 
-/// A request that waits for a change of a version-2 key, or with `stream` for one after the other.
+/// A watch on a v2 key: for one change, or with `stream` for all that follow.
 ///
 /// Belongs to the connection's event loop.
 final class StoreV2Watch: HTTPStreamHandler, @unchecked Sendable {
@@ -55,7 +55,7 @@ final class StoreV2Watch: HTTPStreamHandler, @unchecked Sendable {
         case .began(_, let storeIndex, let position):
             call.begin(status: 200, headers: position.headers(storeIndex: storeIndex, clusterID: status.clusterID))
         case .changed(let change):
-            // As etcd ends a wait that takes too long: the client asks again, from the index that it has.
+            // etcd ends a long wait the same way: the client watches again from its last index.
             if memory.isUsedUp { return finish() }
             call.write(change.line(now: Clock.unixNanoseconds))
             if !request.stream || call.pendingBytes > Self.unreadLimit { finish() }

@@ -4,17 +4,17 @@ import EtcdMemberCore
 import EtcdMetrics
 import Logging
 
-/// The thread that carries out the ``BackendWork``, and lets go of what takes long to free.
+/// The thread that carries out the ``BackendWork``, and releases objects that are slow to free.
 final class BackendThread: Sendable {
     private enum Order: Sendable {
         case work(BackendWork.Order)
-        /// Let go of a file once its last reader has.
+        /// Release a file after its last reader.
         case release(RetiredFile)
         case forget(Leftover)
         case stop
     }
 
-    /// After how many milliseconds it is looked again whether something still has users.
+    /// The polling interval for whether an object is still in use, in milliseconds.
     private static let usersPause: Int64 = 100
 
     private let mailbox = Mailbox<Order>()
@@ -30,14 +30,14 @@ final class BackendThread: Sendable {
 
         init(_ object: some AnyObject & Sendable) { self.object = object }
 
-        /// Whether nobody else has it any more.
+        /// Whether this is the last reference.
         mutating func isUnused() -> Bool { isKnownUniquelyReferenced(&object) }
     }
 
     /// - Parameters:
-    ///   - removal: the disk, whose removed files this thread gives back.
-    ///   - tell: gets what the orders have come to.
-    ///   - failed: called once when the disk refused what must not fail; nothing is done after that.
+    ///   - removal: the disk whose removed files this thread reclaims.
+    ///   - tell: receives the results of the orders.
+    ///   - failed: called once after a fatal disk error; nothing is done after that.
     init(
         removal: GradualRemoval, logger: Logger, metrics: MemberMetrics,
         tell: @escaping @Sendable (MemberLoop.Event) -> Void,
@@ -52,10 +52,11 @@ final class BackendThread: Sendable {
 
     func send(_ order: BackendWork.Order) { mailbox.send(.work(order)) }
 
-    /// Lets go of the file once its last reader is done: here, since that takes long for a large one.
+    /// Releases the file after its last reader is done. That happens on this thread because it is slow for a large
+    /// file.
     func release(_ file: RetiredFile) { mailbox.send(.release(file)) }
 
-    /// Lets go of `object`, which is large, once nobody else has it.
+    /// Releases `object`, which is large, once this is its last reference.
     func forget(_ object: some AnyObject & Sendable) { mailbox.send(.forget(Leftover(object))) }
 
     func stop() { mailbox.send(.stop) }
@@ -75,7 +76,7 @@ final class BackendThread: Sendable {
         var pace: DefragmentationPace?
         var retired: [RetiredFile] = []
         var leftovers: [Leftover] = []
-        /// When the last piece of a removed file went back, and when the next one may, in milliseconds.
+        /// When the last chunk of a removed file was freed, and when the next may be, in milliseconds.
         var lastGivingBack: Int64 = 0
         var nextGivingBack: Int64 = 0
 
@@ -84,7 +85,7 @@ final class BackendThread: Sendable {
             self.work = work
         }
 
-        /// In milliseconds; nil when only an order brings something to do.
+        /// In milliseconds; nil if there is nothing to do until the next order.
         private var nextLook: Int64? {
             var next = pace.map { $0.nextStep / 1_000_000 } ?? .max
             if thread.removal.isUnderWay { next = min(next, nextGivingBack) }
@@ -182,7 +183,7 @@ final class BackendThread: Sendable {
         switch what {
         case .segment:
             logger.warning(
-                "failed to make the write-ahead log's next segment in advance",
+                "failed to preallocate the next segment of the write-ahead log",
                 metadata: ["error": .string("\(error)")])
         case .removal: logger.warning("failed to purge files", metadata: ["error": .string("\(error)")])
         }

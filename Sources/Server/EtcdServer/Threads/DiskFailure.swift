@@ -3,15 +3,15 @@ import EtcdMemberCore
 import EtcdWriteAheadLog
 import Logging
 
-/// The end of a member whose disk refused a write: it says so, lets another member lead if it leads, and leaves.
+/// Stops a member after a failed disk write: it logs the error, transfers its leadership if it has it, and exits.
 ///
-/// ``stop(_:_:)`` runs on the thread that met the error and that writes nothing any more, so that nothing is acknowledged
-/// which the disk does not have.
+/// ``stop(_:_:)`` runs on the thread that hit the error. That thread writes nothing more, so nothing is acknowledged
+/// that is not on disk.
 final class DiskFailure: Sendable {
     private let member: MemberThread
     private let logger: Logger
     private let end: MemberEnd
-    /// The longest time that handing over may take: the member's own thread may wait for the same disk.
+    /// The timeout for the leadership transfer: the member's thread may be blocked on the same disk.
     private let patience: Int64
 
     init(member: MemberThread, electionMilliseconds: Int64, end: MemberEnd, logger: Logger) {

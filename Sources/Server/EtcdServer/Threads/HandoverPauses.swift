@@ -2,10 +2,10 @@
     import Glibc
     import Synchronization
 
-    /// Random pauses where threads hand work over, so that tests meet orders of events that a quiet machine never shows.
+    /// Random pauses where threads hand work over, so that tests see interleavings that an idle machine never produces.
     ///
-    /// Only debug builds have them, and only if `SWIFT_ETCD_PAUSE_SEED` holds a number. The seed decides the row of pauses; which
-    /// thread gets which is up to the machine.
+    /// Only debug builds have them, and only if `SWIFT_ETCD_PAUSE_SEED` holds a number. The seed decides the sequence
+    /// of pauses; which thread gets which is up to the machine.
     enum HandoverPauses {
         private static let seed = getenv("SWIFT_ETCD_PAUSE_SEED").flatMap { UInt64(String(cString: $0)) }
         private static let count = Atomic<UInt64>(0)

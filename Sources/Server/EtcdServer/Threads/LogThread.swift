@@ -4,14 +4,14 @@ import EtcdRaftMessages
 import EtcdWriteAheadLog
 import Logging
 
-/// The thread that writes the log: one synchronisation at a time, and whatever was ordered in the meantime is the next batch.
+/// The thread that writes the log: one fsync at a time, and whatever was queued meanwhile forms the next batch.
 final class LogThread: Sendable {
     private enum Order: Sendable {
         case write(LogBatch.Order)
         case stop
     }
 
-    /// A synchronisation that takes longer than this is worth a warning, as in etcd.
+    /// An fsync that takes longer than this is logged as a warning, as in etcd.
     private static let slowSyncNanoseconds: Int64 = 1_000_000_000
 
     private let mailbox = Mailbox<Order>()
@@ -25,7 +25,7 @@ final class LogThread: Sendable {
     /// - Parameters:
     ///   - snapshots: where the files of leaders' snapshots go.
     ///   - tell: gets the appends that are durable, in order, and the snapshots that the log has a record of.
-    ///   - segmentBegan: called when the log writes to a new segment, so that the one after it can be made.
+    ///   - segmentBegan: called when the log starts a new segment, so that the next one can be preallocated.
     ///   - failed: called once when the disk refused a write; nothing is written after that.
     init(
         snapshots: SnapshotDirectory, logger: Logger, metrics: MemberMetrics,
@@ -106,7 +106,7 @@ final class LogThread: Sendable {
     private func noteShortage(of log: WriteAheadLog) {
         guard let shortage = log.shortage else { return }
         logger.warning(
-            "the disk has no room for a whole segment of the write-ahead log; going on while there is room for what is written",
+            "not enough disk space for a whole segment of the write-ahead log; continuing while writes still fit",
             metadata: ["error": .string("\(shortage)"), "path": .string(log.tailPath)])
     }
 

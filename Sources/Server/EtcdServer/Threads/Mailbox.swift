@@ -2,12 +2,12 @@ import EtcdInvariants
 import Glibc
 import Synchronization
 
-/// A queue by which threads hand work to one owner, who takes all that has come at once.
+/// A queue through which threads hand work to one owner, which drains it all at once.
 ///
-/// It has no bound of its own: what goes in is bounded by those who send (calls under way, writes under way).
+/// It has no bound of its own: the senders bound what goes in (calls and writes in flight).
 ///
-/// While the owner sleeps, another thread may do its work for a moment (``visit()``): to wake a thread costs more than most of
-/// what it would be woken for.
+/// While the owner sleeps, another thread may briefly do its work inline (``visit()``): waking a thread costs more than
+/// most of that work.
 ///
 /// So the owner's state has one holder at a time, which debug builds check (``assertHeld(file:line:)``).
 final class Mailbox<Element: Sendable>: @unchecked Sendable {
@@ -19,7 +19,7 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
     private var wakesAt = Int64.max
     /// Whether another thread is doing the owner's work.
     private var isVisited = false
-    /// Whether the owner is to return though nothing has come.
+    /// Whether the owner must wake although the queue is empty.
     private var isRecalled = false
     #if DEBUG
         /// The thread that may touch the owner's state; 0 for none. Not under the mutex, which would order the threads that
@@ -45,12 +45,12 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
         mutex.deallocate()
     }
 
-    /// Puts `element` behind the others. Any thread.
+    /// Enqueues `element`. Any thread.
     func send(_ element: Element) {
         pause()
         pthread_mutex_lock(mutex)
         elements.append(element)
-        // Whoever visits looks for what has come before it leaves.
+        // A visitor checks the queue before it leaves.
         let wake = isWaiting && !isVisited
         if wake { isWaiting = false }
         pthread_mutex_unlock(mutex)
@@ -70,7 +70,7 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
         return true
     }
 
-    /// Ends a visit. The owner is woken if something has come meanwhile, or if it has to do something earlier than it knew.
+    /// Ends a visit. The owner is woken if work has arrived meanwhile, or if its deadline has moved earlier.
     func leave(dueAt deadline: Int64) {
         pause()
         letGo()
@@ -85,8 +85,8 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
         if wake { pthread_cond_signal(condition) }
     }
 
-    /// Waits until there is something or the clock reads `deadline`, then exchanges all there is for `emptied`, whose
-    /// storage is used for what comes next. Only the owner.
+    /// Waits for work or until `deadline`, then swaps the queue with `emptied`, whose storage is reused. Only the owner
+    /// calls this.
     func receive(into taken: inout [Element], until deadline: Int64?) {
         taken.removeAll(keepingCapacity: true)
         pause()

@@ -2,8 +2,8 @@ import Glibc
 import Logging
 import Synchronization
 
-/// The end of a member that cannot go on: it says why, and whoever runs it takes it down, so that nothing is answered from a state
-/// that the disk does not have.
+/// Reports why a member cannot continue, so that its owner shuts it down and nothing is served from a state that is not
+/// on disk.
 final class MemberEnd: Sendable {
     private let logger: Logger
     private let ended: @Sendable (_ reason: String) -> Void
@@ -21,6 +21,6 @@ final class MemberEnd: Sendable {
         ended("\(what): \(error)")
     }
 
-    /// Ends the process. Handlers that run at an ordinary exit do not: other threads still use what those would take down.
+    /// Exits the process without running exit handlers: other threads still use what those would tear down.
     static let ofProcess: @Sendable (_ reason: String) -> Void = { _ in _exit(1) }
 }

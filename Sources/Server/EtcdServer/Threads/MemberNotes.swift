@@ -3,7 +3,7 @@ import EtcdMemberCore
 import EtcdMembership
 import Logging
 
-/// What happens to a member, as it reads in its log, and what a change of the members means for the connections.
+/// Logs what happens to a member, and updates the peer connections when the membership changes.
 extension MemberThread {
     private var localID: Logger.Metadata.Value { .string(Identity.text(running.status.memberID)) }
 
@@ -57,7 +57,7 @@ extension MemberThread {
         case .disk(let notice, let hasFailed): log(notice, hasFailed: hasFailed)
         case .damagedDatabase(let damage):
             logger.error(
-                "the database is damaged; this member is unhealthy and gives no backups",
+                "the database is damaged; this member is unhealthy and refuses backups",
                 metadata: [
                     "path": .string(core.applier.backend.path), "error": .string(damage),
                     "remedy": .string(RestoredLog.replacement),
@@ -75,7 +75,7 @@ extension MemberThread {
         switch note {
         case .refusedMembershipChange(let refusal):
             logger.warning(
-                "rejecting a change of the members",
+                "rejecting a membership change",
                 metadata: ["local-member-id": localID, "error": .string("\(refusal)")])
         case .movesLeader(let from, let to):
             logger.info("leadership transfer starting", metadata: transfer(from, to))
@@ -105,11 +105,11 @@ extension MemberThread {
     }
 
     private func log(_ notice: DiskNotice, hasFailed: Bool) {
-        let reason = hasFailed ? "its disk has failed" : "the disk of the write-ahead log does not answer"
+        let reason = hasFailed ? "its disk has failed" : "the disk of the write-ahead log is stalled"
         switch notice {
         case .stalled(let milliseconds):
             logger.warning(
-                "the disk of the write-ahead log does not answer",
+                "the disk of the write-ahead log is stalled",
                 metadata: ["local-member-id": localID, "waited": .string("\(milliseconds)ms")])
         case .handingOver(let target):
             logger.warning(
@@ -118,7 +118,7 @@ extension MemberThread {
         case .resigned: logger.warning("gave up leadership since \(reason)", metadata: ["local-member-id": localID])
         case .answering:
             logger.info(
-                "the disk of the write-ahead log answers again", metadata: ["local-member-id": localID])
+                "the disk of the write-ahead log has recovered", metadata: ["local-member-id": localID])
         }
     }
 
@@ -218,7 +218,7 @@ extension MemberThread {
         }
     }
 
-    /// Connects to members that came and leaves those that went.
+    /// Connects to added members and disconnects from removed ones.
     func followMembership(_ effects: [Cluster.Effect]) {
         for effect in effects {
             switch effect {

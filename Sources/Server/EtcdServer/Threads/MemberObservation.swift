@@ -5,7 +5,7 @@ import EtcdMemberCore
 import EtcdMembership
 import EtcdMetrics
 
-/// What the member's thread tells its metrics, once a turn and not once a request.
+/// Updates the metrics from the member's thread, once per turn rather than per request.
 struct MemberObservation {
     private let metrics: MemberMetrics
     private let localID: String
@@ -88,7 +88,7 @@ struct MemberObservation {
         for id in cluster.removed { known[localID, Identity.text(id)].set(0) }
     }
 
-    /// The store is another one than before and counts anew.
+    /// The store was replaced, so its counters restart.
     mutating func storeReplaced() { droppedChanges = 0 }
 
     /// Notes one step of a compaction, in which index and file go together.

@@ -2,7 +2,7 @@ import EtcdMemberCore
 import EtcdMembership
 import Synchronization
 
-/// What other threads may know of the member without asking its thread: numbers that it keeps up to date.
+/// Values that the member's thread keeps current, so that other threads can read them without asking it.
 final class MemberStatus: Sendable {
     let memberID: UInt64
     let clusterID: UInt64
@@ -21,13 +21,13 @@ final class MemberStatus: Sendable {
     let failedReadRounds = Atomic<UInt64>(0)
     let lateHeartbeats = Atomic<UInt64>(0)
     let expiredLeases = Atomic<UInt64>(0)
-    /// Whether the alarm is raised that a member's database is full.
+    /// Whether the NOSPACE alarm is raised.
     let isOutOfSpace = Atomic<Bool>(false)
-    /// Whether the alarm is raised that a member's data is corrupt.
+    /// Whether the CORRUPT alarm is raised.
     let isCorrupt = Atomic<Bool>(false)
-    /// Whether damage was met in this member's database.
+    /// Whether damage was found in this member's database.
     let isDamaged = Atomic<Bool>(false)
-    /// Whether this member learns and does not vote.
+    /// Whether this member is a learner.
     let isLearner = Atomic<Bool>(false)
     /// Whether a linearizable read may take the published view without asking, as of the last turn.
     let readsAtOnce = Atomic<Bool>(false)

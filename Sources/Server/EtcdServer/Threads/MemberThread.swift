@@ -14,8 +14,7 @@ import EtcdRaftMessages
 import EtcdWriteAheadLog
 import Logging
 
-/// The thread that owns the member's ``MemberLoop``: it brings what has come with the time, and carries out what the loop
-/// orders.
+/// The thread that owns the member's ``MemberLoop``: it feeds it events and the time, and carries out its orders.
 final class MemberThread: @unchecked Sendable {
     enum Event: Sendable {
         case loop(MemberLoop.Event)
@@ -50,9 +49,9 @@ final class MemberThread: @unchecked Sendable {
         var logger: Logger
     }
 
-    /// The operations of a commit that this thread lets go of itself.
+    /// The largest commit, in operations, that this thread frees itself.
     private static let lightCommit = 20_000
-    /// About how many keys a visitor changes, who has work of its own.
+    /// The approximate key budget of an inline turn: the visiting thread has work of its own.
     private static let workPerVisit = 100
 
     private let mailbox = Mailbox<Event>()
@@ -61,7 +60,7 @@ final class MemberThread: @unchecked Sendable {
     private let removed: @Sendable () -> Void
     private let end: MemberEnd
 
-    // Everything below belongs to the running thread, and while it sleeps to who visits it.
+    // Everything below belongs to the running thread or, while it sleeps, to its visitor.
     private var parts: Parts?
     /// Whether the turns have begun and not ended.
     private var isOpen = false
@@ -75,7 +74,7 @@ final class MemberThread: @unchecked Sendable {
     /// - Parameters:
     ///   - ready: called once when the member serves: it has a leader and has published itself.
     ///   - removed: called once when this member was removed from the cluster and is to stop.
-    ///   - end: hears why the member cannot go on.
+    ///   - end: receives the reason why the member cannot continue.
     init(ready: @escaping @Sendable () -> Void, removed: @escaping @Sendable () -> Void, end: MemberEnd) {
         self.end = end
         self.ready = ready
@@ -190,7 +189,7 @@ final class MemberThread: @unchecked Sendable {
         return true
     }
 
-    /// Nothing that comes later may be answered from what this thread has.
+    /// Nothing that arrives later may be served from this thread's state.
     private func lose(_ end: EndReason) {
         isLost = true
         self.end.report(end.what, end.error)
@@ -199,7 +198,7 @@ final class MemberThread: @unchecked Sendable {
     private func turn(since start: Int64, compacts: Bool = true) {
         running.releases.look(core, now: loop.now)
         let dispatch = loop.advance()
-        // Before anything of this turn is told to anybody.
+        // Before any result of this turn becomes visible.
         running.status.readsAtOnce.store(dispatch.end == nil && core.readsAtOnce, ordering: .sequentiallyConsistent)
         carryOut(dispatch)
         if isLost { return }
@@ -230,7 +229,7 @@ final class MemberThread: @unchecked Sendable {
         updateStatus(orders)
         // Before the answers: a client that asks for progress after its write must hear of that revision.
         if !orders.applied.commits.isEmpty {
-            // The watchers' thread is to have them alone, and so to be the one that frees them.
+            // The watchers' thread must hold the only reference, so that it is the one that frees them.
             running.watch.post(orders.applied.takeCommits(), view: core.applier.store.publisher.latest())
         }
         storeV2?.showCounts(of: core.applier.keyTree)
@@ -255,7 +254,7 @@ final class MemberThread: @unchecked Sendable {
         if !orders.finishedCommits.isEmpty || orders.retired != nil { noteSize() }
     }
 
-    /// The state machine is another one than before.
+    /// The state machine was replaced.
     private func followRestoration() {
         running.metrics.server.snapshotsBeingApplied.set(0)
         observation.storeReplaced()
@@ -357,7 +356,7 @@ final class MemberThread: @unchecked Sendable {
 
     // MARK: The end
 
-    /// Whoever has the backend next may commit only when no other commit is under way.
+    /// The backend's next owner may commit only when no other commit is in flight.
     private func waitForCommit() {
         var events: [Event] = []
         while loop.isCommitting {
@@ -366,7 +365,7 @@ final class MemberThread: @unchecked Sendable {
         }
     }
 
-    /// Everyone who waits is told that the member has stopped.
+    /// Fails all waiting requests because the member has stopped.
     private func finish() {
         let orders = loop.finish()
         answer(orders, turnStart: Clock.nanoseconds)

@@ -7,8 +7,8 @@ import EtcdMetrics
 import EtcdWatch
 import Logging
 
-/// The threads of a member, each of which owns something: the member's thread its ``MemberLoop``, the log's the write-ahead
-/// log, the backend's the database file, and the watchers' who watches what. Begin with ``MemberThread``.
+/// The threads of a member, each of which owns something: the member's thread its ``MemberLoop``, the log's the
+/// write-ahead log, the backend's the database file, and the watchers' the watches. Begin with ``MemberThread``.
 final class MemberThreads {
     let member: MemberThread
     let log: LogThread
@@ -22,7 +22,7 @@ final class MemberThreads {
     /// - Parameters:
     ///   - ready: called once when the member serves: it has a leader and has published itself.
     ///   - removed: called once when the member was removed from the cluster and is to stop.
-    ///   - end: hears why the member cannot go on.
+    ///   - end: receives the reason why the member cannot continue.
     init(
         _ configuration: MemberConfiguration, _ opened: OpenedMember, _ disk: GradualRemoval, status: MemberStatus,
         metrics: MemberMetrics,

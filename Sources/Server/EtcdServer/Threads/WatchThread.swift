@@ -12,7 +12,7 @@ final class WatchThread: Sendable {
         case loop(WatchLoop.Event)
         case open(WatchStreamID, WatchStreamHandler)
         case commits([Commit], StoreView, bytes: Int)
-        /// Let go of these, of which nobody is told: here, since that takes long for many changes.
+        /// Free these unwatched commits here, since that is slow for many changes.
         case release([Commit])
         /// Look for commits that were not posted.
         case wake
@@ -22,18 +22,19 @@ final class WatchThread: Sendable {
     /// Commits that wait for this thread are dropped beyond this many bytes; the watchers then read what they missed from
     /// the store.
     private static let backlogLimit = 64 << 20
-    /// So many hand-overs may wait for the event loops. Beyond it these are behind, and further commits wait to be told together.
+    /// This many handovers may wait for the event loops. Beyond that the loops are behind, and further commits are held
+    /// and delivered together.
     private static let handOversAhead = 8
-    /// Commits of more bytes are not let go of by the member's thread.
+    /// Larger commits are not freed on the member's thread.
     private static let heavyBytes = 1 << 20
 
     private let mailbox = Mailbox<Event>()
     private let publisher: StorePublisher
     private let backlog = Atomic<Int>(0)
     private let missed = Atomic<Bool>(false)
-    /// The hand-overs to event loops that these have yet to carry out.
+    /// The handovers that the event loops have yet to carry out.
     private let underWay = Atomic<Int>(0)
-    /// Whether commits wait for the end of those.
+    /// Whether commits are held until those finish.
     private let isHolding = Atomic<Bool>(false)
     /// The streams that are open on the event loops.
     let openStreams = Atomic<Int>(0)
@@ -54,10 +55,10 @@ final class WatchThread: Sendable {
     func post(_ commits: consuming [Commit], view: StoreView) {
         let bytes = commits.reduce(0) { $0 + 64 + $1.byteCount }
         // A stream counts before it asks for the revision to start from, so one that starts below these commits is seen
-        // here. Without any, the revision alone matters, and that the view tells.
+        // here. Without streams only the revision matters, and the view has it.
         guard openStreams.load(ordering: .sequentiallyConsistent) > 0 else {
             missed.store(true, ordering: .sequentiallyConsistent)
-            // A stream that opened meanwhile may have been looked after before the flag was set.
+            // A stream that opened meanwhile may have been handled before the flag was set.
             if openStreams.load(ordering: .sequentiallyConsistent) > 0 { mailbox.send(.wake) }
             if bytes > Self.heavyBytes { mailbox.send(.release(commits)) }
             return
@@ -71,7 +72,7 @@ final class WatchThread: Sendable {
         mailbox.send(.commits(commits, view, bytes: bytes))
     }
 
-    /// The published view is that of another store than before: the watchers read what they missed from it.
+    /// The published view now belongs to a different store: the watchers read what they missed from it.
     func storeReplaced() {
         missed.store(true, ordering: .sequentiallyConsistent)
         mailbox.send(.wake)
@@ -94,7 +95,8 @@ final class WatchThread: Sendable {
             nanoseconds: share * Int64(responses) / Int64(events), times: responses)
     }
 
-    /// - Parameter interval: the time between two reports of progress to idle watchers, in milliseconds; 0 is etcd's.
+    /// - Parameter interval: the interval of progress notifications to idle watchers, in milliseconds; 0 means etcd's
+    ///   default.
     func start(_ options: WatchOptions, progressEvery interval: Int64) -> ServiceThread {
         ServiceThread("etcd-watch") { [self] in
             let loop = WatchLoop(
