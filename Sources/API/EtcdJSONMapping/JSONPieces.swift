@@ -13,7 +13,7 @@ package struct JSONPieces {
         let type: Int
         /// How many of its bytes have not been read. For the outermost message, this is not known before it ends.
         var rest: Int
-        /// The place of its last field.
+        /// The position of its last field.
         var place = -1
         var isFirst = true
         var isInList = false

@@ -291,7 +291,7 @@ struct JSONReader {
         JSONMappingError(description: "json: cannot unmarshal \(value) into Go value of type \(type)")
     }
 
-    // MARK: Moving on
+    // MARK: Advancing
 
     /// The next byte that is not white space. The scanner has made sure that there is one wherever one is expected.
     private mutating func nextByte() -> UInt8 {

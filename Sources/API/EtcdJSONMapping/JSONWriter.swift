@@ -69,7 +69,7 @@ struct JSONWriter {
         json.append(UInt8(ascii: "}"))
     }
 
-    /// The known fields of a message, in the order of their places.
+    /// The known fields of a message, in the order of their definition.
     private func read(_ message: UnsafeRawBufferPointer, _ type: Int) throws(JSONMappingError) -> [Occurrence] {
         var occurrences: [Occurrence] = []
         var isSorted = true

@@ -26,9 +26,9 @@ struct FieldSchema: Sendable {
 struct MessageSchema: Sendable {
     var name: String
     var fields: [FieldSchema] = []
-    /// The place in `fields` of each number; the numbers are small.
+    /// The index in `fields` of each number; the numbers are small.
     var places: [Int: Int] = [:]
-    /// The place in `fields` of each name, and whether it is only the one in camel case.
+    /// The index in `fields` of each name, and whether it is only the one in camel case.
     var names: [[UInt8]: (place: Int, isCamel: Bool)] = [:]
 }
 

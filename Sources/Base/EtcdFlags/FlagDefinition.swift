@@ -9,7 +9,7 @@ package struct FlagDefinition: Sendable {
         case unsigned(upTo: UInt64)
         /// A whole number.
         case signed
-        /// A span of time; in a file also a number of nanoseconds, which is all that etcd takes there.
+        /// A duration; in a file also a number of nanoseconds, which is all that etcd takes there.
         case duration
         /// URLs separated by commas.
         case urls
@@ -38,11 +38,11 @@ package struct FlagDefinition: Sendable {
     package let help: String
     /// Names that it had in other versions.
     package private(set) var formerNames: [String] = []
-    /// Its place in a configuration file; nil if it cannot be set there.
+    /// Its key path in a configuration file; nil if it cannot be set there.
     package private(set) var filePath: [String]?
     /// Whether it can be set only in a file, and not by a flag or a variable.
     package private(set) var isFileOnly = false
-    /// Other places in a file where it may be.
+    /// Other key paths that a file may use for it.
     package private(set) var otherFilePaths: [[String]] = []
     package private(set) var effect = Effect.served
     /// Why it has no effect in a file, whatever its value there; nil if it has one.

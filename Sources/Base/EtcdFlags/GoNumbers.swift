@@ -1,4 +1,4 @@
-/// Numbers and truth values as Go's `strconv` reads them, which is how etcd's flags are read.
+/// Numbers and booleans as Go's `strconv` reads them, which is how etcd's flags are read.
 package enum GoNumber {
     /// Why a text is not a number that fits.
     package enum Failure: Error {

@@ -126,7 +126,7 @@ package final class Settings {
         }
     }
 
-    /// A span of time in nanoseconds.
+    /// A duration in nanoseconds.
     package func nanoseconds(_ name: String) -> Int64 {
         var reason = "parse error"
         return read(name) { (text: String) -> Int64? in
@@ -141,7 +141,7 @@ package final class Settings {
         }
     }
 
-    /// A span of time in whole milliseconds; what is shorter than one counts as one.
+    /// A duration in whole milliseconds; what is shorter than one counts as one.
     package func milliseconds(_ name: String) -> Int64 {
         let nanoseconds = nanoseconds(name)
         return nanoseconds == 0 ? 0 : max(1, nanoseconds / 1_000_000)

@@ -4,15 +4,15 @@ import Synchronization
 
 /// A row of numbers that any thread may add to, without a lock.
 ///
-/// There is a copy of the row for each core, and a thread adds to the same one each time. So cores that count at the same time do
-/// not take a line of memory from each other, which costs more than all else that a small request does here.
+/// There is a copy of the row for each core, and a thread adds to the same one each time. This avoids false sharing
+/// between cores that count at the same time, which costs more than everything else that a small request does here.
 struct Cells: ~Copyable, @unchecked Sendable {
     /// The copies: a power of two. More cores than this share them.
     private static let lanes: Int = {
         let cores = max(1, min(64, sysconf(Int32(_SC_NPROCESSORS_ONLN))))
         return 1 << (Int.bitWidth - (cores - 1).leadingZeroBitCount)
     }()
-    /// The numbers in a line of memory.
+    /// The numbers in a cache line.
     private static let line = 8
 
     let count: Int
@@ -50,7 +50,7 @@ struct Cells: ~Copyable, @unchecked Sendable {
         return (0..<Self.lanes).reduce(0) { $0 &+ base[$1 * stride + index].load(ordering: .relaxed) }
     }
 
-    /// Adds to a cell that holds a fraction.
+    /// Adds to a floating-point cell.
     func add(fraction: Double, at index: Int) {
         invariant(index >= 0 && index < count, "cannot add to a cell that is out of range")
         let row = row
@@ -63,7 +63,7 @@ struct Cells: ~Copyable, @unchecked Sendable {
         }
     }
 
-    /// What a cell holds that gets fractions.
+    /// The value of a floating-point cell.
     func fraction(at index: Int) -> Double {
         (0..<Self.lanes).reduce(0) { $0 + Double(bitPattern: base[$1 * stride + index].load(ordering: .relaxed)) }
     }

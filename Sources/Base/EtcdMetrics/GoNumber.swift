@@ -1,5 +1,5 @@
 extension Double {
-    /// The number as Go's Prometheus client writes it (format `g`): the fewest digits that give it back, with an exponent
+    /// The number as Go's Prometheus client writes it (format `g`): the fewest digits that round-trip, with an exponent
     /// below 10⁻⁴ and from 10⁶ on. Bounds of buckets are label values, so they must be the same text.
     var goText: String {
         if isNaN { return "NaN" }

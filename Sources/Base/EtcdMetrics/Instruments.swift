@@ -49,7 +49,7 @@ package final class Gauge: Instrument {
 /// may see the count of an observation before its part of the sum.
 package final class Histogram: Instrument {
     let bounds: [Double]
-    /// How many values each bucket has, and behind them the sum of all.
+    /// The count of each bucket, followed by the sum of all values.
     private let cells: Cells
 
     /// - Parameter bounds: the upper bounds of the buckets, rising; the bucket without a bound is added.
@@ -59,7 +59,7 @@ package final class Histogram: Instrument {
         cells = Cells(bounds.count + 2)
     }
 
-    /// Notes `value`, `times` times.
+    /// Records `value`, `times` times.
     package func observe(_ value: Double, times: Int = 1) {
         guard times > 0 else { return }
         var bucket = 0
@@ -68,12 +68,12 @@ package final class Histogram: Instrument {
         cells.add(fraction: value * Double(times), at: bounds.count + 1)
     }
 
-    /// Notes a time, in a histogram whose unit is the second.
+    /// Records a duration, in a histogram whose unit is the second.
     package func observe(nanoseconds: Int64, times: Int = 1) {
         observe(Double(max(0, nanoseconds)) / 1e9, times: times)
     }
 
-    /// How many values were noted.
+    /// How many values were recorded.
     package var count: UInt64 { (0...bounds.count).reduce(0) { $0 + cells[$1] } }
 
     func write(_ name: String, labels: String, to text: inout String) {

@@ -60,7 +60,7 @@ package final class ProcessMetrics: Sendable {
             + Double(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6
     }
 
-    /// The process's memory in bytes: what it has addresses for, and what is in RAM; nil when the system does not say.
+    /// The process's memory in bytes: virtual and resident; nil if the system does not report it.
     package static var memory: (virtual: Int, resident: Int)? {
         guard let virtual = pages(0), let resident = pages(1) else { return nil }
         let pageBytes = sysconf(Int32(_SC_PAGESIZE))

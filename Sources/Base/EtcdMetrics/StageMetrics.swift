@@ -1,5 +1,4 @@
-/// Where the time of a request goes. Noted in batches: all requests that pass a stage together are noted by one
-/// observation.
+/// Where the time of a request goes. Requests that pass a stage together are recorded by one observation.
 package final class StageMetrics: Sendable {
     /// From the event loop's turn that brought the request until it is proposed to Raft.
     package let queue: Histogram

@@ -18,8 +18,8 @@ package struct MessageReader: Sendable {
 
     /// The flag and the length.
     package static let prefixLength = 5
-    /// The most memory that is reserved on the word of a prefix alone. Beyond it, memory grows with the bytes that
-    /// arrive.
+    /// The maximum memory that is reserved on the strength of a prefix alone. Beyond it, memory grows with the bytes
+    /// that arrive.
     private static let reservedOnTrust = 16 * 1024
 
     private var prefix: UInt64 = 0

@@ -214,7 +214,7 @@ package final class Applier {
         if obstacle == nil { obstacle = reason }
     }
 
-    /// Stops at `error` when only this member has it, such as a damaged page: the others apply the entry.
+    /// Stops at `error` if it is local to this member, such as a damaged page: the others apply the entry.
     func noteOwn(_ error: StoreError) {
         switch error {
         case .compacted, .futureRevision: break

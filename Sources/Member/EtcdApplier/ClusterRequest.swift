@@ -7,8 +7,8 @@ import SwiftProtobuf
 
 /// The requests by which members describe the cluster itself in the log.
 ///
-/// Since 3.5 etcd has dedicated requests for this, at which members of 3.4 exit. Members of 3.4 read requests of the
-/// version-2 API instead, at which members of 3.7 exit.
+/// Since 3.5 etcd has dedicated requests for this, on which members of 3.4 crash. Members of 3.4 read requests of the
+/// version-2 API instead, on which members of 3.7 crash.
 package enum ClusterRequest {
     /// How an entry encodes such a request.
     package enum Form: Sendable {

@@ -7,7 +7,7 @@ extension Applier {
     /// Reads all that a start reads in `backend`, and every page, and throws what is wrong. Nothing is kept, so it takes little
     /// memory. `backend` is not to be committed afterwards.
     package static func check(_ backend: Backend) throws {
-        // First, since it has the disk read ahead.
+        // First, since it triggers read-ahead.
         try Store.checkHistory(in: backend)
         try backend.checkPages()
         for bucket in BackendBucket.allCases where bucket != .key {

@@ -147,7 +147,7 @@ struct TxnSteps: SteppedRequest {
             try execution.check(request, on: applier.reads) { applier.lessor.contains($0) }
             applier.beginTransaction(keys: execution.weight(request, on: applier.store), budget: budget)
             stage = .running
-            // One operation may read a million keys. That is left to a turn that has time for it, and not to a visitor's.
+            // One operation may read a million keys. That is left to a full turn, not an inline one.
             if applier.pausesTransaction {
                 budget = 0
                 return nil

@@ -4,10 +4,11 @@ import EtcdLease
 import EtcdMVCC
 import EtcdMembership
 
-/// The check of a whole store: all that a member has in memory is what its database gives, and the database has nothing else.
+/// The consistency check of a whole store: a member's memory must match its database exactly.
 extension Applier {
-    /// What differs, in words; nothing for a sound store. Reads the whole database. No commit may be under way, and no drop of a
-    /// compaction may wait for one. Of a store that is in the middle of an entry, only the pages can be checked.
+    /// Describes the differences; empty for a sound store. Reads the whole database. No commit may be under way, and no
+    /// drop of a compaction may wait for one. Of a store that is in the middle of an entry, only the pages can be
+    /// checked.
     ///
     /// - Parameter appliedIndex: the entry up to which ``cluster`` has followed the log. A start replays the log from a snapshot on,
     ///   and the members are compared once that has reached what the database holds.

@@ -6,8 +6,8 @@ import EtcdWireFormat
 /// Carries out transactions: first the comparisons, then every operation of the branches that they choose.
 ///
 /// The comparisons of nested transactions, too, are made before anything is written, so that a transaction that fails a
-/// check leaves the store as it was. All of this can be done in pieces: a call stops when its budget is used up, and
-/// the next one continues there.
+/// check leaves the store as it was. All of this can be done in steps: a call stops when its budget is used up, and the
+/// next one continues there.
 struct TxnExecution {
     /// The branch that each transaction took, an outer one before those nested in it.
     private var path: [Bool] = []

@@ -55,7 +55,7 @@ package final class AuthState: Sendable {
     /// The names of all roles in the order of their bytes.
     package var roleNames: [[UInt8]] { roles.keys.sorted { $0.lexicographicallyPrecedes($1) } }
 
-    /// Whether both have the same of what is stored.
+    /// Whether both have the same stored records.
     package func hasSameRecords(as other: AuthState) -> Bool {
         isEnabled == other.isEnabled && revision == other.revision && users == other.users && roles == other.roles
     }

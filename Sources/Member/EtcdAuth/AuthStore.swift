@@ -92,7 +92,7 @@ package final class AuthStore {
 
     // MARK: Users
 
-    /// Refuses a name that is too long for a key of the backend's file. Members of etcd exit at an entry with such a
+    /// Refuses a name that is too long for a key of the backend's file. Members of etcd crash on an entry with such a
     /// name, now and at every start, so none may get into the log.
     package static func checkLength(of name: some Collection<UInt8>) throws(EtcdError) {
         guard name.count > BoltLimit.keySize else { return }

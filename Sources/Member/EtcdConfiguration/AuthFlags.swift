@@ -1,6 +1,6 @@
 import EtcdFlags
 
-/// Flags of users' tokens and passwords.
+/// Flags for auth tokens and passwords.
 extension MemberConfiguration {
     static let authFlags: [FlagDefinition] = [
         .text("auth-token", "simple", "Auth token type and options: 'simple', or 'jwt,pub-key=…,sign-method=…'."),

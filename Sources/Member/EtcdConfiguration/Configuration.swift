@@ -23,7 +23,7 @@ package struct MemberConfiguration: Sendable {
     package var forcesNewCluster: Bool
     /// Applied entries between two snapshots.
     package var snapshotCount: UInt64
-    /// Entries kept in memory behind a snapshot for members that are slightly behind.
+    /// Entries kept in memory after a snapshot, so that slow followers can catch up.
     package var snapshotCatchUpEntries: UInt64
     /// Snapshot files, and databases sent by leaders, that are kept; 0 keeps all.
     package var maxSnapshots: Int
@@ -46,7 +46,7 @@ package struct MemberConfiguration: Sendable {
     package var backendBatchMilliseconds: Int
     package var backendBatchLimit: Int
     package var compaction: CompactionSettings
-    /// The megabytes that a defragmentation at the start must free to be done; 0 never defragments.
+    /// The megabytes that a defragmentation at startup must free to be worth running; 0 disables it.
     package var bootstrapDefragmentationMegabytes: Int
     /// The time between two progress notifications to a watcher that gets nothing else.
     package var watchProgressMilliseconds: Int64
@@ -75,10 +75,10 @@ package struct MemberConfiguration: Sendable {
     package var tracing: TracingSettings
     package var logging: LoggingSettings
     package var audit: AuditSettings
-    /// What the log is to say about where the configuration came from.
+    /// Notes for the log about where the configuration came from.
     package var notes: [ConfigurationNote]
 
-    /// Whether the initial cluster is being made or joined.
+    /// Whether the initial cluster is being bootstrapped or joined.
     package enum ClusterState: String, Sendable {
         case new, existing
     }

@@ -1,6 +1,6 @@
 import EtcdFlags
 
-/// Something that the log is to say about how a member was configured.
+/// A note for the log about how a member was configured.
 package enum ConfigurationNote: Equatable, Sendable {
     /// All values come from this file.
     case fileLoaded(String)

@@ -26,7 +26,7 @@ package struct LeaseCheckpoints: Equatable, Sendable {
     package var recorded: Bool?
     /// Whether they survive a restart even if the cluster's version does not require it.
     package var persisted: Bool
-    /// The time between two of them in milliseconds, where the simulator wants it shorter than a server.
+    /// The interval between checkpoints in milliseconds, which the simulator sets shorter than a server does.
     package var interval: Int64?
 
     /// The checkpoints that these values describe.

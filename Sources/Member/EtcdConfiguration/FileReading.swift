@@ -72,7 +72,7 @@ struct FileReading {
         path.map { $0.lowercased() }.joined(separator: "/")
     }
 
-    /// More keys than any configuration has. The limit is for mappings that merge others again and again.
+    /// More keys than any configuration has. The limit is for mappings that merge others repeatedly.
     private static let mostKeys = 10_000
 
     /// The keys of `mapping`, with those that `<<` merges from others. The mapping's own keys take precedence, and then
@@ -134,7 +134,7 @@ struct FileReading {
         }
     }
 
-    /// Where a key belongs that is in the wrong place.
+    /// A hint about where a misplaced key belongs.
     private func hint(_ name: String, _ path: [String]) -> String {
         guard let definition = settings.definitions[name.lowercased()] else { return "" }
         guard let place = definition.filePath, let last = place.last else { return "; it is only a command-line flag" }

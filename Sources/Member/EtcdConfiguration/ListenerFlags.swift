@@ -33,11 +33,11 @@ extension MemberConfiguration {
 
 /// What gRPC connections of clients may do.
 package struct GRPCSettings: Equatable, Sendable {
-    /// The shortest allowed time between two pings.
+    /// The minimum interval between a client's keepalive pings.
     package var keepaliveMinimumMilliseconds: Int64
-    /// Silence after which the server probes a connection; 0 is never.
+    /// The idle time before the server sends a keepalive ping; 0 disables pings.
     package var keepaliveIntervalMilliseconds: Int64
-    /// How long it waits for the answer; 0 for no limit.
+    /// The timeout for the response to a keepalive ping; 0 for no limit.
     package var keepaliveTimeoutMilliseconds: Int64
     /// Streams that each connection may have open.
     package var maximumConcurrentStreams: UInt32
@@ -63,14 +63,14 @@ package struct SocketOptions: Equatable, Sendable {
     }
 }
 
-/// Time limits of the connections between members.
+/// The timeouts of peer connections.
 package struct PeerTimeouts: Equatable, Sendable {
-    /// etcd's least; smaller values are raised to it.
+    /// etcd's minimum; smaller values are raised to it.
     private static let leastMilliseconds: Int64 = 5000
 
-    /// Silence after which a stream is given up.
+    /// The read timeout of a stream.
     package var readMilliseconds: Int64
-    /// The longest time for a write.
+    /// The write timeout.
     package var writeMilliseconds: Int64
 
     init(_ settings: Settings) {

@@ -42,12 +42,12 @@ package struct MonitoringSettings: Equatable, Sendable {
     package var isExtensive: Bool
     /// Where `/metrics` and `/health` are served besides the client URLs.
     package var listenURLs: [ServiceURL]
-    /// The time to apply a request above which a line warns.
+    /// Applying a request for longer than this logs a warning.
     package var slowApplyMilliseconds: Int64 {
         get { slowApplyNanoseconds / 1_000_000 }
         set { slowApplyNanoseconds = newValue * 1_000_000 }
     }
-    /// The time of a unary call above which a line warns.
+    /// A unary call that takes longer than this logs a warning.
     package var slowCallMilliseconds: Int64 {
         get { slowCallNanoseconds / 1_000_000 }
         set { slowCallNanoseconds = newValue * 1_000_000 }

@@ -1,7 +1,7 @@
 import EtcdFlags
 import EtcdMembership
 
-/// Flags of TLS, and of which web pages may talk to the member.
+/// Flags for TLS and CORS.
 extension MemberConfiguration {
     private static let client = "client-transport-security"
     private static let peer = "peer-transport-security"
@@ -68,7 +68,7 @@ package struct TransportSecurity: Equatable, Sendable {
     package var allowedHostnames: [String]
     /// Whether the address of a client is not compared with its certificate.
     package var skipsClientSANVerification: Bool
-    /// Whether a certificate is made at the start.
+    /// Whether a self-signed certificate is generated at startup.
     package var isAutomatic: Bool
 
     /// Whether no certificate is given.
@@ -129,7 +129,7 @@ package struct TLSPolicy: Equatable, Sendable {
     package var minimumVersion: Version
     /// nil for the highest that there is.
     package var maximumVersion: Version?
-    /// How many years certificates made at the start are valid.
+    /// The validity of generated certificates, in years.
     package var selfSignedValidityYears: Int
 
     init(_ settings: Settings) {

@@ -1,6 +1,6 @@
 import EtcdFlags
 
-/// Flags that may cost data.
+/// Flags that may cause data loss.
 extension MemberConfiguration {
     static let unsafeFlags: [FlagDefinition] = [
         .toggle(

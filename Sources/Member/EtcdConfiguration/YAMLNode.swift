@@ -4,10 +4,10 @@ struct YAMLNode {
     typealias Pair = (key: YAMLNode, value: YAMLNode)
 
     enum Content {
-        /// A plain text has no quotes, so it may mean something other than a text.
+        /// A plain scalar has no quotes, so it may mean something other than a string.
         case text(String, isPlain: Bool)
         case sequence([YAMLNode])
-        /// As they stand there: a key may occur more than once.
+        /// In the file's order: a key may occur more than once.
         case mapping([Pair])
     }
 

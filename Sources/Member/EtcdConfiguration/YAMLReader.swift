@@ -87,7 +87,7 @@ struct YAMLReader: ~Copyable {
         return node
     }
 
-    /// Notes that so many levels begin at the present one. An alias has those of the node that it stands for.
+    /// Records that this many levels begin at the current one. An alias has the depth of the node that it refers to.
     private mutating func reach(levels: Int, at event: Event) throws(Failure) {
         reached = max(reached, level + levels - 1)
         guard reached <= Self.deepestLevel else {
@@ -111,7 +111,7 @@ struct YAMLReader: ~Copyable {
         return pairs
     }
 
-    /// The next node; nil if what it would be in ends there.
+    /// The next node; nil at the end of its parent.
     private mutating func nodeBefore(_ end: yaml_event_type_e) throws(Failure) -> YAMLNode? {
         let event = try next()
         defer { event.end() }
@@ -128,13 +128,13 @@ struct YAMLReader: ~Copyable {
 
     private func failure() -> Failure {
         let problem = parser.pointee.problem.map { String(cString: $0) } ?? "it cannot be read"
-        // What is wrong with the text's characters has no mark of its own.
+        // Encoding errors have no position mark of their own.
         let mark = parser.pointee.error == YAML_READER_ERROR ? parser.pointee.mark : parser.pointee.problem_mark
         return Failure(line: mark.line + 1, problem: problem)
     }
 }
 
-/// What libyaml found. To be ended by whoever got it.
+/// A libyaml event. The receiver must free it.
 private struct Event {
     private var event: yaml_event_t
 

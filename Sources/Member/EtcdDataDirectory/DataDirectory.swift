@@ -67,7 +67,7 @@ package struct DataDirectory {
     /// The members to connect to until the log names them: the others of the initial cluster, or those of the cluster
     /// that is joined.
     package var firstPeers: [Member] { restored.firstPeers.filter { $0.id != memberID } }
-    /// What was found damaged, repaired or changed while the directory was opened, in words.
+    /// Descriptions of what was found damaged, repaired or changed while the directory was opened.
     package var notes: [String] { restored.notes }
 
     /// Whether the data directory that `configuration` names contains a member. The flags about the initial cluster
@@ -164,14 +164,14 @@ func createDurably(_ path: String, _ disk: any Disk) throws(DiskError) {
     try disk.synchronizeDirectory(parent)
 }
 
-/// The process before may have ended between making a name and making that durable. What is written there from now on would
-/// be lost with it.
+/// The previous process may have exited after it created a name but before that was durable. What is written there from
+/// now on would be lost with it.
 private func makeNamesDurable(_ paths: MemberPaths, _ disk: any Disk) throws(DiskError) {
     for path in [paths.data, paths.member, paths.snapshots] { try disk.synchronizeDirectory(path) }
     do throws(DiskError) {
         try disk.synchronizeDirectory(parentDirectory(of: paths.data))
     } catch {
-        // Who may use a directory need not be allowed to read the one around it, and that may be part of a read-only image.
+        // A user of a directory may not be allowed to read its parent, which may also be part of a read-only image.
         guard error.isDenied || error.isUnsupported else { throw error }
     }
 }

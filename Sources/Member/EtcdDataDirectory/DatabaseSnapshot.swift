@@ -5,10 +5,11 @@ import EtcdRaftMessages
 import EtcdStoreV2
 import EtcdWriteAheadLog
 
-/// A snapshot that a start makes of the database, when no snapshot file and log lead to the database's state. Afterwards the
-/// directory is an ordinary one, which every version of etcd reads.
+/// A snapshot that startup creates from the database, if no snapshot file and log lead to the database's state.
+/// Afterwards the directory is an ordinary one, which every version of etcd reads.
 extension RestoredLog {
-    /// Makes a snapshot if the newest one does not list the members, or has no file: etcd 3.8 sends and leaves such ones.
+    /// Makes a snapshot if the newest one does not list the members, or has no file: etcd 3.8 sends and leaves such
+    /// snapshots.
     mutating func replaceMissingSnapshot(
         _ backend: Backend, in snapshots: SnapshotDirectory, servesStoreV2: Bool
     ) throws(StartError) {
@@ -39,7 +40,8 @@ extension RestoredLog {
 
     /// Saves a snapshot at the last entry that the database has applied, which has `term`, and lets the log begin there.
     ///
-    /// The snapshot counts only once the hard state says that its index is committed, so after a crash this is done again.
+    /// The snapshot takes effect only once the hard state says that its index is committed, so after a crash this is
+    /// done again.
     mutating func beginAtDatabase(
         _ backend: Backend, with cluster: Cluster, term: UInt64, _ snapshots: SnapshotDirectory
     ) throws(StartError) {

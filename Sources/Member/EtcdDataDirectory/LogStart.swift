@@ -31,8 +31,8 @@ package struct LogStart {
         snapshot = Snapshot(data: [], metadata: metadata)
     }
 
-    /// Mostly the newest file is good, and its record is in the segments that are read next anyway. The others, which may hold
-    /// gigabytes, are read only when it is not.
+    /// Usually the newest file is good, and its record is in the segments that are read next anyway. The others, which
+    /// may hold gigabytes, are read only when it is not.
     private static func newestFile(
         log: String, _ directory: SnapshotDirectory
     ) throws -> (SnapshotDirectory.Found, records: [WALSnapshot]) {
@@ -52,8 +52,8 @@ package struct LogStart {
         return (found, records)
     }
 
-    /// Whether the log has all entries from ``place`` up to `record`. It has not if segments were purged, or if `record` is a
-    /// leader's snapshot that replaced them.
+    /// Whether the log has all entries from ``place`` up to `record`. It does not if segments were purged, or if
+    /// `record` is a leader's snapshot that replaced them.
     private func leads(to record: WALSnapshot, log: String, _ disk: any Disk) throws(WALError) -> Bool {
         do throws(WALError) {
             let entries = try WriteAheadLog.read(disk: disk, directory: log, at: place).entries
@@ -66,8 +66,8 @@ package struct LogStart {
 }
 
 extension SnapshotDirectory {
-    /// Whether `backend` can stand in for the missing file of the snapshot that `record` names. In older clusters the file is what
-    /// counts for the members.
+    /// Whether `backend` can stand in for the missing file of the snapshot that `record` names. In older clusters the
+    /// file is authoritative for the membership.
     package func mayLackFile(of record: WALSnapshot, beside backend: Backend) throws -> Bool {
         try (Applier.storedVersion(backend) ?? .minimum) >= .storageVersions && !hasSetAside(record)
     }

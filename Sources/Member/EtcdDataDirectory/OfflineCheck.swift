@@ -6,9 +6,10 @@ import EtcdMVCC
 import EtcdMembership
 import EtcdStoreV2
 
-/// The check of a whole store for a member that does not run: what its next start would believe, held against its database.
+/// The consistency check for a stopped member: compares the saved state that its next start would trust with its
+/// database.
 package enum OfflineCheck {
-    /// What is wrong, in words. `backend` is open for reading, and no file is changed.
+    /// Describes what is wrong. `backend` is open for reading, and no file is changed.
     package static func findings(in backend: Backend, saved: SavedState) -> [String] {
         do {
             let leftovers = try saved.index.leftovers(in: backend)?.count ?? 0

@@ -176,7 +176,7 @@ package struct RestoredLog {
         }
     }
 
-    /// No cluster comes near this index or term. Beyond it, the numbers could overflow.
+    /// No cluster gets near this index or term. Beyond it, the numbers could overflow.
     private static let largestNumber = UInt64.max >> 1
 
     /// What to do with a member whose files are damaged.

@@ -2,7 +2,8 @@ import EtcdBolt
 import EtcdDisk
 import EtcdMVCC
 
-/// The sizes at which a store changes its ways. The simulator makes them small, so that its stores take the paths of large ones.
+/// The size thresholds of a store. The simulator makes them small, so that its stores take the code paths of large
+/// ones.
 package struct StoreThresholds: Sendable {
     package var savedIndex = SavedIndex.Sizes()
     package var savedFreeListBytes = SavedFreeList.usualLeastBytes
@@ -11,8 +12,8 @@ package struct StoreThresholds: Sendable {
     package init() {}
 }
 
-/// What a member that stops in good order leaves, so that its next start need not read the whole database. The files stand beside
-/// the folders of snapshots and of the log, where other servers do not look.
+/// What a member saves on a clean shutdown, so that its next start need not read the whole database. The files are
+/// beside the snapshot and log directories, where other servers do not look.
 package struct SavedState {
     package let index: SavedIndex
     package let freeList: SavedFreeList
@@ -25,7 +26,7 @@ package struct SavedState {
         freeList = SavedFreeList(disk: disk, path: path("free"), leastBytes: thresholds.savedFreeListBytes)
     }
 
-    /// What an operator is to know of the index that an earlier version has saved.
+    /// A note for the operator about the index that an earlier version saved.
     static func note(onLeftovers store: Store) -> String? {
         let path = store.backend.path
         guard let count = store.removedLeftovers else {
@@ -39,9 +40,10 @@ package struct SavedState {
             + "older ones of this member may have them"
     }
 
-    /// Saves what is worth it. The database of `store` will not change until it is opened again.
+    /// Saves the state that is large enough to be worth it. The database of `store` will not change until it is opened
+    /// again.
     package func save(_ store: Store) throws {
-        // After damage the next start is to read everything, and not to forget it.
+        // After damage, the next start must read everything, so that the damage is found again.
         guard store.backend.hasCommittedAll, store.backend.damage.first == nil else { return }
         try freeList.save(store.backend.database)
         try index.save(store)

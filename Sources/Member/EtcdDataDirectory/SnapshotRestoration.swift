@@ -13,16 +13,16 @@ import EtcdWriteAheadLog
 /// Makes the data directory of a new cluster's member from a saved snapshot. Each member of the cluster gets its own directory from
 /// the same file.
 package struct SnapshotRestoration {
-    /// The path of the snapshot: a database, as a rule with its checksum behind it.
+    /// The path of the snapshot: a database, usually followed by its checksum.
     package var snapshot: String
-    /// Whether the checksum must be there and fit. A database that was copied from a data directory has none.
+    /// Whether the checksum must be present and match. A database that was copied from a data directory has none.
     package var checksIntegrity = true
-    /// How far the store's revision is raised. Clients that saw later revisions than the snapshot's then never see one go back. What
-    /// is older counts as compacted, so that their watches end and their caches are read anew.
+    /// How far the store's revision is raised. Clients that saw later revisions than the snapshot's then never see one
+    /// go back. What is older counts as compacted, so that their watches end and their caches are reloaded.
     package var revisionBump: Int64 = 0
     /// How names among the peer URLs are resolved.
     package var comparison = URLComparison()
-    /// Told how many bytes of how many have been copied.
+    /// Called with the bytes copied so far and the total.
     package var progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
 
     /// The restoration of the snapshot at this path.
@@ -30,13 +30,14 @@ package struct SnapshotRestoration {
         self.snapshot = snapshot
     }
 
-    /// The length of a checksum, and of what a database consists of at least.
+    /// The length of a checksum, and the minimum unit of a database.
     private static let (checksumSize, sectorSize) = (32, 512)
     private static let copiedAtOnce = 1 << 20
     /// A raised revision leaves room for more writes than any cluster makes.
     private static let highestRevision = Int64.max - (1 << 48)
 
-    /// Makes the data directory that `configuration` names, which must be empty or absent. After an error it is so again.
+    /// Makes the data directory that `configuration` names, which must be empty or absent. After an error it is left
+    /// that way.
     package func restore(_ configuration: MemberConfiguration, on disk: any Disk) throws(StartError) {
         try explaining("") { try configuration.checkInitialCluster(comparison) }
         let paths = MemberPaths(configuration)
@@ -73,7 +74,8 @@ package struct SnapshotRestoration {
             try disk.synchronizeDirectory(paths.snapshots)
         }
         try explaining("\(snapshot) is not a complete snapshot") { try checkDatabase(paths.database, disk) }
-        // The log comes last: without it, the directory is no member's, and the restoration can be done again.
+        // The log comes last: without it, the directory does not count as a member's, and the restoration can be done
+        // again.
         let initial = try explaining("") { try configuration.initialCluster() }
         let members = initial.members(token: configuration.initialClusterToken)
         let confState = ConfState(voters: members.map(\.id).sorted())
@@ -128,7 +130,8 @@ package struct SnapshotRestoration {
         try target.synchronize()
     }
 
-    /// Refuses what is no database of etcd. Without a checksum only its pages can show that a copy is cut short or damaged.
+    /// Refuses a file that is not an etcd database. Without a checksum, only its pages can show that a copy is
+    /// truncated or damaged.
     private func checkDatabase(_ path: String, _ disk: any Disk) throws {
         let database = try Database(disk: disk, path: path, options: DatabaseOptions(readOnly: true))
         defer { database.close() }
@@ -169,8 +172,8 @@ package struct SnapshotRestoration {
         }
         backend.setConsistentIndex(place.index, term: place.term)
         try backend.commitNow()
-        // A right checksum says only that the file is as it was saved. No member starts from a history with gaps, unless a raised
-        // revision has just made it count as compacted.
+        // A matching checksum says only that the file is as it was saved. No member starts from a history with gaps,
+        // unless a raised revision has just made it count as compacted.
         try Store.checkHistory(in: backend)
     }
 

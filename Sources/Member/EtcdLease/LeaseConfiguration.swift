@@ -2,7 +2,7 @@
 package struct LeaseConfiguration: Sendable {
     /// The shortest TTL that is granted, in seconds; a shorter request is raised to it.
     package var minimumTTL: Int64 = 2
-    /// The most time that a lease may gain by a change of leader, in milliseconds. Before it could gain more, its
+    /// The maximum time that a lease may gain by a change of leader, in milliseconds. Before it could gain more, its
     /// remaining TTL is recorded through the log. A lease that is renewed more often is never recorded, so this can be
     /// shorter than etcd's five minutes.
     package var checkpointInterval: Int64 = 60_000

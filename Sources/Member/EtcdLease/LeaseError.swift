@@ -8,7 +8,7 @@ package enum LeaseError: Error, Equatable, Sendable, CustomStringConvertible {
     case ttlTooLarge(Int64)
     /// Only the primary lessor (the one of the leader) renews leases.
     case notPrimary
-    /// The lease has run out and waits for its revoke to be applied.
+    /// The lease has expired and waits for its revoke to be applied.
     case leaseExpired(Int64)
 
     package var description: String {

@@ -12,7 +12,7 @@ struct LeasedKey: Hashable {
 /// Most leases have a key or two, for which a plain array takes the least memory. For many keys a set is used, because
 /// detaching all of them one by one from an array would take quadratic time.
 package struct LeasedKeys: Sequence {
-    /// The most keys that are kept as an array.
+    /// The maximum number of keys that are kept as an array.
     private static let arrayLimit = 8
 
     private var few: [LeasedKey] = []

@@ -7,17 +7,18 @@ import EtcdInvariants
 /// given `now`, in milliseconds of a monotonic clock. It has one owner and no locks.
 ///
 /// Memory per lease is a fixed row, an entry in a dictionary and one in a heap; grant, renew and revoke take O(log n).
-/// No call looks at all leases except ``leases()``: a new primary plans the expiry of each of them in pieces.
+/// No call looks at all leases except ``leases()``: a new primary plans the expiry of each of them in steps.
 ///
 /// This is the place to begin reading the module. `LessorExpiry.swift` has what only the primary does, and
 /// `LessorCheckpoint.swift` the recording of remaining TTLs.
 package final class Lessor {
     /// The largest TTL that can be granted, in seconds, as in etcd.
     package static let maximumTTL: Int64 = 9_000_000_000
-    /// The most leases that should be revoked in a second; expiries of a new primary are spread to stay below it.
+    /// The maximum number of leases that should be revoked in a second; expiries of a new primary are spread to stay
+    /// below it.
     package static let revokesPerSecond = 1000
 
-    /// The most checkpoints that should be recorded in a second.
+    /// The maximum number of checkpoints that should be recorded in a second.
     package static let checkpointsPerSecond = 1000
 
     /// A lease. The row of a revoked lease is used again.
@@ -26,7 +27,7 @@ package final class Lessor {
         var ttl: Int64
         /// Seconds left at the last checkpoint, 0 when there was none.
         var remainingTTL: Int64
-        /// When the lease runs out, in milliseconds, if it was set in this `office`; see ``Lessor/expiry(of:)``.
+        /// When the lease expires, in milliseconds, if it was set in this `office`; see ``Lessor/expiry(of:)``.
         var expiry: Int64
         var office: UInt32
         var keys: LeasedKeys

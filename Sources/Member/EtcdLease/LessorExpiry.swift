@@ -15,13 +15,13 @@ package struct LeaseRenewal: Equatable, Sendable {
 }
 
 extension Lessor {
-    /// The most expiries per second that a new primary plans. Fewer than can be revoked, so that leases which pile up
-    /// for other reasons still find room.
+    /// The maximum number of expiries per second that a new primary plans. Fewer than can be revoked, so that leases
+    /// which pile up for other reasons still find room.
     static let plannedExpiriesPerSecond = revokesPerSecond * 3 / 4
 
     /// Gives the lease its full TTL again.
     ///
-    /// A lease that has run out is refused even when its revoke is not applied yet: clients may already have seen it
+    /// A lease that has expired is refused even when its revoke is not applied yet: clients may already have seen it
     /// end.
     package func renew(id: Int64, now: Int64) throws(LeaseError) -> LeaseRenewal {
         guard isPrimary else { throw .notPrimary }
@@ -35,7 +35,7 @@ extension Lessor {
     /// Makes this lessor the primary: every lease starts again with its TTL, or with what was left at its last
     /// checkpoint, plus `extend` milliseconds for the time in which no client could renew it.
     ///
-    /// Leases that would run out together are spread: no second sees more than three quarters of the revoke rate. For
+    /// Leases that would expire together are spread: no second sees more than three quarters of the revoke rate. For
     /// this each lease must be looked at. This call does so for `limit` of them, and ``plan(limit:)`` continues.
     package func promote(extend: Int64, now: Int64, limit: Int = .max) {
         expiries.removeAll()
@@ -77,7 +77,7 @@ extension Lessor {
         return planning.next - start
     }
 
-    /// At most `limit` leases that have run out, the earliest first, for their revokes to be proposed.
+    /// At most `limit` leases that have expired, the earliest first, for their revokes to be proposed.
     ///
     /// A lease is handed out again after the retry interval for as long as its revoke is not applied.
     package func expired(now: Int64, limit: Int) -> [Int64] {
@@ -91,12 +91,12 @@ extension Lessor {
     }
 
     /// When ``expired(now:limit:)`` will have something to return, in milliseconds and not before `now`; nil while
-    /// nothing can run out.
+    /// nothing can expire.
     package func nextExpiry(now: Int64) -> Int64? {
         expiries.first.map { max($0.deadline, now) }
     }
 
-    /// When a lease runs out: ``forever`` where this is not the primary.
+    /// When a lease expires: ``forever`` if this is not the primary.
     func expiry(of row: Row) -> Int64 {
         guard isPrimary else { return Self.forever }
         return row.office == office ? row.expiry : firstExpiry(row, extend: promotion.extend, now: promotion.at)
@@ -129,11 +129,11 @@ extension Lessor {
     }
 }
 
-/// A new primary's pass over all leases, which is done in pieces.
+/// A new primary's pass over all leases, which is done in steps.
 struct ExpiryPlanning {
     /// The row to continue with.
     var next = 0
-    /// Whether there are so many leases that they must be kept from running out together.
+    /// Whether there are so many leases that they must be kept from expiring together.
     private let spreads: Bool
     /// The number of leases that expire in each second and, for a second that is full, a later one that may have room.
     private var planned: [Int64: (count: Int, next: Int64)] = [:]

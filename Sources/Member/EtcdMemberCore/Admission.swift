@@ -8,7 +8,7 @@ package struct Admission: Sendable {
     /// How many requests may wait for the log: about a second's work of a busy member.
     package static let maximumWaiting = 50_000
 
-    /// The bounds, where the simulator wants them lower than a server.
+    /// The limits, which the simulator sets lower than a server does.
     package struct Limits: Sendable {
         package var lag = maximumLag
         package var waiting = maximumWaiting

@@ -1,6 +1,6 @@
 import EtcdConfiguration
 
-/// Decides which revision to compact without being asked.
+/// Decides which revision auto compaction compacts at.
 ///
 /// Pure: the owner passes in the time and the store's revision, and carries out the compactions.
 package struct AutoCompactor: Sendable {

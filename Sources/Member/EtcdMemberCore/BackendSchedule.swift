@@ -26,7 +26,7 @@ package struct BackendSchedule<Waiter> {
             self.snapshotCount = snapshotCount
         }
 
-        /// What the flags `backend-batch-limit`, `backend-batch-interval` and `snapshot-count` say.
+        /// The limits from the flags `backend-batch-limit`, `backend-batch-interval` and `snapshot-count`.
         package init(_ configuration: MemberConfiguration) {
             operations = configuration.backendBatchLimit
             milliseconds = Int64(configuration.backendBatchMilliseconds)
@@ -67,8 +67,8 @@ package struct BackendSchedule<Waiter> {
     /// Waiters for the next commit, and for the one under way.
     private var waiting: [Waiter] = []
     private var served: [Waiter] = []
-    /// Messages that the log has written. The core has not had those from the position `told` on: a snapshot that is
-    /// being opened, and the messages behind it.
+    /// Messages that the log has written. Those from the position `told` on have not reached the core yet: a snapshot
+    /// that is being opened, and the messages after it.
     private var written: [Message] = []
     private var told = 0
 
@@ -157,7 +157,7 @@ package struct BackendSchedule<Waiter> {
     }
 
     /// What to do next with what the log has written; nil if nothing can be done now. A snapshot waits for the commit
-    /// that is under way, and so do the messages behind it. Everything else in the member goes on.
+    /// that is under way, and so do the messages after it. Everything else in the member continues.
     package mutating func nextWritten() -> Written? {
         guard work != .restoring, told < written.count else { return nil }
         if let snapshot = written[told].snapshot, !snapshot.isEmpty {

@@ -1,11 +1,11 @@
 import EtcdRaft
 import EtcdRaftMessages
 
-/// An event on the log's disk that an operator should know about.
+/// An event on the WAL's disk that an operator should know about.
 package enum DiskNotice: Equatable, Sendable {
     /// No write has finished for this many milliseconds.
     case stalled(milliseconds: Int64)
-    /// The leader asks another member to lead, because of the leader's own disk.
+    /// The leader transfers its leadership because of its own disk.
     case handingOver(to: UInt64)
     /// The leader stepped down, because of its disk.
     case resigned
@@ -13,11 +13,10 @@ package enum DiskNotice: Equatable, Sendable {
     case answering
 }
 
-/// A member whose disk does not answer neither leads nor stands for election, since other members can do what it
-/// cannot.
+/// A member whose disk is stalled neither leads nor campaigns, since other members can do what it cannot.
 extension MemberCore {
-    /// The disk refused a read, or a write, after which nothing more is durable here. The member must stop. A leader
-    /// hands over first, in the next turns; the member may stop once ``isLeader`` is false.
+    /// A disk read failed, or a write, after which nothing more is durable here. The member must stop. A leader first
+    /// transfers its leadership, in the next turns; the member may stop once ``isLeader`` is false.
     package func diskFailed(now: Int64) {
         watchdog.failed(now: now)
     }
@@ -52,8 +51,8 @@ extension MemberCore {
         if !diskHasFailed { output.diskNotices.append(.stalled(milliseconds: silence)) }
     }
 
-    /// Asks the follower with the most of the log to lead; the leader has sent it even the entries that it could not
-    /// write itself. If no follower was heard from since Raft last checked its quorum, the next turn tries again.
+    /// Transfers leadership to the follower with the longest log; the leader has sent it even the entries that it could
+    /// not write itself. If no follower was heard from since Raft's last quorum check, the next turn tries again.
     private func handOver() {
         guard isLeader, !isAlone, !hasHandedOver, let best = bestFollower else { return }
         hasHandedOver = true

@@ -1,18 +1,18 @@
-/// Notices when the log's disk does not answer: writes are outstanding, and none has finished for a long time.
+/// Detects a stall of the log's disk: writes are outstanding, and none has finished for a long time.
 ///
-/// A disk that is slow but goes on is not stalled: each finished write starts the time again.
+/// A disk that is slow but makes progress is not stalled: each finished write resets the timer.
 struct DiskWatchdog {
-    /// What the disk's silence calls for.
+    /// How severe the stall is.
     enum State: Equatable {
         case answering
-        /// Silent for this many milliseconds: a leader should hand over while it still leads.
+        /// No progress for this many milliseconds: a leader should transfer its leadership while it still has it.
         case stalled(Int64)
-        /// Silent for an election timeout: a leader that could not hand over must step down.
+        /// No progress for an election timeout: a leader that could not transfer its leadership must step down.
         case lost(Int64)
     }
 
-    /// The part of an election timeout after which a silent disk counts as stalled. An ordinary slow write is over by
-    /// then, and a fifth of the timeout is left for handing over.
+    /// The fraction of an election timeout after which a disk without progress counts as stalled. An ordinary slow
+    /// write is over by then, and a fifth of the timeout is left for the leadership transfer.
     private static let patience: (part: Int64, of: Int64) = (4, 5)
 
     private let electionMilliseconds: Int64
@@ -34,10 +34,10 @@ struct DiskWatchdog {
         hasAnswered = true
     }
 
-    /// Whether the disk will never answer again.
+    /// Whether the disk has failed permanently.
     var hasFailed: Bool { failedAt != nil }
 
-    /// The disk has failed at `now` and will not answer any more.
+    /// The disk failed permanently at `now`.
     mutating func failed(now: Int64) {
         if failedAt == nil { failedAt = now }
     }

@@ -1,7 +1,7 @@
-/// Whether a member that has just started shortens its first wait for a leader. When all others are connected and none
-/// of them leads, there is nothing to wait for (etcd's initial election tick advance).
+/// Whether a member that has just started shortens its first wait for a leader. If all peers are connected and none of
+/// them leads, there is nothing to wait for (etcd's initial election tick advance).
 package struct FirstElection: Sendable {
-    /// How long after the start the wait may be shortened, in milliseconds: etcd's time for a connection.
+    /// How long after the start the wait may be shortened, in milliseconds: etcd's dial timeout.
     package static let longestWait: Int64 = 5_000
 
     private var isUndecided: Bool

@@ -1,11 +1,11 @@
-/// Shortens the wait for an election when the leader's process has ended.
+/// Shortens the wait for an election when the leader's process has exited.
 extension MemberCore {
     /// Messages from `member` have arrived.
     package func heard(from member: UInt64, now: Int64) {
         if member == leader { leaderHeardAt = now }
     }
 
-    /// The process of the member `peer` seems to have ended. Returns whether that was the leader, which now counts as
+    /// The process of the member `peer` seems to have exited. Returns whether that was the leader, which now counts as
     /// gone. A leader heard from within a heartbeat interval is still alive; only the connection to it is blocked.
     package func processEnded(of peer: UInt64, now: Int64) -> Bool {
         let heartbeat = settings.electionMilliseconds / Int64(settings.electionTicks)
@@ -14,8 +14,8 @@ extension MemberCore {
         return true
     }
 
-    /// The process of the leader `peer` has ended. The election timeout counts as over, and only the random delay
-    /// remains that keeps members from standing for election at once. Raft stays safe if this is wrong: members that
+    /// The process of the leader `peer` has exited. The election timeout counts as over, and only the random delay
+    /// remains that keeps members from campaigning at the same time. Raft stays safe if this is wrong: members that
     /// hear the leader refuse their vote.
     func leaderIsGone(_ peer: UInt64) {
         guard peer == leader, !isLeader else { return }

@@ -2,16 +2,16 @@ import EtcdAPI
 import EtcdMembership
 import EtcdRaft
 
-/// A handover of the leadership that a request waits for.
+/// A leadership transfer that a request waits for.
 struct LeadershipHandover {
     var token: UInt64
     var target: UInt64
     var deadline: Int64
 }
 
-/// Handing the leadership over: when a client asks for it, and before the leader stops or is removed.
+/// Leadership transfer: on a client's request, and before the leader stops or is removed.
 extension MemberCore {
-    /// Starts to hand the leadership to the voter `target`. ``Output/handovers`` has `token` when that has succeeded or
+    /// Starts a leadership transfer to the voter `target`. ``Output/handovers`` has `token` when that has succeeded or
     /// failed.
     package func moveLeader(to target: UInt64, token: UInt64, now: Int64) throws(EtcdError) {
         guard isLeader else { throw .notLeader }
@@ -48,7 +48,7 @@ extension MemberCore {
         }
     }
 
-    /// The voter with the most of the log, of those that this leader has heard from recently; nil if there is none.
+    /// The voter with the longest log, of those that this leader has heard from recently; nil if there is none.
     var bestFollower: UInt64? {
         let candidates = raft.status.progress.filter { id, progress in
             id != settings.memberID && !progress.isLearner && progress.recentlyActive

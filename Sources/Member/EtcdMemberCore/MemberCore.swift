@@ -40,7 +40,7 @@ package final class MemberCore {
         package var membership: [Cluster.Effect] = []
         /// Results of membership changes, by the ids that they were proposed under.
         package var changes: [MembershipChangeResult] = []
-        /// Handovers of the leadership that ended; `error` is nil for a successful one.
+        /// Leadership transfers that ended; `error` is nil for a successful one.
         package var handovers: [(token: UInt64, error: EtcdError?)] = []
         /// Set when this member was removed from the cluster, and stops.
         package var removedSelf = false
@@ -110,7 +110,7 @@ package final class MemberCore {
         var deadline: Int64
     }
 
-    /// The state machine; another one takes its place when a leader's snapshot is installed.
+    /// The state machine; it is replaced when a leader's snapshot is installed.
     package internal(set) var applier: Applier {
         didSet { prepareApplier() }
     }
@@ -124,7 +124,7 @@ package final class MemberCore {
         didSet { prepareApplier() }
     }
     package let settings: Settings
-    /// Opens the state machine that a leader's snapshot brings.
+    /// Opens the state machine from a leader's snapshot.
     package let stateMachine: StateMachineFiles
     /// Raft and its log are open to the package for the simulator, which inspects them.
     package let raft: RawNode
@@ -164,7 +164,7 @@ package final class MemberCore {
     var handovers: [LeadershipHandover] = []
     var watchdog: DiskWatchdog
     var diskState = DiskWatchdog.State.answering
-    /// Whether this leader has asked another to lead since the disk fell silent.
+    /// Whether this leader has started a leadership transfer since the disk stalled.
     var hasHandedOver = false
     var output = Output()
     /// The size of the longer replies in this turn, in bytes.
@@ -212,7 +212,7 @@ package final class MemberCore {
         applier.leavesOthersUnanswered = !answersOthers
     }
 
-    // MARK: What comes in
+    // MARK: Input
 
     /// A new id for a request of this member.
     package func nextRequestID() -> UInt64 { requestIDs.next() }
@@ -243,7 +243,7 @@ package final class MemberCore {
 
     /// One heartbeat interval has passed.
     package func tick() {
-        // A member that cannot write its vote does not stand for election.
+        // A member that cannot write its vote does not campaign.
         if isLeader || !diskIsSilent { raft.tick() }
     }
 
@@ -303,7 +303,7 @@ package final class MemberCore {
         handOutSnapshots()
     }
 
-    // MARK: What is known
+    // MARK: State
 
     /// The leader's id, or 0.
     package var leader: UInt64 { raft.leader }
@@ -339,7 +339,7 @@ package final class MemberCore {
         return admission
     }
 
-    // MARK: What follows
+    // MARK: Output
 
     /// About how many keys one turn changes. This is some ten milliseconds' work, so that heartbeats are sent and
     /// answered in time however long an entry takes. It is also enough for turns without such entries to apply
@@ -517,7 +517,7 @@ package final class MemberCore {
     /// The first entry of the term is applied.
     private func beginTerm(now: Int64) {
         if isLeader {
-            // From here on this member counts the leases down.
+            // From here on this member is the primary lessor.
             applier.lessor.promote(extend: settings.electionMilliseconds, now: now, limit: 0)
         } else {
             // A leader of etcd 3.4 drops the reads that it was asked to confirm before this.

@@ -6,7 +6,7 @@ import EtcdLease
 import EtcdWireFormat
 import SwiftProtobuf
 
-/// What a member does without a request: it revokes expired leases and compacts.
+/// A member's background duties: revoking expired leases and compacting.
 extension MemberCore {
     /// Proposes to revoke expired leases and to record the remaining time of others, at the pace of ``DutyTimers``.
     /// Returns how many leases are to be revoked.

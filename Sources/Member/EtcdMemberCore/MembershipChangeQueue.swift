@@ -5,7 +5,7 @@ import EtcdRaftMessages
 /// Raft makes one change at a time and silently drops any other that arrives before it is applied. So only one change
 /// is proposed at a time, and the others wait here. A proposed change is not proposed again, since it may still be
 /// under way and would be made twice, unless the log shows that the leader dropped it. To find that out, a follower
-/// proposes another entry directly behind the change, the marker. The two are next to each other in the log, and a
+/// proposes another entry directly after the change, the marker. The two are next to each other in the log, and a
 /// dropped change is an empty entry there.
 struct MembershipChangeQueue {
     private enum Stage {
@@ -21,7 +21,7 @@ struct MembershipChangeQueue {
         var stage = Stage.waiting
         /// The entry that follows the change in the log.
         var marker: [UInt8]?
-        /// When the leader was asked to hand over, for a change that removes it.
+        /// When the leader was asked to transfer its leadership, for a change that removes it.
         var handoverStart: Int64?
     }
 
@@ -31,7 +31,7 @@ struct MembershipChangeQueue {
 
     var isEmpty: Bool { entries.isEmpty }
 
-    /// The change to be proposed next, if none is with Raft.
+    /// The change to be proposed next, if none is in flight.
     func next(now: Int64) -> ConfigurationChange? {
         if entries.isEmpty || now < pausedUntil || entries.contains(where: { $0.stage == .proposed }) { return nil }
         return entries.first { $0.stage == .waiting }?.change
@@ -58,7 +58,7 @@ struct MembershipChangeQueue {
         return true
     }
 
-    /// When the leader was asked to hand over because of the change `id`.
+    /// When the leader was asked to transfer its leadership because of the change `id`.
     func handoverStart(of id: UInt64) -> Int64? { position(of: id).flatMap { entries[$0].handoverStart } }
 
     mutating func noteHandover(_ id: UInt64, now: Int64) {
@@ -91,13 +91,13 @@ struct MembershipChangeQueue {
     private func position(of id: UInt64) -> Int? { entries.firstIndex { $0.change.id == id } }
 }
 
-/// Changes that other members passed on to this leader before Raft could accept them.
+/// Changes that other members forwarded to this leader before Raft could accept them.
 ///
 /// Raft would turn them into empty entries, and the clients that asked would wait in vain. They are proposed when the
-/// previous change is applied, or passed on if another member leads by then.
+/// previous change is applied, or forwarded if another member leads by then.
 struct ForwardedChanges {
-    /// A member of this implementation passes on one change at a time, and one that runs etcd as many as its clients
-    /// ask for. Changes beyond this limit are dropped, as Raft would drop them.
+    /// A member of this implementation forwards one change at a time, and one that runs etcd as many as its clients ask
+    /// for. Changes beyond this limit are dropped, as Raft would drop them.
     static let limit = 64
 
     private var messages: [(message: Message, deadline: Int64?)] = []

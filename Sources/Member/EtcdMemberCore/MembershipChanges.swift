@@ -125,7 +125,7 @@ extension MemberCore {
         membershipChanges.noteProposed(change.id, marker: marker)
     }
 
-    /// Keeps a change that another member has passed on, when Raft would drop it now.
+    /// Keeps a change that another member has forwarded, when Raft would drop it now.
     /// - Returns: Whether it was kept.
     func keepsForLater(_ message: Message) -> Bool {
         guard isLeader, message.entries.contains(where: { $0.type == .configurationChange }),
@@ -134,7 +134,7 @@ extension MemberCore {
         return forwardedChanges.add(message)
     }
 
-    /// Gives Raft the changes that other members have passed on. Raft appends them, or passes them on if another member
+    /// Gives Raft the changes that other members have forwarded. Raft appends them, or forwards them if another member
     /// leads now.
     private func proposeForwardedChanges(now: Int64) {
         guard !forwardedChanges.isEmpty else { return }
@@ -154,9 +154,9 @@ extension MemberCore {
         membershipChanges.postpone(until: now + settings.electionMilliseconds / Int64(max(1, settings.electionTicks)))
     }
 
-    /// A leader that is to be removed hands over first. Otherwise the others would have to wait for an election
-    /// timeout, because they accept nothing from it once they have applied its removal. If it has not handed over
-    /// within that time, it is removed anyway.
+    /// A leader that is to be removed transfers its leadership first. Otherwise the others would have to wait for an
+    /// election timeout, because they accept nothing from it once they have applied its removal. If the transfer has
+    /// not succeeded within that time, it is removed anyway.
     private func waitsForHandover(_ change: ConfigurationChange, now: Int64) -> Bool {
         guard change.type == .removeNode, change.nodeID == leader else { return false }
         if let start = membershipChanges.handoverStart(of: change.id) {
@@ -218,7 +218,7 @@ extension MemberCore {
         }
     }
 
-    /// A change of several members at once (`ConfChangeV2`). No etcd proposes one, and etcd's members stop when they
+    /// A change of several members at once (`ConfChangeV2`). No etcd proposes one, and etcd's members crash when they
     /// apply one, because it cannot contain the URLs of new members. Here it has no effect, in Raft or in the list of
     /// members.
     func applyConfigurationChangeV2(_ entry: Entry) {

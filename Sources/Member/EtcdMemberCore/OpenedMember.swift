@@ -43,10 +43,10 @@ package struct OpenedMember {
     }
 }
 
-/// What an opened member gets from outside.
+/// The dependencies of an opened member.
 package struct MemberSurroundings {
     package var disk: any Disk
-    /// Returns a random number in `0..<bound`, which keeps the members' election timeouts apart.
+    /// Returns a random number in `0..<bound`, to randomize the election timeout.
     package var randomNumber: (_ bound: Int) -> Int
     /// Milliseconds since 1970, so that ids differ from those of earlier runs.
     package var unixMilliseconds: UInt64

@@ -1,6 +1,6 @@
 import EtcdMembership
 
-/// Proposes a starting member's name and client URLs, again and again until they are applied. Then the member is ready:
+/// Proposes a starting member's name and client URLs, repeatedly until they are applied. Then the member is ready:
 /// everything that was committed before it started is applied too, above all the users and their permissions.
 package struct Publication: Sendable {
     private let attributes: PublishedAttributes

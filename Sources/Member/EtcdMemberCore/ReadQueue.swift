@@ -7,7 +7,8 @@
 struct ReadQueue {
     /// An unanswered round is repeated after this many milliseconds, as etcd does.
     private static let retryInterval: Int64 = 500
-    /// New reads wait for the answer to a round that is younger than so many milliseconds. An older one may be lost.
+    /// New reads wait for the response to a round that is younger than this many milliseconds. An older one may be
+    /// lost.
     private static let sharingPatience: Int64 = 10
 
     /// Reads that share one confirmation, by the owner's tokens.

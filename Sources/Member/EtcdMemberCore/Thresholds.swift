@@ -1,13 +1,14 @@
 import EtcdDataDirectory
 import EtcdRaft
 
-/// The sizes at which a member changes its ways and that no flag sets. The simulator draws them from its seed, so that its small
-/// stores and short logs take the paths of large ones.
+/// The size thresholds of a member that no flag sets. The simulator draws them from its seed, so that its small stores
+/// and short logs take the code paths of large ones.
 package struct MemberThresholds: Sendable {
     package var store = StoreThresholds()
     /// The bytes of applied entries that make a snapshot due.
     package var snapshotBytes = MemberCore.snapshotBytes
-    /// Raft's bytes of entries in one message, bytes handed out to be applied, and messages in flight; nil for its own.
+    /// Raft's bytes of entries in one message, bytes handed out to be applied, and messages in flight; nil for its
+    /// defaults.
     package var raft: (messageBytes: UInt64, committedBytes: UInt64, inflightMessages: Int)?
 
     package init() {}

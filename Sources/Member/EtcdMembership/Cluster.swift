@@ -13,7 +13,7 @@ package struct Cluster: Equatable, Sendable {
     package private(set) var members: [UInt64: Member] = [:]
     /// The ids of removed members, which may never be used again.
     package private(set) var removed: Set<UInt64> = []
-    /// The version that all members can speak; nil until the leader has decided it.
+    /// The version that all members support; nil until the leader has decided it.
     package var version: ClusterVersion?
     /// The target of a downgrade; nil when none is in progress.
     package var downgradeTarget: ClusterVersion?
@@ -41,7 +41,7 @@ package struct Cluster: Equatable, Sendable {
         case updated(Member)
         /// A learner became a voter.
         case promoted(Member)
-        /// A member was removed, for good.
+        /// A member was removed, permanently.
         case removed(UInt64)
     }
 

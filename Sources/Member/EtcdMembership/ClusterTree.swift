@@ -46,7 +46,7 @@ extension Cluster {
     /// Records in `tree` what a change did to the list of members.
     package static func record(_ effect: Effect, in tree: KeyTree) {
         // The tree says the same as the list, in which the change was possible. If it does not, because another version
-        // wrote it, the list counts, so errors are ignored.
+        // wrote it, the list is authoritative, so errors are ignored.
         switch effect {
         case .added(let member):
             _ = try? tree.create(raftAttributesPath(member.id), value: raftAttributes(member))

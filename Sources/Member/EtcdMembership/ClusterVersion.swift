@@ -52,7 +52,7 @@ package struct ClusterVersion: Comparable, Hashable, Sendable, CustomStringConve
     /// The version with a patch, as etcd stores and reports it: `3.4.0`.
     package var description: String { "\(major).\(minor).0" }
 
-    /// The version as people say it: `3.4`.
+    /// The version without a patch: `3.4`.
     package var series: String { "\(major).\(minor)" }
 
     /// Whether a cluster of this version may be downgraded to `target`.

@@ -1,4 +1,4 @@
-/// Whether two lists of URLs lead to the same places, as etcd compares `--initial-cluster` with the URLs that other
+/// Whether two lists of URLs point to the same addresses, as etcd compares `--initial-cluster` with the URLs that other
 /// members report. Names are resolved to addresses, except `localhost`; addresses are compared as they are.
 package struct URLComparison: Sendable {
     /// The address that each host's name was resolved to.
@@ -27,7 +27,7 @@ package struct URLComparison: Sendable {
         return parts.count == 4 && parts.allSatisfy { UInt8($0) != nil }
     }
 
-    /// The difference between `left` and `right`, in etcd's words; nil when they lead to the same places.
+    /// The difference between `left` and `right`, in etcd's words; nil when they point to the same addresses.
     package func difference(_ left: [String], _ right: [String]) -> String? {
         let (left, right) = (left.sorted(), right.sorted())
         guard left.count == right.count else { return "len(\(Self.list(left))) != len(\(Self.list(right)))" }

@@ -75,7 +75,7 @@ package enum Bcrypt {
         // A new crypt_data is to be all zeros.
         explicit_bzero(scratch, size)
         defer {
-            // The password must not stay in memory that is given back.
+            // The password must not stay in freed memory.
             explicit_bzero(scratch, size)
             scratch.deallocate()
         }

@@ -7,7 +7,7 @@
 package struct HashingQueue<Job: AnyObject> {
     private struct Entry {
         var job: Job
-        /// When it came, or when an idle thread began with it.
+        /// When it arrived, or when an idle thread started it.
         var since: Int64
     }
 

@@ -24,7 +24,7 @@ struct EventHistory {
         lastIndex = event.index
         guard events.count - front > Self.capacity else { return }
         front += 1
-        // This is so seldom that it costs next to nothing per event.
+        // This happens so rarely that it costs next to nothing per event.
         if front >= Self.capacity {
             events.removeFirst(front)
             front = 0

@@ -2,8 +2,8 @@
 package struct Form: Equatable, Sendable {
     private var values: [[UInt8]: [UInt8]] = [:]
 
-    /// The most parameters that are read, as in Go's newest servers. No legitimate request has more, and each costs
-    /// time on the connection's thread.
+    /// The maximum number of parameters that are read, as in Go's newest servers. No legitimate request has more, and
+    /// each costs time on the connection's thread.
     private static let limit = 10_000
 
     /// No parameters.

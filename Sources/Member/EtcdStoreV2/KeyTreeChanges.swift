@@ -257,7 +257,7 @@ extension KeyTree {
         if !event.isRefresh { hub.notify(event) }
     }
 
-    // MARK: Nodes in their places
+    // MARK: Placing nodes
 
     /// How many of the directories on the way to `names` exist.
     private func depthOfDirectories(_ names: [ArraySlice<UInt8>]) throws(StoreV2Error) -> Int {

@@ -1,5 +1,5 @@
-/// A store as it was at one moment. It never changes, so its image, which takes long to make if there are many keys,
-/// can be made on another thread than the store's.
+/// A snapshot of the store. It never changes, so its image, which is slow to encode if there are many keys, can be
+/// encoded on another thread than the store's.
 package struct KeyTreeMoment: Sendable {
     let root: Node
     let history: EventHistory

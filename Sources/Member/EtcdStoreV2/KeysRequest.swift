@@ -15,8 +15,8 @@ package struct KeysRequest: Equatable, Sendable {
     /// Whether the answer to a write has only its action.
     package var hidesNodes: Bool
 
-    /// The most names in a key. Directories are created on the way to a key, and each costs far more memory than its
-    /// name takes in the client's request.
+    /// The maximum number of path components in a key. Directories are created on the way to a key, and each costs far
+    /// more memory than its name takes in the client's request.
     static let depthLimit = 1_000
 
     /// Reads a request as etcd does.

@@ -78,7 +78,7 @@ package struct MessageStatistics: Sendable {
         sent.rate.add(bytes, at: now)
     }
 
-    /// A follower has taken an append, `milliseconds` after it was sent.
+    /// A follower has acknowledged an append, `milliseconds` after it was sent.
     package mutating func noteTaken(by follower: UInt64, milliseconds: Double) {
         var record = followers[follower] ?? Follower()
         record.latest = milliseconds

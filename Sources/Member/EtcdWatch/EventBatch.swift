@@ -78,7 +78,7 @@ struct EventBatch {
         return byteCount + events.count * Self.eventOverhead < limit
     }
 
-    /// The most bytes that an event takes besides its key-value pairs.
+    /// The maximum bytes that an event takes besides its key-value pairs.
     private static let eventOverhead = 16
 
     /// The watcher's first events, as many as stay below `limit` bytes together, but at least one, and the change of

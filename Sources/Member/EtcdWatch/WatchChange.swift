@@ -10,7 +10,7 @@ package struct WatchChange: Sendable {
     package var encodedKeyValue: [UInt8]
     /// The revision of the transaction that made the change.
     package var revision: Int64
-    /// The change's place in its transaction, from 0.
+    /// The change's position in its transaction, from 0.
     package var sub: Int64
 
     /// A change with these values.

@@ -12,7 +12,7 @@ package struct WatchCreate: Sendable {
     /// The store's revision when the client asked for the watch. A watch without a start revision reports the changes
     /// after it, and no answer to the request names less. Nil means the hub's revision when it gets the request.
     package var askedAt: Int64?
-    /// Whether an idle watcher gets the current revision from time to time.
+    /// Whether an idle watcher gets periodic progress notifications.
     package var progressNotify = false
     /// Filter NOPUT.
     package var excludesPuts = false

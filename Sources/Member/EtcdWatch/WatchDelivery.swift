@@ -14,6 +14,6 @@ package struct WatchDelivery: Sendable {
     /// The length of the encoded response.
     package var byteCount: Int { head.count + body.count }
 
-    /// The encoded response in one piece.
+    /// The encoded response as one array.
     package var bytes: [UInt8] { head + body }
 }

@@ -12,8 +12,8 @@ extension WatchHub {
     /// Whether there are lagging watchers that could continue.
     package var needsCatchUp: Bool { !scans.isEmpty || !continuing.isEmpty }
 
-    /// Sends the next fragment of a response that is under way, and reads a bounded piece of history for one of the scans
-    /// and delivers its events.
+    /// Sends the next fragment of a response that is under way, and reads a bounded part of history for one of the
+    /// scans and delivers its events.
     ///
     /// Scans take turns. A watcher joins the scan that will be the first to reach the revision it needs, or starts one.
     /// When all scans are taken it waits for the next one to end. A scan that has reached ``currentRevision`` ends, and
@@ -38,7 +38,7 @@ extension WatchHub {
         return nextTurn(through: through) != nil || canContinue(through: through)
     }
 
-    /// Puts a lagging watcher that is in no place into one from which it will catch up.
+    /// Puts a lagging watcher that is in no list or index into one from which it will catch up.
     func enrol(_ slot: Int32) {
         let needed = table[slot].needed
         if let scan = latestScan(atOrBefore: needed) {

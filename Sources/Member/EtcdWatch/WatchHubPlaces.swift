@@ -1,13 +1,13 @@
 // How watchers move between the synced index, the scans, and the lists of those that cannot continue.
 
 extension WatchHub {
-    /// Puts a watcher that is in no place into an index.
+    /// Puts a watcher that is in no list or index into an index.
     func insert(_ slot: Int32, index: Int) {
         table[slot].place = .index(UInt8(index))
         indexes[index].insert(slot, in: &table)
     }
 
-    /// Removes a watcher from the place that it is in.
+    /// Removes a watcher from its list or index.
     func removeFromPlace(_ slot: Int32) {
         switch table[slot].place {
         case .nowhere: break

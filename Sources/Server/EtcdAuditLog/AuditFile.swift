@@ -45,7 +45,8 @@ final class AuditFile {
             if count < 0 && errno == EINTR { continue }
             guard count > 0 else {
                 let failure = failure("write")
-                // What a full disk still took may end in the middle of a line, and the next line would be joined to it.
+                // A partial write to a full disk may end in the middle of a line, and the next line would be joined to
+                // it.
                 if written > 0 { ftruncate(descriptor, lseek(descriptor, 0, SEEK_CUR) - off_t(written)) }
                 throw failure
             }

@@ -89,7 +89,7 @@ package final class SimpleTokens: TokenKeeper {
         tokens.withLock { $0.removeAll() }
     }
 
-    /// Drops the tokens that have ended.
+    /// Drops the tokens that have expired.
     package func purge(now: Int64) {
         tokens.withLock { tokens in
             if tokens.contains(where: { $0.value.end <= now }) { tokens = tokens.filter { $0.value.end > now } }

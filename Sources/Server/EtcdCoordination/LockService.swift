@@ -2,7 +2,7 @@ import EtcdAPI
 import EtcdRPC
 import FoundationEssentials
 
-/// `v3lockpb.Lock`: named locks, each held for as long as a lease lives.
+/// `v3lockpb.Lock`: named locks, each held for as long as a lease is alive.
 package struct LockService: Sendable {
     private let waiting: WaitingCalls
 
@@ -44,7 +44,7 @@ package struct LockService: Sendable {
             try Task.checkCancellation()
             return response
         } catch {
-            // A session that no longer waits must not block those behind it.
+            // A session that no longer waits must not block later ones.
             var leaving = Etcdserverpb_TxnRequest()
             leaving.compare = [.isCreated(response.key, at: created)]
             leaving.success = [.delete(response.key)]

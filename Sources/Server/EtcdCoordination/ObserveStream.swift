@@ -61,7 +61,7 @@ final class ObserveStream: StreamHandler, @unchecked Sendable {
 
     // MARK: In the task
 
-    /// Reports the present leader, or the next one if there is none, until it leaves.
+    /// Reports the current leader, or the next one if there is none, until it leaves.
     private func followOne(_ line: WaitingLine) async throws {
         let found = try await line.calls.range(line.first)
         var header = found.header

@@ -162,7 +162,7 @@ package struct DiscoveryV2 {
                 return first
             }
             try refuse(reply)
-            // An older event would come again and again.
+            // An older event would be delivered forever.
             guard reply.node.modifiedIndex >= since else { throw .badEndpoint }
             return try hear(reply)
         }

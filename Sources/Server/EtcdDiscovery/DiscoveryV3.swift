@@ -127,7 +127,7 @@ package struct DiscoveryV3 {
             }
             return try wait(after: revision)
         case .waiting(let since):
-            // Older events would come again and again.
+            // Older events would be delivered forever.
             guard revision >= since else { throw .badEndpoint }
             add(pairs)
             return try wait(after: revision)

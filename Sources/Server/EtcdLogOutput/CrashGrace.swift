@@ -8,7 +8,7 @@ enum CrashGrace {
         (SIGILL, "SIGILL"), (SIGTRAP, "SIGTRAP"), (SIGABRT, "SIGABRT"), (SIGBUS, "SIGBUS"), (SIGFPE, "SIGFPE"),
         (SIGSEGV, "SIGSEGV"),
     ]
-    /// Long enough to write what waits, too short for anyone to notice.
+    /// Long enough to write the queued lines, too short for anyone to notice.
     fileprivate static let nanoseconds = 50_000_000
     /// The previous action of each signal, by its number; made once and never freed.
     fileprivate nonisolated(unsafe) static let earlier = UnsafeMutablePointer<sigaction>.allocate(capacity: 65)

@@ -12,7 +12,7 @@ final class FileDestination: LogDestination {
     /// Whether the file ends in the middle of a line, as a full disk leaves it.
     private var isTorn = false
 
-    /// Opens the file, at whose end lines are added. As in etcd, the folders of a file that is rotated are made.
+    /// Opens the file, at whose end lines are added. As in etcd, the parent directories of a rotated file are created.
     init(path: String, rotation: LogRotation?) throws(LogFailure) {
         self.path = path
         self.rotation = rotation
@@ -31,7 +31,7 @@ final class FileDestination: LogDestination {
         Glibc.open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, mode)
     }
 
-    /// Makes the folders that lead to `path`; whether they are there is seen when the file is opened.
+    /// Creates the parent directories of `path`; a failure shows when the file is opened.
     private static func makeFolders(of path: String) {
         for (index, character) in zip(path.indices, path) where character == "/" && index != path.startIndex {
             mkdir(String(path[..<index]), 0o755)

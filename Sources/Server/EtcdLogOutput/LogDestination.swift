@@ -51,7 +51,7 @@ final class JournalDestination: LogDestination {
     init(path: String = standardPath) throws(LogFailure) {
         descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
         guard descriptor >= 0, UnixSocket.connect(descriptor, to: path) else {
-            // What throws here still runs `deinit`. To close the descriptor twice could close another thread's new file.
+            // A throw here still runs `deinit`. Closing the descriptor twice could close another thread's new file.
             let reason = String(cString: strerror(errno)).lowercased()
             throw LogFailure(description: "can't find journal (\(path): \(reason))")
         }

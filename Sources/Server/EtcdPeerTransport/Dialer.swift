@@ -31,7 +31,8 @@ struct Dialer {
             let bootstrap = ClientBootstrap(group: loop)
                 .connectTimeout(timeout)
                 .channelOption(.socketOption(.so_keepalive), value: 1)
-                // The selector reports what is left after one read, so asking again at once is a system call for nothing.
+                // The selector reports what is left after one read, so asking again at once would be a wasted system
+                // call.
                 .channelOption(.maxMessagesPerRead, value: 1)
                 .channelOption(.recvAllocator, value: Self.receiveBuffers)
                 .channelInitializer { channel in

@@ -98,7 +98,7 @@ final class Peer {
         activate()
     }
 
-    // MARK: Whether the peer is there
+    // MARK: Liveness
 
     func activate() {
         guard status.activeSince == nil else { return }
@@ -184,11 +184,11 @@ extension TransportCore {
 
 /// etcd's timeouts of connections between members.
 enum PeerTimeout {
-    /// How long a stream may be silent before it gets a heartbeat. Ticks come twice a second, so it goes out within
+    /// How long a stream may be idle before it gets a heartbeat. Ticks come twice a second, so it goes out within
     /// etcd's 5/3 s.
     static let linkHeartbeat = TimeAmount.seconds(1)
-    /// The time from a failed attempt to open a stream to the next, as in etcd; and the time from an attempt that has
-    /// no answer to the next, which is about how long connecting takes once the network is back.
+    /// The time from a failed attempt to open a stream to the next, as in etcd; and the time from an unanswered attempt
+    /// to the next, which is about how long connecting takes once the network is back.
     static let redial = TimeAmount.milliseconds(100)
     static let nextAttempt = TimeAmount.milliseconds(300)
     /// How long an open stream may be silent before another is requested. etcd sends a heartbeat on an idle stream

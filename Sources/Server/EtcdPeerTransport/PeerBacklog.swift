@@ -2,13 +2,13 @@ import EtcdInvariants
 import EtcdRaftMessages
 import Synchronization
 
-/// Messages from a peer. They count against what may wait until the owner calls ``taken()``.
+/// Messages from a peer. They count against the backlog limit until the owner calls ``taken()``.
 package struct ReceivedMessages: Sendable {
     package let messages: [Message]
     fileprivate let backlog: PeerBacklog
     fileprivate let bytes: Int
 
-    /// Says that the owner is done with them, so that more may come. To be called once. Any thread.
+    /// Reports that the owner is done with them, so that more may be read. Call it once. Any thread.
     package func taken() { backlog.release(messages.count, bytes) }
 }
 

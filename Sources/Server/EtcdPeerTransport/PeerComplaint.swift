@@ -1,5 +1,5 @@
-/// The line about a peer that cannot be reached or refuses. Start scripts read the log for etcd's messages and for its
-/// exact `error`.
+/// The log line about a peer that is unreachable or rejects this member. Start scripts search the log for etcd's
+/// messages and for its exact `error`.
 struct PeerComplaint: Equatable {
     var message = "prober detected unhealthy status"
     var error: String

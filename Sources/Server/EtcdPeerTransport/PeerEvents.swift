@@ -2,12 +2,13 @@ import EtcdRaftMessages
 
 /// What the transport reports to its owner. Called on any thread.
 package struct PeerEvents: Sendable {
-    /// Messages from peers, in order for each stream. They count against what may wait until
+    /// Messages from peers, in order for each stream. They count against the backlog limit until
     /// ``ReceivedMessages/taken()`` is called.
     package var received: @Sendable (ReceivedMessages) -> Void
     /// A message to this peer could not be delivered.
     package var unreachable: @Sendable (UInt64) -> Void
-    /// Nothing listens at this peer's address any more: its process has ended. Called at each attempt to connect to it.
+    /// Nothing listens at this peer's address any more: its process has exited. Called at each attempt to connect to
+    /// it.
     package var gone: @Sendable (UInt64) -> Void
     /// Whether a snapshot to a peer arrived.
     package var snapshotReported: @Sendable (_ to: UInt64, _ succeeded: Bool) -> Void

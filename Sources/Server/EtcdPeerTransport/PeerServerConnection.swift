@@ -16,11 +16,11 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     private enum State {
         /// Between two requests.
         case idle
-        /// The request's body is coming.
+        /// The request's body is arriving.
         case gathering(limit: Int)
-        /// A snapshot is coming, or is being kept.
+        /// A snapshot is arriving, or is being stored.
         case receiving(SnapshotReceiver)
-        /// The request is refused, and the rest of it thrown away.
+        /// The request is refused, and the rest of it is discarded.
         case refusing(PeerResponse, discarded: Int)
         /// The answer is being made.
         case answering
@@ -38,7 +38,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     /// Counts requests, so that an answer goes only to its own request.
     private var request = 0
     private(set) var lastRead = NIODeadline.now()
-    /// Whether the request has come in full.
+    /// Whether the request has arrived completely.
     private var isRequestComplete = false
     private var isPaused = false
     /// Where the bytes of a stream enter the connection: below the handlers for HTTP, which would do a lot for each message.
@@ -289,7 +289,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         if case .streaming = state { state = .streaming(writer) }
     }
 
-    /// Writes a chunk of the stream, with its length in front and its end behind.
+    /// Writes a chunk of the stream, preceded by its length and followed by its terminator.
     func stream(_ chunk: ByteBuffer) -> EventLoopFuture<Void> {
         guard case .streaming = state, let streamContext else {
             return core.loop.makeFailedFuture(TransportError.closed)
@@ -327,7 +327,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
 
     // MARK: Answers
 
-    /// Answers with `response` once the request has come in full, or too much of it has come.
+    /// Answers with `response` once the request has arrived completely, or too much of it has.
     func refuse(_ response: PeerResponse) {
         if case .closed = state { return }
         setPaused(false)

@@ -16,9 +16,9 @@ import Synchronization
 /// All connections to and from members live on one event loop, so their state (`TransportCore`) needs no lock. Other
 /// threads leave their orders in one box. The loop is woken once, however many orders arrive before it empties the box.
 ///
-/// Where to read on: `Peer` handles all traffic with one member, `StreamWriter` and `StreamReader` its streams,
-/// `Pipeline` single posts, `SnapshotSender` and `SnapshotReceiver` databases, and `PeerServerConnection` the requests of
-/// other members.
+/// Further reading: `Peer` handles all traffic with one member, `StreamWriter` and `StreamReader` its streams,
+/// `Pipeline` single posts, `SnapshotSender` and `SnapshotReceiver` databases, and `PeerServerConnection` the requests
+/// of other members.
 package final class PeerTransport: Sendable {
     /// The transport's settings, fixed for its lifetime.
     package struct Settings: Sendable {
@@ -47,7 +47,7 @@ package final class PeerTransport: Sendable {
         package var readTimeout: Int64 = 5000
         /// How long a stream may make no progress while bytes wait to be written, in milliseconds.
         package var writeTimeout: Int64 = 5000
-        /// The most incoming connections at a time. Each member has a handful; the rest are strangers.
+        /// The maximum number of incoming connections. Each member needs a handful; the rest are from unknown hosts.
         package var connectionLimit = 1024
         /// How many received bytes of one source, such as a stream, may wait for the owner. Beyond that, the source is
         /// not read.
@@ -176,7 +176,7 @@ package final class PeerTransport: Sendable {
     /// is not.
     package func activeSince(_ id: UInt64) -> Int64? { core.board[id]?.activeSince }
 
-    /// Warns of something about a peer that keeps happening, as seldom for each `subject` as the transport's own warnings.
+    /// Logs a recurring warning about a peer, rate-limited per `subject` like the transport's own warnings.
     package func warn(_ text: String, about subject: String, _ metadata: Logger.Metadata) {
         put(.perform { $0.warn("\(text)", about: "\(text) \(subject)", metadata) })
     }

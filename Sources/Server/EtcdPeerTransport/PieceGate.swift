@@ -1,9 +1,9 @@
 import Dispatch
 import Synchronization
 
-/// Holds a reading thread back until the network has taken some of what it read.
+/// Backpressure: blocks a reading thread until the network has sent some of what it read.
 final class PieceGate: Sendable {
-    /// The network takes nothing any more.
+    /// The network accepts nothing any more.
     struct Closed: Error {}
 
     private let permits = DispatchSemaphore(value: 0)
@@ -14,7 +14,7 @@ final class PieceGate: Sendable {
         for _ in 0..<count { permits.signal() }
     }
 
-    /// Waits until one more piece may go.
+    /// Waits until one more chunk may be sent.
     func pass() throws(Closed) {
         permits.wait()
         if isClosed.load(ordering: .acquiring) {
@@ -23,10 +23,10 @@ final class PieceGate: Sendable {
         }
     }
 
-    /// One piece has gone.
+    /// One chunk was sent.
     func open() { permits.signal() }
 
-    /// Nothing more will go, so ``pass()`` throws from now on.
+    /// Nothing more will be sent, so ``pass()`` throws from now on.
     func close() {
         isClosed.store(true, ordering: .releasing)
         permits.signal()

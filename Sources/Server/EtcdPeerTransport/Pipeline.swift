@@ -53,7 +53,7 @@ final class Pipeline {
         var headers = core.headers(to: url)
         headers.add(name: "Content-Type", value: "application/protobuf")
         let body = ByteBuffer(bytes: message.encoded())
-        // A second more for each MiB.
+        // One more second for each MiB.
         let question = RequestConnection.Question(
             method: .POST, path: "/raft", headers: headers, body: body, answerLimit: Self.answerLimit,
             timeout: .milliseconds(core.settings.writeTimeout) + .seconds(Int64(body.readableBytes >> 20)))
@@ -87,7 +87,7 @@ final class Pipeline {
 
 /// What the answer to a posted message or snapshot means.
 enum PostAnswer {
-    /// Throws unless the member took what was posted.
+    /// Throws unless the member accepted what was posted.
     static func check(_ result: Result<RequestConnection.Answer, any Error>) throws(TransportError) {
         switch result {
         case .success(let answer):

@@ -6,7 +6,7 @@ import NIOHTTP1
 
 /// Probes a member regularly, which measures the round trip and how far its clock differs. Belongs to the event loop.
 final class Prober {
-    /// A difference of the clocks worth a warning, and the time between two warnings: etcd's.
+    /// The clock drift that causes a warning, and the interval between warnings, both as in etcd.
     private static let warnedDrift: Int64 = 1_000_000_000
     private static let warningInterval = TimeAmount.seconds(30)
     private static let answerLimit = 4096

@@ -39,7 +39,7 @@ final class RequestConnection: @unchecked Sendable {
     private var channel: (any Channel)?
     private var url: ServiceURL?
     private var pending: Pending?
-    /// Distinguishes the present connection from those that were given up.
+    /// Distinguishes the current connection from abandoned ones.
     private var attempt = 0
     private(set) var idleSince = NIODeadline.now()
 

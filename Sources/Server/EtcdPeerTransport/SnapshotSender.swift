@@ -13,7 +13,7 @@ import NIOPosix
 final class SnapshotSender: @unchecked Sendable {
     /// How many pieces of 256 KiB may wait for the network.
     private static let piecesUnderWay = 4
-    /// How long the receiver may take nothing of the database.
+    /// The timeout for the receiver to accept more of the database.
     private static let progressTimeout = TimeAmount.seconds(30)
     /// How long the receiver may take to check and store the database once it has all of it. Gigabytes take minutes.
     private static let answerTimeout = TimeAmount.minutes(10)

@@ -17,7 +17,7 @@ final class StreamReader: @unchecked Sendable {
     private unowned let peer: Peer
     private let id: UInt64
     private let core: TransportCore
-    /// The stream, once the peer has agreed to it.
+    /// The stream, once the peer has accepted it.
     private var open: StreamReaderConnection?
     /// The attempts that the peer has not answered.
     private var attempts: [StreamReaderConnection] = []
@@ -36,7 +36,7 @@ final class StreamReader: @unchecked Sendable {
         resumption.reader = self
     }
 
-    /// Leads back from the owner's thread to the reader.
+    /// Lets the owner's thread resume the reader.
     private final class Resumption: @unchecked Sendable {
         private let loop: any EventLoop
         /// Set once, before anything is read.
@@ -110,7 +110,7 @@ final class StreamReader: @unchecked Sendable {
         channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
     }
 
-    /// The peer has agreed.
+    /// The peer has accepted the stream.
     func opened(_ connection: StreamReaderConnection) {
         guard attempts.contains(where: { $0 === connection }) else { return }
         next?.cancel()

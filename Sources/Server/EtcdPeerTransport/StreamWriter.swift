@@ -90,7 +90,7 @@ final class StreamWriter: @unchecked Sendable {
         writtenBytes += bytes
         batchedMessages = 0
         let written = connection.stream(batch)
-        // Not copied: the buffer is used again when the network has let go of it.
+        // Not copied: the buffer is reused once the network has released it.
         batch.clear(minimumCapacity: min(bytes, Self.batchSize))
         written.whenComplete { [weak self] result in
             guard let self, case .success = result, connection === self.connection else { return }

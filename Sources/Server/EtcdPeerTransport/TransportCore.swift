@@ -20,10 +20,10 @@ final class TransportCore: @unchecked Sendable {
     private static let warningLimit = 64
     /// How many snapshots may be sent at a time; each has a thread and pins pages of the database.
     private static let senderLimit = 8
-    /// The most bytes of posts that are being gathered: two of the longest, or many of the usual size.
+    /// The maximum bytes of posts that are being gathered: two of the longest, or many of the usual size.
     private static let bodyBudget = 2 * PeerLimit.postedMessage
-    /// The most bytes of snapshots' messages that are being gathered: one of the longest. They are short unless there
-    /// is a large version-2 store.
+    /// The maximum bytes of snapshots' messages that are being gathered: one of the longest. They are short unless
+    /// there is a large version-2 store.
     private static let snapshotMessageBudget = PeerLimit.message + (1 << 20)
     /// The longest answer to a request other than Raft's traffic: the keys of a large lease, for example.
     static let answerLimit = 64 << 20
@@ -245,8 +245,8 @@ final class TransportCore: @unchecked Sendable {
             ])
     }
 
-    /// Warns of something that keeps happening, such as a stranger's requests for a stream, ten a second. Logs it once
-    /// per ``warningInterval`` for each `subject`.
+    /// Logs a recurring warning, such as for an unknown host that requests a stream ten times a second, once per
+    /// ``warningInterval`` for each `subject`.
     func warn(_ text: Logger.Message, about subject: String, _ metadata: Logger.Metadata) {
         let now = NIODeadline.now()
         if let last = warnings[subject], now - last < Self.warningInterval { return }
@@ -313,8 +313,8 @@ final class TransportCore: @unchecked Sendable {
     }
 
     /// Counts a connection that was accepted; returns false if there are too many. At the limit, the expendable
-    /// connection that has been silent the longest is closed first, so that strangers that connect and wait do not keep
-    /// members out.
+    /// connection that has been silent the longest is closed first, so that idle connections from unknown hosts do not
+    /// keep members out.
     func opened(_ connection: PeerServerConnection) -> Bool {
         guard !isStopped else { return false }
         if served.count >= settings.connectionLimit {
@@ -331,7 +331,7 @@ final class TransportCore: @unchecked Sendable {
         served[ObjectIdentifier(connection)] = nil
     }
 
-    /// Takes room for `count` more bytes of bodies; false when there is none.
+    /// Reserves memory for `count` more bytes of bodies; false when there is none.
     func gather(_ count: Int) -> Bool {
         guard gatheredBytes + count <= Self.bodyBudget else { return false }
         gatheredBytes += count
@@ -342,7 +342,7 @@ final class TransportCore: @unchecked Sendable {
         gatheredBytes -= count
     }
 
-    /// Takes room for `count` more bytes of the messages of snapshots; false when there is none.
+    /// Reserves memory for `count` more bytes of the messages of snapshots; false when there is none.
     func gatherSnapshotMessage(_ count: Int) -> Bool {
         guard gatheredSnapshotBytes + count <= Self.snapshotMessageBudget else { return false }
         gatheredSnapshotBytes += count

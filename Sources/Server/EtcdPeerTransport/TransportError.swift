@@ -4,11 +4,11 @@ import NIOHTTP1
 
 /// Why a request to a member, or a stream from it, failed.
 package enum TransportError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// The URL is malformed, or its scheme is not served.
+    /// The URL is malformed, or its scheme is not supported.
     case url(String)
     /// The connection could not be made.
     case connect(String)
-    /// Nothing came in time.
+    /// The request timed out.
     case timedOut
     /// The connection ended before the answer.
     case closed
@@ -41,7 +41,7 @@ package enum TransportError: Error, Equatable, Sendable, CustomStringConvertible
 }
 
 extension TransportError {
-    /// The connection to `url` could not be made. The words are Go's.
+    /// The connection to `url` could not be made. The message is Go's.
     init(dialling url: ServiceURL, _ error: any Error) {
         let network = url.scheme == .unix || url.scheme == .unixs ? "unix" : "tcp"
         self = error as? Self ?? .connect("dial \(network) \(url.authority): \(ConnectionFailure.text(error))")

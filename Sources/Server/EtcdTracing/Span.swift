@@ -1,10 +1,10 @@
-/// A piece of work that has ended, as it is reported to a collector.
+/// A finished unit of work, as it is reported to a collector.
 package struct Span: Sendable, Equatable {
     /// What kind of work it is.
     package enum Kind: UInt64, Sendable {
         /// A part of something that this process does.
         case `internal` = 1
-        /// The answer to a call.
+        /// The handling of a call.
         case server = 2
     }
 

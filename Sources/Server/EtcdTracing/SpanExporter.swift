@@ -6,13 +6,13 @@ import Synchronization
 
 /// Sends a tracer's spans to a collector, by OTLP over gRPC.
 ///
-/// It connects when there is something to send, and again when the connection is lost. While the collector is away, the
+/// It connects when there is something to send, and again when the connection is lost. While the collector is down, the
 /// spans that do not fit into the queue are lost, and nothing else suffers.
 package final class SpanExporter: Sendable {
-    /// OpenTelemetry's defaults: the time between two batches, and the time limit for one.
+    /// OpenTelemetry's defaults: the interval between batches, and the timeout of one.
     private static let interval = Duration.seconds(5)
     private static let timeout = TimeAmount.seconds(10)
-    /// The shorter time limit for what is sent when the process ends.
+    /// The shorter timeout for what is sent when the process ends.
     private static let lastTimeout = TimeAmount.seconds(2)
     private static let scope = "swift-etcd"
     private static let client: ClientConnection.Configuration = {
@@ -54,7 +54,7 @@ package final class SpanExporter: Sendable {
         self.failed = failed
     }
 
-    /// Spans that the collector took.
+    /// Spans that the collector accepted.
     package var sentCount: UInt64 { sent.load(ordering: .relaxed) }
 
     /// Begins to send.
@@ -65,7 +65,7 @@ package final class SpanExporter: Sendable {
         }
     }
 
-    /// Sends what waits, if the collector takes it now, and ends.
+    /// Sends the queued spans, if the collector accepts them now, and stops.
     package func stop() async {
         guard let running = task.withLock({ $0 }) else { return }
         running.cancel()

@@ -1,4 +1,4 @@
-/// The place of a call in a trace, as it is sent in the header `traceparent`.
+/// The position of a call in a trace, as it is sent in the header `traceparent`.
 ///
 /// Source: W3C, "Trace Context", level 1.
 package struct TraceContext: Sendable, Equatable {

@@ -5,7 +5,7 @@ import Synchronization
 package final class Tracer: Sendable {
     /// How many spans may wait to be sent (OpenTelemetry's default). Further ones are dropped and counted.
     package static let waitingLimit = 2048
-    /// The most spans in one request to the collector.
+    /// The maximum number of spans in one request to the collector.
     package static let batchLimit = 512
 
     private struct Waiting {

@@ -5,17 +5,17 @@ import EtcdMVCC
 import EtcdRaftMessages
 import EtcdWriteAheadLog
 
-/// Work that waits for the disk and that no write waits for, since the log holds it by then: commits of the backend, files of
-/// snapshots, defragmentation, and the removal of old files.
+/// Disk work that no write waits for, since the log already holds the data: backend commits, snapshot files,
+/// defragmentation, and the removal of old files.
 ///
 /// Its owner carries out one order at a time, and between two orders a step of the defragmentation when one is due.
 package final class BackendWork {
     package enum Order: Sendable {
         /// Commits, and then makes and saves the snapshot whose data the commit completes.
         case commit(CommitJob, SnapshotPlan?)
-        /// Makes the log's next segment in advance, so that no write waits for it.
+        /// Preallocates the log's next segment, so that no write waits for it.
         case prepareSegment(WriteAheadLog)
-        /// Opens the state machine that a leader's snapshot brings.
+        /// Opens the state machine from a leader's snapshot.
         case restore(MemberLoop.Restoration)
         /// Removes the databases that came with leaders' snapshots older than this index.
         case removeSentDatabases(below: UInt64)
@@ -25,7 +25,7 @@ package final class BackendWork {
         case purge(snapshotIndex: UInt64)
     }
 
-    /// What an order has come to so far, for its owner to measure.
+    /// The progress of an order, for its owner to measure.
     package enum Stage {
         case committed
         case madeSnapshot
@@ -35,7 +35,7 @@ package final class BackendWork {
         case savedSnapshot
         /// These files were removed.
         case removed([String])
-        /// This went wrong and will be tried again, or is made up for later.
+        /// This failed and will be retried or made up for later.
         case postponed(Postponed, any Error)
     }
 
@@ -54,7 +54,7 @@ package final class BackendWork {
             self.snapshots = snapshots
         }
 
-        /// What the flags `max-wals` and `max-snapshots` say.
+        /// The values of the flags `max-wals` and `max-snapshots`.
         package init(_ configuration: MemberConfiguration) {
             self.init(segments: configuration.maxWALs, snapshots: configuration.maxSnapshots)
         }
@@ -100,7 +100,7 @@ package final class BackendWork {
         case .removeSentDatabases(let index):
             removing(reached) { try snapshots.removeDatabases(below: index) }
         case .prepareSegment(let log):
-            // The segment is made when it is needed then, and may find room by that time.
+            // The segment is then created on demand, and there may be space by that time.
             do { try log.prepareNextSegment() } catch { reached(.postponed(.segment, error)) }
         case .defragment(let work): defragmentation = work
         case .purge(let index):
@@ -113,8 +113,8 @@ package final class BackendWork {
         }
     }
 
-    /// Does one step of the defragmentation, and returns how it ended once it has; the times are the owner's to fill in. After an
-    /// error the member must stop.
+    /// Does one step of the defragmentation, and returns its outcome once it is over; the owner fills in the times.
+    /// After an error the member must stop.
     package func stepDefragmentation() throws(DefragmentationError) -> Result<Void, DefragmentationError>? {
         guard let work = defragmentation else { return nil }
         do throws(DefragmentationError) {
@@ -146,11 +146,12 @@ package final class BackendWork {
 
 /// When a defragmentation takes its next step, so that commits find the disk free. Times are in nanoseconds.
 package struct DefragmentationPace {
-    /// Without commits for so long, nobody writes who would have to share the disk.
+    /// After this long without commits, no writer needs to share the disk.
     private static let quietTime: Int64 = 500_000_000
-    /// The pause after a step while others write, in lengths of the step: on a slow disk, steps and pauses are long.
+    /// The pause after a step while others write, as a multiple of the step's duration: on a slow disk, steps and
+    /// pauses are long.
     private static let pausesPerStep: Int64 = 4
-    /// A step's least pause while others write.
+    /// The minimum pause after a step while others write.
     private static let leastPause: Int64 = 2_000_000
 
     private let startedAt: Int64
@@ -169,12 +170,12 @@ package struct DefragmentationPace {
     /// A step took from `start` to `end`.
     package mutating func stepped(from start: Int64, to end: Int64) {
         longestStep = max(longestStep, end - start)
-        // Most of the disk's time, and of the processor's, is left to those who write.
+        // Most of the disk and processor time is left to writers.
         let isShared = end - lastCommit < Self.quietTime
         nextStep = isShared ? end + max(Self.leastPause, Self.pausesPerStep * (end - start)) : end
     }
 
-    /// What to say of a defragmentation whose last step took from `start` to `end`.
+    /// The report of a defragmentation whose last step took from `start` to `end`.
     package func report(lastStepFrom start: Int64, to end: Int64) -> DefragmentationReport {
         DefragmentationReport(
             nanoseconds: end - startedAt, pauseNanoseconds: end - start,

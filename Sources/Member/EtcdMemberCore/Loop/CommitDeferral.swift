@@ -1,11 +1,13 @@
 import EtcdRaftMessages
 
-/// Keeps from the log's thread what is not worth waking it for.
+/// Holds back appends that are not worth waking the log's thread for.
 ///
-/// Raft orders an append whenever the commit index rises, which is once more for each batch of entries. Nothing waits for that
-/// index to be stored, and it is never synchronised. So while entries follow each other closely, it goes with the next ones.
+/// Raft orders an append whenever the commit index rises, which is once more for each batch of entries. Nothing waits
+/// for that index to be stored, and it is never synchronised. So while entries follow each other closely, it is written
+/// with the next ones.
 struct CommitDeferral {
-    /// Entries that follow each other within so many milliseconds are close, and a commit index waits no longer for the next.
+    /// Entries within this many milliseconds of each other count as close; a commit index waits no longer than this for
+    /// the next.
     static let patience: Int64 = 5
 
     /// What a follower has told its leader, or will when its log is written.
@@ -26,10 +28,10 @@ struct CommitDeferral {
     private var isBusy = false
     private var kept: Message?
 
-    /// When what is kept is due; the end of time if nothing is.
+    /// When the deferred order is due; the maximum time if there is none.
     var deadline: Int64 { kept == nil ? .max : entriesAt + Self.patience }
 
-    /// What the log is to get for Raft's `order`; nil if that can wait.
+    /// The order to pass to the log for Raft's `order`; nil if it can wait.
     mutating func pass(_ order: consuming Message, now: Int64) -> Message? {
         if isBusy, now < entriesAt + Self.patience, onlyCommits(order) {
             // A leader that lacks the first acknowledgement asks again after its next heartbeat.
@@ -49,7 +51,7 @@ struct CommitDeferral {
         return order
     }
 
-    /// The order that is kept, which the log is to get now.
+    /// The deferred order, which must go to the log now.
     mutating func take() -> Message? { kept.take() }
 
     /// Whether `order` has a commit index and otherwise repeats what earlier ones had.

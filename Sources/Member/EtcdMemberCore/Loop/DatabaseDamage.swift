@@ -2,22 +2,22 @@ import EtcdBackend
 
 /// What a member has done about damage in its database.
 struct DamageResponse {
-    /// Between two attempts to give the leadership away, in milliseconds. Writes wait during each, and the others may be no better
-    /// off.
+    /// The pause between two leadership transfer attempts, in milliseconds. Writes wait during each, and the others may
+    /// be no better off.
     fileprivate static let handoverPause: Int64 = 60_000
 
-    /// The record of the database whose damage was told; a leader's snapshot brings another.
+    /// The record of the database whose damage was reported; a leader's snapshot replaces it.
     fileprivate var told: DamageRecord?
     fileprivate var nextHandover = Int64.min
 }
 
 extension MemberCore {
-    /// Whether any thread has met damage in the database. The member still answers what it can read, but is not healthy.
+    /// Whether any thread has found damage in the database. The member still serves what it can read, but is unhealthy.
     package var isDamaged: Bool { applier.backend.damage.first != nil }
 }
 
 extension MemberLoop {
-    /// Tells of damage once, and has another member lead: this one could not help a follower that needs a snapshot.
+    /// Reports damage once, and transfers leadership: this member could not serve a follower that needs a snapshot.
     func attendToDamage() {
         let record = core.applier.backend.damage
         guard let damage = record.first else { return }

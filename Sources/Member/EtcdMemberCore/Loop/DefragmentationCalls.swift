@@ -17,13 +17,13 @@ package struct DefragmentationReport: Sendable {
     }
 }
 
-/// The database file before and after.
+/// The size of the database file before and after.
 package struct DefragmentationSizes: Sendable {
     package var file: (before: Int, after: Int)
     package var inUse: (before: Int, after: Int)
 }
 
-/// What became of a defragmentation.
+/// The outcome of a defragmentation.
 package enum DefragmentationOutcome: Sendable {
     case done(DefragmentationReport)
     /// The file is as it was.
@@ -32,8 +32,8 @@ package enum DefragmentationOutcome: Sendable {
     case overtaken
 }
 
-/// The calls that wait for a defragmentation. One runs at a time. Calls that come while it runs share the next one, since the
-/// running one may have passed by what they want to be rid of.
+/// The calls that wait for a defragmentation. One runs at a time. Calls that arrive meanwhile share the next one, since
+/// the running one may already have copied the data that they want gone.
 struct DefragmentationCalls {
     typealias Answer = (EtcdError?) -> Void
 
@@ -43,14 +43,14 @@ struct DefragmentationCalls {
 }
 
 extension MemberLoop {
-    /// Defragments the database while the member goes on, and calls `answer` at the end. It goes on when its client is gone:
-    /// `etcdctl` waits for five seconds only.
+    /// Defragments the database online, and calls `answer` at the end. It continues if its client disconnects:
+    /// `etcdctl` waits for only five seconds.
     package func defragment(_ answer: @escaping (EtcdError?) -> Void) {
         defragmentations.waiting.append(answer)
         if !defragmentations.isRunning { planDefragmentation() }
     }
 
-    /// What a compaction has dropped so far is to be gone from the file, so it is committed first.
+    /// What a compaction has dropped so far must not be copied, so it is committed first.
     private func planDefragmentation() {
         schedule.await(.defragmentation)
         asksForTurn()
@@ -96,7 +96,7 @@ extension MemberLoop {
                     file: (fileSize, backend.fileSize), inUse: (sizeInUse, backend.sizeInUse))))
     }
 
-    /// The member stops: the calls wait no longer than that.
+    /// Fails the waiting calls because the member stops.
     func endDefragmentations() {
         for answer in defragmentations.running + defragmentations.waiting {
             pending.callbacks.append { answer(.stopped) }

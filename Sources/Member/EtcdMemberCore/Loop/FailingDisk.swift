@@ -1,4 +1,4 @@
-/// What waits for a member whose disk has failed to lead no more.
+/// What waits until a member with a failed disk has given up its leadership.
 enum AfterHandover {
     /// The log can still be written, so what is acknowledged meanwhile is kept.
     case end(EndReason)
@@ -6,14 +6,15 @@ enum AfterHandover {
 }
 
 extension MemberLoop {
-    /// The disk has failed. `handedOver` is called when this member leads no more, or when no other could lead.
+    /// The disk has failed. `handedOver` is called once this member no longer leads, or if no other member could take
+    /// over.
     package func diskFailed(handedOver: @escaping () -> Void) {
         afterHandover = .call(handedOver)
         core.diskFailed(now: now)
         asksForTurn()
     }
 
-    /// Ends the process with `reason` when this member leads no more, within an election timeout.
+    /// Exits the process with `reason` once this member no longer leads, within an election timeout.
     func endAfterHandover(_ reason: EndReason) {
         guard afterHandover == nil else { return }
         note(.givesUp(reason))
@@ -22,7 +23,7 @@ extension MemberLoop {
         asksForTurn()
     }
 
-    /// Says what became of the log's disk, and then whether a member that must end may do so.
+    /// Reports the state of the log's disk, and then whether a member that must exit may do so.
     func noteDisk(_ notices: [DiskNotice]) {
         for notice in notices { note(.disk(notice, hasFailed: core.diskHasFailed)) }
         guard let waiting = afterHandover, !core.isLeader || core.confState.voters.count == 1 else { return }

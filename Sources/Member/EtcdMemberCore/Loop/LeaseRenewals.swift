@@ -3,11 +3,11 @@ import EtcdApplier
 import EtcdAuth
 import EtcdLease
 
-/// A lease that is to live on.
+/// A request to renew a lease.
 package struct Renewal: Sendable {
-    /// Who gets the outcome.
+    /// The recipient of the outcome.
     package enum Reply: Sendable {
-        /// A client: which of the owner's parts it came from, and under what the owner finds it.
+        /// A client: its origin within the owner, and the ticket by which the owner finds it.
         case client(origin: Int, ticket: UInt32)
         /// Another member, which has checked its client.
         case member(@Sendable (RenewalOutcome) -> Void)
@@ -27,17 +27,17 @@ package struct Renewal: Sendable {
     }
 }
 
-/// What came of a renewal at this member.
+/// The outcome of a renewal at this member.
 package enum RenewalOutcome: Sendable {
     /// The lease has this many seconds again.
     case renewed(ttl: Int64)
-    /// The lease does not exist, or has run out.
+    /// The lease does not exist, or has expired.
     case gone
-    /// Another member counts the leases down. Clients never hear this: the loop asks that member for them.
+    /// Another member is the primary lessor. Clients never see this: the loop forwards their renewals to it.
     case notPrimary
     /// The client may not renew the lease.
     case refused(EtcdError)
-    /// The renewal could not be made certain in time.
+    /// The renewal could not be confirmed in time.
     case failed(EtcdError)
 }
 
@@ -50,7 +50,7 @@ package struct RenewalAnswer: Sendable {
     package var wasForwarded = false
 }
 
-/// Renewals that are made, and answered once the log has forgotten the checkpoints recorded for their leases.
+/// Renewals that are done, and answered once their leases' checkpoints are cleared in the log.
 struct RenewalWaiters {
     struct Batch {
         var renewals: [(renewal: Renewal, ttl: Int64)]
@@ -61,8 +61,8 @@ struct RenewalWaiters {
     fileprivate var batches: [UInt64: Batch] = [:]
 }
 
-/// Only the leader renews leases. One that was replaced without knowing it would promise time that its successor does not
-/// give, so it first confirms that it still leads, once for all renewals of a turn.
+/// Only the leader renews leases. A deposed leader that does not know it yet would promise a TTL that its successor
+/// does not honour, so it first confirms that it still leads, once for all renewals of a turn.
 extension MemberLoop {
     /// How long another member waits here for entries to be applied, in milliseconds (etcd's applyTimeout).
     private static let applyTimeout: Int64 = 1_000
@@ -86,7 +86,7 @@ extension MemberLoop {
         wait(for: .renewals([Renewal(lease: lease, caller: nil, reply: reply)], deadline: now + Self.applyTimeout))
     }
 
-    /// It is known whether this member still leads.
+    /// Completes the renewals once it is known whether this member still leads.
     func finish(_ renewals: [Renewal], _ error: EtcdError?) {
         let renewals = permitted(renewals)
         if let error {
@@ -179,14 +179,14 @@ extension MemberLoop {
     }
 }
 
-/// Why a member cannot say how much time a lease has left.
+/// Why a member cannot report a lease's remaining TTL.
 package enum LeaseQuestionFailure: Error {
     case notPrimary
     case timedOut
 }
 
 extension MemberLoop {
-    /// Tells what this leader knows of a lease's time, and its keys when `keys` says so; nil when the lease does not exist.
+    /// Reports a lease's TTL as this leader knows it, and its keys if `keys` is set; nil if the lease does not exist.
     package func timeToLive(
         of lease: Int64, keys: Bool,
         _ done: @escaping (Result<(times: LeaseTimeToLive, keys: LeasedKeys?)?, LeaseQuestionFailure>) -> Void
@@ -202,7 +202,7 @@ extension MemberLoop {
         of lease: Int64, keys: Bool,
         _ done: @escaping (Result<(times: LeaseTimeToLive, keys: LeasedKeys?)?, LeaseQuestionFailure>) -> Void
     ) {
-        // A large request may have taken some of the lease's keys off it, and not all: it goes on in the next turn.
+        // A large request may have detached only some of the lease's keys so far: it continues in the next turn.
         if keys && core.applier.isWithinEntry {
             pending.callbacks.append { [self] in answerTimeToLive(of: lease, keys: keys, done) }
             return asksForTurn()

@@ -3,8 +3,8 @@ import EtcdWriteAheadLog
 
 /// What the log writes together, so that one synchronisation makes all of it durable.
 ///
-/// Whoever owns the log makes a batch of the orders that have come, synchronises the log when ``mustSynchronize`` says so,
-/// calls ``finish(_:)``, acknowledges ``appended``, and then records each of ``snapshots``.
+/// The log's owner makes a batch of the queued orders, synchronises the log when ``mustSynchronize`` says so, calls
+/// ``finish(_:)``, acknowledges ``appended``, and then records each of ``snapshots``.
 package struct LogBatch {
     package enum Order: Sendable {
         case append(Message)
@@ -34,8 +34,8 @@ package struct LogBatch {
         }
     }
 
-    /// Everything in the batch is durable. Only now, with the hard state that makes a leader's snapshot count, are the segments
-    /// before it dispensable.
+    /// Everything in the batch is durable. Only now, with the hard state that commits a leader's snapshot, can the
+    /// segments before it be dropped.
     package func finish(_ log: WriteAheadLog) {
         if start > 0 { log.releaseLocks(below: start) }
     }
@@ -52,8 +52,8 @@ extension WriteAheadLog {
     /// Writes the entries, the hard state and the leader's snapshot of `order`, and says whether the log must be
     /// synchronised before the order is acknowledged.
     ///
-    /// A snapshot's file comes before the log's record, which is good for nothing without it. The record counts only once
-    /// the hard state behind it says that its index is committed, so a crash in between leaves the state of before.
+    /// A snapshot's file is written before its record in the log, which is useless without it. The record takes effect
+    /// only once a later hard state commits its index, so a crash in between leaves the previous state.
     package func append(_ order: Message, snapshots: SnapshotDirectory) throws -> Bool {
         let state = HardState(term: order.term, vote: order.vote, commit: order.commit)
         guard let snapshot = order.snapshot, !snapshot.isEmpty else {

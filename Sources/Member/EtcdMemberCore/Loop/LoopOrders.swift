@@ -6,7 +6,7 @@ import EtcdMVCC
 import EtcdMembership
 import EtcdRaftMessages
 
-/// Why a member's process must end.
+/// Why a member's process must exit.
 package struct EndReason {
     /// What has failed.
     package var what: String
@@ -23,8 +23,8 @@ extension MemberLoop {
     package struct Dispatch {
         /// For other members; these need not wait for this member's disk.
         package var messages: [Message] = []
-        /// Snapshots for other members, with the databases that belong to them. ``Event/snapshotReported(to:succeeded:)``
-        /// tells what became of each.
+        /// Snapshots for other members, with the databases that belong to them.
+        /// ``Event/snapshotReported(to:succeeded:)`` reports the result of each.
         package var snapshots: [(Message, BackendSnapshot)] = []
         /// Set when the process must end now. Nothing after this is carried out.
         package var end: EndReason?
@@ -43,18 +43,18 @@ extension MemberLoop {
         /// For the backend, in order: a leader's snapshot ends a defragmentation that came before it. One that came after it would
         /// put the old file in the place of the snapshot's.
         package var backendWork: [BackendWork.Order] = []
-        /// Commits that are over. To let go of a large one takes long.
+        /// Finished commits. Freeing a large one is slow.
         package var finishedCommits: [CommitJob] = []
-        /// The database file that a defragmentation has replaced, to be let go when its last reader is done.
+        /// The database file that a defragmentation has replaced, to be released when its last reader is done.
         package var retired: RetiredFile?
-        /// Members whose servers' versions are to be asked for; empty for none.
+        /// The members to ask for their server versions; empty for none.
         package var asksVersions: [Member] = []
         /// Whether a heartbeat interval has passed.
         package var hasTicked = false
-        /// Whether leases were looked at, and how many had run out.
+        /// Whether leases were checked, and how many had expired.
         package var attendsToLeases = false
         package var expiredLeases = 0
-        /// Requests that were given up because their time ran out.
+        /// Requests that timed out.
         package var timedOutRequests = 0
         package var answers = Answers()
         /// Linearizable reads that may be answered from the published view, or have failed.
@@ -73,7 +73,7 @@ extension MemberLoop {
         package var end: EndReason?
     }
 
-    /// A leader's snapshot that is to take the place of this member's state; see ``StateMachineFiles/restore(_:publisher:)``.
+    /// A leader's snapshot that is to replace this member's state; see ``StateMachineFiles/restore(_:publisher:)``.
     package struct Restoration: Sendable {
         package var snapshot: Snapshot
         package var files: StateMachineFiles
@@ -88,7 +88,7 @@ extension MemberLoop {
     }
 }
 
-/// What happened to a member, for those who read its log.
+/// An event for the member's log.
 package enum MemberNote {
     case triggersSnapshot(index: UInt64)
     case savedSnapshot(index: UInt64)
@@ -102,23 +102,23 @@ package enum MemberNote {
     case refusedMembershipChange(Cluster.Refusal)
     case movesLeader(from: UInt64, to: UInt64)
     case movedLeader(from: UInt64, to: UInt64, EtcdError?)
-    /// A leader that stops finds nobody to hand over to.
+    /// A stopping leader found no member to transfer leadership to.
     case noSuccessor
-    /// This leader has promoted a learner, or has not.
+    /// The result of this leader's attempt to promote a learner.
     case promotion(failure: MembershipChangeError?)
     case hashCheck(HashCheckNote)
     case removed
     case disk(DiskNotice, hasFailed: Bool)
-    /// The member ends for this reason once another member leads.
+    /// The member exits for this reason once another member leads.
     case givesUp(EndReason)
     case startsDefragmentation(fileSize: Int, sizeInUse: Int)
     case finishedDefragmentation(DefragmentationReport, DefragmentationSizes)
     case failedDefragmentation(DefragmentationError)
     case defragmentationOvertaken
-    /// Damage was met in the database, for the first time.
+    /// Damage was found in the database for the first time.
     case damagedDatabase(String)
     case clusterVersion(ClusterVersion, before: ClusterVersion?)
-    /// The cluster is taken back to this version, or no longer.
+    /// A downgrade to this version has begun, or has ended.
     case downgrade(to: ClusterVersion?)
     case readyToDowngrade(to: ClusterVersion)
 }

@@ -8,9 +8,9 @@ import EtcdMVCC
 import EtcdMembership
 import EtcdRaftMessages
 
-/// Everything a member decides from one moment to the next: what it proposes and what it refuses, what leaves before it is on
-/// disk and what waits for the disk, when the backend is committed, what a leader's snapshot waits for, and when an answer
-/// may leave.
+/// Everything a member decides from one moment to the next: what it proposes and what it refuses, what is sent before
+/// it is on disk and what waits for the disk, when the backend is committed, what a leader's snapshot waits for, and
+/// when a response may be sent.
 ///
 /// Synchronous, with one owner and no clock, thread or socket. The owner collects events and lets turns pass:
 ///
@@ -32,7 +32,7 @@ package final class MemberLoop {
         case appended([Message])
         /// The commit is done, and its snapshot's file is on disk.
         case committed(CommitJob, Snapshot?)
-        /// The state machine that a leader's snapshot brings is open.
+        /// The state machine from a leader's snapshot is open.
         case restored(RestoredState)
         /// The log has a record of this snapshot.
         case snapshotSaved(Snapshot)
@@ -41,7 +41,7 @@ package final class MemberLoop {
         case messages([Message])
         /// A message to this member was lost.
         case unreachable(UInt64)
-        /// The process of this member has ended.
+        /// The process of this member has exited.
         case gone(UInt64)
         case snapshotReported(to: UInt64, succeeded: Bool)
         /// The versions of the servers asked about by ``Orders/asksVersions``; nil for a member that did not answer.
@@ -50,7 +50,7 @@ package final class MemberLoop {
         case removedByPeers
     }
 
-    /// How often the loop does things, where the simulator wants them more often than a server.
+    /// The loop's intervals and step sizes, which the simulator makes smaller than a server's.
     package struct Pace {
         package var purge: Int64?
         /// How often an automatic compaction by revisions is considered, in milliseconds.
@@ -61,13 +61,14 @@ package final class MemberLoop {
         package var defragmentationPiece = Defragmentation.usualPiece
         /// The bytes that the backend may have to commit before requests for the log wait for it.
         package var uncommittedBytes = 256 << 20
-        /// Whether the loop does anything unasked. Tests of single steps tick, campaign and set the cluster's version themselves.
+        /// Whether the loop acts on its own. Tests of single steps tick, campaign and set the cluster's version
+        /// themselves.
         package var actsUnasked = true
 
         package init() {}
     }
 
-    /// The changes that one step of a compaction drops when nobody says how many: well under a millisecond's work.
+    /// The default number of changes that one compaction step drops: well under a millisecond's work.
     private static let compactionStep = 250
 
     package let core: MemberCore
@@ -102,16 +103,16 @@ package final class MemberLoop {
     var membership = MembershipCalls()
     var defragmentations = DefragmentationCalls()
     var damageResponse = DamageResponse()
-    /// What waits for this member, whose disk has failed, to lead no more.
+    /// What waits until this member, whose disk has failed, no longer leads.
     var afterHandover: AfterHandover?
     private var runningCompaction: (target: Int64, startedAt: Int64)?
     private var hasBegun = false
     /// Whether something was asked of the core after the last turn, so that another turn is due at once.
     private var wantsTurn = false
-    /// What the current turn has led to so far, but for ``applied``.
+    /// The orders of the current turn so far, except ``applied``.
     var pending = Orders()
-    /// What the core did in the current turn. It moves from here to the orders: to copy a value of so many parts takes as long as
-    /// some requests.
+    /// What the core did in the current turn. It is moved into the orders, because copying a value with so many fields
+    /// takes as long as several requests.
     private var applied = MemberCore.Output()
     private var snapshotsToRecord: [Snapshot] = []
     /// Why the member must end, once that is known.
@@ -140,7 +141,7 @@ package final class MemberLoop {
         storeV2 = StoreV2Requests(isServed: configuration.v2.isEnabled)
     }
 
-    // MARK: What comes in
+    // MARK: Input
 
     /// A turn begins at `now`, in milliseconds.
     package func wake(at now: Int64, stamp: Int64 = 0) {
@@ -176,7 +177,7 @@ package final class MemberLoop {
         }
     }
 
-    /// A linearizable read; what it is for happens when the core confirms it.
+    /// A linearizable read; its continuation runs when the core confirms it.
     func wait(for waiting: ReadWaiters.Waiting) {
         core.read(reads.add(waiting))
         wantsTurn = true
@@ -185,7 +186,7 @@ package final class MemberLoop {
     /// Clients' requests that wait for the log.
     package var waitingRequests: Int { requests.count }
 
-    /// Why no request for the log is taken now; nil when it is.
+    /// Why requests for the log are refused now; nil if they are accepted.
     package var refusesRequests: EtcdError? {
         core.admission.refusal(waiting: waitingRequests + waitingOutsideQueue)
     }
@@ -199,8 +200,7 @@ package final class MemberLoop {
 
     // MARK: A turn
 
-    /// Lets everything that is due happen. What comes back works on other machines and on the log's disk, so it is carried
-    /// out first.
+    /// Runs everything that is due. The result is work for peers and for the log's disk, so it is carried out first.
     package func advance() -> Dispatch {
         wantsTurn = false
         if pace.actsUnasked {
@@ -230,14 +230,14 @@ package final class MemberLoop {
 
     private func appends(for orders: [Message]) -> [Message] {
         var appends = orders.compactMap { deferral.pass($0, now: now) }
-        // A snapshot's record counts only in a log that knows its index to be committed.
+        // A snapshot's record takes effect only in a log that knows its index to be committed.
         if now >= deferral.deadline || !snapshotsToRecord.isEmpty, let kept = deferral.take() { appends.append(kept) }
-        // The disk owes an answer only for what it gets.
+        // The watchdog counts only the writes that reach the disk.
         core.watchdog.ordered(appends.count - orders.count)
         return appends
     }
 
-    /// What follows from the turn for everybody else, in the order in which it is to be carried out.
+    /// The rest of the turn's orders, in the order in which they must be carried out.
     package func settle() -> Orders {
         var output = MemberCore.Output()
         swap(&output, &applied)
@@ -255,7 +255,7 @@ package final class MemberLoop {
         if versions.note(core, &pending.notes) { wantsTurn = true }
         pending.becomesReady = publication.becomesReady(core, after: output)
         if pending.becomesReady { startHashChecks() }
-        // What is called may ask the core for something.
+        // A callback may make new requests of the core.
         if !pending.callbacks.isEmpty { wantsTurn = true }
         swap(&pending.applied, &output)
         return takePending()
@@ -267,7 +267,7 @@ package final class MemberLoop {
         return orders
     }
 
-    /// The commit that is to be begun now, if one is due. To be asked after ``settle()``.
+    /// The commit to begin now, if one is due. Call it after ``settle()``.
     package func nextCommit() -> Commit? {
         switch schedule.beginIfDue(core, now: now) {
         case nil: return nil
@@ -282,7 +282,7 @@ package final class MemberLoop {
         }
     }
 
-    /// When the next turn is due though nothing has come; 0 for at once.
+    /// When the next turn is due if no event arrives; 0 for at once.
     package var deadline: Int64 {
         if core.hasMoreToApply || wantsTurn { return 0 }
         return min(
@@ -338,7 +338,7 @@ package final class MemberLoop {
         core.compact(at: revision, now: now)
     }
 
-    /// A member that starts among others that are there already need not wait for a whole election timeout.
+    /// A member that starts while its peers are already running need not wait a whole election timeout.
     private func advanceFirstElection() {
         let voters = core.confState.voters.filter { $0 != core.settings.memberID }
         guard
@@ -351,8 +351,8 @@ package final class MemberLoop {
 
     // MARK: Compaction
 
-    /// Takes a step of the compaction when one is due, and says whether it did. The owner measures the step and tells its
-    /// end to ``compactionStepped(until:)``. To be called at the end of a turn.
+    /// Runs a compaction step if one is due, and returns whether it did. The owner times the step and reports its end
+    /// to ``compactionStepped(until:)``. To be called at the end of a turn.
     package func compactIfDue() -> Bool {
         let store = core.applier.store
         guard store.compactionPending, timers.next(now: now, compacts: true) == .compaction else { return false }
@@ -378,14 +378,14 @@ package final class MemberLoop {
     /// Whether neither a commit nor an exchange of the database is under way.
     package var isBackendIdle: Bool { schedule.isIdle }
 
-    /// What the log is still to get before it is closed.
+    /// The last append, which must reach the log before it is closed.
     package func lastAppend() -> Message? { deferral.take() }
 
     /// The member stops: everything that waits is answered.
     package func finish() -> Orders {
         defer { hasFinished = true }
         requests.end(&pending.answers)
-        // First what the end of an errand would set going.
+        // First the work that finishing an errand would trigger.
         endStoreV2()
         endUnsentRenewals()
         endErrands()
@@ -399,7 +399,7 @@ package final class MemberLoop {
 
     // MARK: Snapshots
 
-    /// The backend's last commit is the state that these snapshots speak of.
+    /// These snapshots describe the state of the backend's last commit.
     private func snapshots(for messages: [Message]) -> [(Message, BackendSnapshot)] {
         var found: [(Message, BackendSnapshot)] = []
         for message in messages {
@@ -441,7 +441,7 @@ package final class MemberLoop {
         }
     }
 
-    /// The state machine is another one than before.
+    /// The state machine was replaced.
     private func followRestoration() {
         runningCompaction = nil
         note(.appliedSnapshot(index: core.snapshotIndex, appliedIndex: core.appliedIndex))

@@ -1,7 +1,7 @@
 import EtcdAPI
 import EtcdMembership
 
-/// What waits for a change of the members, or for the leadership to move.
+/// The calls that wait for a membership change or a leadership transfer.
 struct MembershipCalls {
     typealias Change = (Result<[Member], MembershipChangeError>) -> Void
 
@@ -23,7 +23,7 @@ struct MembershipCalls {
 }
 
 extension MemberLoop {
-    /// Has `propose` propose a change of the members, and calls `answer` when it is applied or refused.
+    /// Has `propose` propose a membership change, and calls `answer` when it is applied or refused.
     package func change(
         _ propose: (MemberCore, _ now: Int64) throws(MembershipChangeError) -> UInt64,
         _ answer: @escaping (Result<[Member], MembershipChangeError>) -> Void
@@ -37,7 +37,7 @@ extension MemberLoop {
         }
     }
 
-    /// Hands the leadership to `target`, and calls `answer` when it is there or did not get there.
+    /// Transfers leadership to `target`, and calls `answer` when that has succeeded or failed.
     package func moveLeader(to target: UInt64, _ answer: @escaping (EtcdError?) -> Void) {
         membership.lastHandover += 1
         let token = membership.lastHandover
@@ -52,7 +52,7 @@ extension MemberLoop {
         asksForTurn()
     }
 
-    /// Hands the leadership over before this member stops, if it leads and another member can.
+    /// Transfers leadership before this member stops, if it leads and another member can take over.
     package func handOver(_ done: @escaping () -> Void) {
         guard core.isLeader, core.confState.voters.count > 1 else { return done() }
         guard let successor = core.successor else {

@@ -1,14 +1,14 @@
 import EtcdAPI
 
 extension MemberLoop {
-    /// Linearizable reads of clients that came together.
+    /// Linearizable client reads that arrived together.
     package struct Reads: Sendable {
-        /// Which of the owner's parts they come from, counted from 0.
+        /// Their origin within the owner, counted from 0.
         package var origin: Int
-        /// Under what the owner finds them.
+        /// The ticket by which the owner finds them.
         package var ticket: UInt32
         package var count: Int
-        /// When the first of them came, by the owner's finer clock.
+        /// When the first of them arrived, by the owner's finer clock.
         package var arrival: Int64
 
         package init(origin: Int, ticket: UInt32, count: Int, arrival: Int64) {
@@ -29,7 +29,7 @@ struct ReadWaiters {
         case renewals([Renewal], deadline: Int64)
         case call((EtcdError?) -> Void, deadline: Int64)
 
-        /// When it is given up; the core itself gives up the reads of clients.
+        /// When it times out; the core itself times out client reads.
         fileprivate var deadline: Int64 {
             switch self {
             case .clients: .max
@@ -41,7 +41,7 @@ struct ReadWaiters {
     private var waiting: [UInt64: Waiting] = [:]
     private var lastToken: UInt64 = 0
 
-    /// Returns the token under which the core is to be asked.
+    /// Returns the token to pass to the core.
     mutating func add(_ new: Waiting) -> UInt64 {
         lastToken += 1
         waiting[lastToken] = new
@@ -50,7 +50,7 @@ struct ReadWaiters {
 
     mutating func take(_ token: UInt64) -> Waiting? { waiting.removeValue(forKey: token) }
 
-    /// What has waited too long at `now`, oldest first.
+    /// The waiters that have timed out at `now`, oldest first.
     mutating func takeExpired(now: Int64) -> [Waiting] {
         let tokens = waiting.filter { now >= $0.value.deadline }.keys.sorted()
         return tokens.compactMap { waiting.removeValue(forKey: $0) }
@@ -69,7 +69,7 @@ extension MemberLoop {
         wait(for: .call(body, deadline: now + timeout))
     }
 
-    /// The same with the errors of a client's linearizable read, which the core gives up by itself.
+    /// The same with the errors of a client's linearizable read, which the core times out by itself.
     func whenCurrent(_ body: @escaping (EtcdError?) -> Void) { wait(for: .call(body, deadline: .max)) }
 
     func finishReads(_ output: MemberCore.Output) {

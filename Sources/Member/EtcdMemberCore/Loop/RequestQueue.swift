@@ -9,7 +9,7 @@ extension MemberLoop {
         package var entry: [UInt8]
         /// What the request counts against the quota; 0 when it takes no space.
         package var cost: Int
-        /// Under what the owner finds the call that waits.
+        /// The ticket by which the owner finds the waiting call.
         package var ticket: UInt32
 
         package init(id: UInt64, kind: RaftRequestView.Kind, entry: [UInt8], cost: Int, ticket: UInt32) {
@@ -21,12 +21,12 @@ extension MemberLoop {
         }
     }
 
-    /// Requests that came together.
+    /// Requests that arrived together.
     package struct Proposals: Sendable {
-        /// Which of the owner's parts they come from, counted from 0; the answers go back there.
+        /// Their origin within the owner, counted from 0; the responses go back there.
         package var origin: Int
         package var proposals: [Proposal]
-        /// When the first of them came, by the owner's finer clock.
+        /// When the first of them arrived, by the owner's finer clock.
         package var arrival: Int64
 
         package init(origin: Int, proposals: [Proposal], arrival: Int64) {
@@ -59,7 +59,7 @@ extension MemberLoop {
 
 /// Requests for the log, from their arrival to their answer.
 struct RequestQueue {
-    /// A request that was taken.
+    /// An accepted request.
     private struct Waiter {
         var origin: Int
         var ticket: UInt32
@@ -75,14 +75,14 @@ struct RequestQueue {
         }
     }
 
-    /// What has come since the last turn.
+    /// The requests that arrived since the last turn.
     private var backlog: [MemberLoop.Proposals] = []
     /// What is to be proposed, in order: kept here while the backend has too much to commit, or the log is busy.
     private var entries: [(id: UInt64, data: [UInt8])] = []
     /// By the requests' ids.
     private var proposed: [UInt64: Waiter] = [:]
-    /// Requests that the quota refuses. They are answered once the alarm is raised that says so to the whole cluster: a client
-    /// that asks for the alarms after its refusal finds it, as it does with etcd.
+    /// Requests that the quota refuses. They are answered once the cluster-wide NOSPACE alarm is raised: a client that
+    /// asks for the alarms after its refusal finds it, as it does with etcd.
     private var refusedForSpace: [Waiter] = []
 
     /// Requests that wait for the log.
@@ -91,7 +91,7 @@ struct RequestQueue {
     /// Whether requests wait to be proposed.
     var isHeldBack: Bool { !entries.isEmpty }
 
-    /// So many requests or bytes are worth a message to the followers, whatever the leader's disk is doing.
+    /// This many requests or bytes are worth a message to the followers, even while the leader's disk is busy.
     private static let fullBatch = (requests: 128, bytes: 128 << 10)
 
     /// Whether requests wait for more. While a leader's log is being written, they could not be written anyway; proposed together,
@@ -103,8 +103,9 @@ struct RequestQueue {
 
     mutating func add(_ batch: MemberLoop.Proposals) { backlog.append(batch) }
 
-    /// Proposes what has come, or refuses it. `elsewhere` counts requests that wait outside this queue. Nothing is proposed while
-    /// the backend has `uncommittedLimit` bytes or more to commit; the time of what waits for that runs all the same.
+    /// Proposes or refuses the queued requests. `elsewhere` counts requests that wait outside this queue. Nothing is
+    /// proposed while the backend has `uncommittedLimit` bytes or more to commit; the timeouts of the waiting requests
+    /// keep running.
     mutating func propose(
         to core: MemberCore, now: Int64, stamp: Int64, elsewhere: Int, uncommittedLimit: Int,
         _ answers: inout MemberLoop.Answers
@@ -153,7 +154,7 @@ struct RequestQueue {
         for id in output.patientRequests { proposed[id]?.deadline = .max }
     }
 
-    /// Answers the requests that found no space, once the alarm is raised or its time is up.
+    /// Answers the requests refused for lack of space, once the alarm is raised or has timed out.
     mutating func answerRefused(_ core: MemberCore, now: Int64, _ answers: inout MemberLoop.Answers) {
         guard !refusedForSpace.isEmpty else { return }
         let isRaised = core.applier.isOutOfSpace
@@ -163,7 +164,7 @@ struct RequestQueue {
         refusedForSpace.removeAll { isRaised || now >= $0.deadline }
     }
 
-    /// Gives up the requests whose time is up, and returns how many.
+    /// Fails the requests that have timed out, and returns how many.
     mutating func expire(_ core: MemberCore, now: Int64, _ answers: inout MemberLoop.Answers) -> Int {
         var expired: [(id: UInt64, waiter: Waiter)] = []
         for (id, waiter) in proposed where now >= waiter.deadline { expired.append((id, waiter)) }

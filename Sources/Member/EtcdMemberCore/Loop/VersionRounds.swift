@@ -1,24 +1,24 @@
 import EtcdMembership
 
-/// Keeps the cluster's version right: the leader asks every member for the version of its server, at the beginning of its term
-/// and every four seconds, and proposes the version that follows.
+/// Maintains the cluster's version: the leader asks every member for the version of its server, at the beginning of its
+/// term and every four seconds, and proposes the version that follows.
 struct VersionRounds {
     /// etcd's monitorVersionInterval, in milliseconds.
     private static let interval: Int64 = 4_000
-    /// A cluster without a version serves nobody yet, so while a member has not answered it is asked sooner.
+    /// A cluster without a version serves no clients yet, so a member that has not responded is asked again sooner.
     private static let firstInterval: Int64 = 500
 
     private var nextQuestion: Int64 = 0
     private var isAsking = false
     private var seen = Seen()
 
-    /// What makes the leader ask at once when it changes.
+    /// The state whose change makes the leader ask at once.
     private struct Seen: Equatable {
         /// The term that this member leads and has applied an entry of.
         var ledTerm: UInt64?
         var version: ClusterVersion?
         var downgradeTarget: ClusterVersion?
-        /// Whether the version that the cluster was taken back to can open the data directory.
+        /// Whether the downgrade's target version can open the data directory.
         var isReadyToDowngrade = false
     }
 
@@ -52,7 +52,7 @@ struct VersionRounds {
         return others
     }
 
-    /// The members that were asked have told their servers' versions, or not.
+    /// Takes the server versions that the members reported, if they did.
     mutating func take(_ servers: [ClusterVersion?], _ core: MemberCore, now: Int64) {
         isAsking = false
         core.decideClusterVersion([.server] + servers, now: now)

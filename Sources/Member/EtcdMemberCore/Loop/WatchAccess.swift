@@ -2,22 +2,22 @@ import EtcdAPI
 import EtcdAuth
 import EtcdWatch
 
-/// Who has a stream of watches, by a credential that may cease to count.
+/// The owner of a watch stream, identified by a credential that may become invalid.
 package protocol WatchHolder: Sendable {
     var user: String { get }
 
-    /// As whom the holder counts in `state`; throws when the credential counts no more.
+    /// The holder's identity in `state`; throws if the credential is no longer valid.
     func caller(in state: AuthState) throws(EtcdError) -> Caller
 }
 
-/// Who may go on watching what.
+/// Decides which watches stay authorized.
 ///
-/// etcd checks a watch when it begins, and lets it go on whatever happens then. Here a watch ends with what it rests on: a
-/// permission, a password, a user, or that permissions were not checked.
+/// etcd checks a watch only when it begins. Here a watch ends when what authorized it ends: a permission, a password, a
+/// user, or auth being disabled.
 package struct WatchAccess {
-    /// By what a stream has its watches.
+    /// What authorizes a stream's watches.
     package struct Claim: Sendable {
-        /// Who has it; nil for one who has not logged in.
+        /// The stream's owner; nil if it has not logged in.
         package var holder: (any WatchHolder)?
         /// The state that allows them.
         package var state: AuthState
@@ -32,26 +32,26 @@ package struct WatchAccess {
     private var claims: [WatchStreamID: Claim] = [:]
     private var isChanged = false
 
-    /// From here on `new` says what users may do.
+    /// From now on, permissions come from `new`.
     mutating func change(to new: AuthState) {
         state = new
         isChanged = true
     }
 
-    /// A watch began by `claim`.
+    /// Records a watch that `claim` authorized.
     mutating func note(_ claim: Claim, of stream: WatchStreamID) {
-        // The older one stays: there may be watches that nothing newer has allowed.
+        // The older claim stays: there may be watches that no newer one has authorized.
         if claims[stream] == nil { claims[stream] = claim }
-        // It was allowed by what counts no more.
+        // It was authorized by a state that is no longer current.
         if state.isNewer(than: claim.state) { isChanged = true }
     }
 
     mutating func forget(_ stream: WatchStreamID) { claims[stream] = nil }
 
-    /// Ends the watches that are not allowed any more. To be called before anything new is told to them.
+    /// Ends the watches that are no longer authorized. Call it before sending them anything new.
     ///
-    /// A stream of which nothing is left ends as a whole: etcd's own client tells the reason to its user then, and keeps
-    /// that of a single watch to itself. Returns the streams to end, with the reasons.
+    /// A stream with no watch left is ended as a whole: etcd's client reports that reason to its user, but hides the
+    /// reason for a single watch. Returns the streams to end, with the reasons.
     mutating func review(
         _ hub: WatchHub, identify: (WatchStreamID) throws(EtcdError) -> (any WatchHolder)?
     ) -> [(stream: WatchStreamID, reason: EtcdError)] {
@@ -59,7 +59,7 @@ package struct WatchAccess {
         isChanged = false
         guard state.isEnabled else { return [] }
         var ended: [(WatchStreamID, EtcdError)] = []
-        // Many streams may be of one user, and a user may have many permissions.
+        // Many streams may belong to one user, and a user may have many permissions.
         var known: [Comparison: Bool] = [:]
         let outdated = claims.filter { state.isNewer(than: $0.value.state) }
         for (stream, claim) in outdated.sorted(by: { WatchLoop.isBefore($0.key, $1.key) }) {
@@ -74,7 +74,7 @@ package struct WatchAccess {
                 let watches = hub.watches(of: stream)
                 var refused: [(watchID: Int64, reason: EtcdError)] = []
                 do throws(EtcdError) {
-                    // Nobody was asked for a name before.
+                    // Auth was disabled before.
                     if !claim.state.isEnabled { holder = try identify(stream) }
                     let caller = try holder?.caller(in: state) ?? .nobody
                     refused = watches.compactMap { watch in
@@ -95,7 +95,7 @@ package struct WatchAccess {
         return ended
     }
 
-    /// What a user may do now, beside an earlier state.
+    /// A user's current permissions, compared with an earlier state.
     private struct Comparison: Hashable {
         var user: String
         var earlier: ObjectIdentifier
@@ -110,7 +110,7 @@ package struct WatchAccess {
         }
     }
 
-    /// The reason of an error as a watch's response gives it.
+    /// An error's text as the `cancel_reason` of a watch response.
     package static func text(_ error: EtcdError) -> String {
         "rpc error: code = \(error.code.goName) desc = \(error.message)"
     }

@@ -3,8 +3,8 @@ import EtcdAuth
 import EtcdMVCC
 import EtcdWatch
 
-/// Everything that is decided about watchers from one moment to the next: who is told what, whose watches end, and when a
-/// client may ask for more.
+/// All decisions about watchers from one moment to the next: which events each gets, whose watches end, and when a
+/// client may send more requests.
 ///
 /// Synchronous, with one owner and no clock, thread or socket, as ``MemberLoop`` is:
 ///
@@ -19,21 +19,21 @@ package final class WatchLoop {
         case open(WatchStreamID)
         /// The client is gone, or has been told that its stream ends.
         case close(WatchStreamID)
-        /// A client asks for a watch that it may have, by this claim.
+        /// A client requests a watch that this claim authorizes.
         case create(WatchStreamID, WatchCreate, WatchAccess.Claim)
-        /// A client asked for a watch that it may not have, and is to be told this reason.
+        /// A client's watch request was refused for this reason.
         case refuse(WatchStreamID, String)
         /// Ends the watch with this id.
         case cancel(WatchStreamID, Int64)
-        /// A client asks how far its watches have come, when the published view was at this revision.
+        /// A client requested a progress notification when the published view was at this revision.
         case progress(WatchStreamID, askedAt: Int64)
-        /// So many bytes of what was delivered have left for the client.
+        /// This many of the delivered bytes have been written to the client.
         case written([(stream: WatchStreamID, bytes: Int)])
         /// The changes of the next revisions, and a view that shows them.
         case commits([Commit], StoreView)
-        /// Changes up to this view were not posted, or the store is another one than before.
+        /// Changes up to this view were not posted, or the store was replaced.
         case missed(StoreView)
-        /// What users may do from now on.
+        /// The permissions from now on.
         case access(AuthState)
     }
 
@@ -41,18 +41,18 @@ package final class WatchLoop {
     package struct Orders {
         /// Streams that end, with the reasons to tell their clients.
         package var ended: [(stream: WatchStreamID, reason: EtcdError)] = []
-        /// How many requests of a stream were taken: its client may ask for as many more.
+        /// How many of a stream's requests were consumed: its client may send as many more.
         package var taken: [(stream: WatchStreamID, requests: Int)] = []
-        /// In order for each stream. Some may be for a stream that has ended since; nobody wants them.
+        /// In order for each stream. Some may be for a stream that has ended since; those are dropped.
         package var deliveries: [WatchDelivery] = []
     }
 
     /// etcd reports progress to idle watchers no more often than this, in milliseconds.
     private static let leastProgressInterval: Int64 = 100
-    /// And about this often when nobody says how often.
+    /// The approximate default interval.
     private static let standardProgressInterval: Int64 = 600_000
 
-    /// Who has a stream that began while nobody had to log in; nil when nobody has.
+    /// Identifies the owner of a stream that began while auth was disabled; nil if it has not logged in.
     package var identify: (WatchStreamID) throws(EtcdError) -> (any WatchHolder)? = { _ in nil }
     /// About how many bytes of history one turn reads for watchers that lag.
     package var historyBytes = 1 << 20
@@ -64,15 +64,15 @@ package final class WatchLoop {
     private var now: Int64
     private var streams: Set<WatchStreamID> = []
     private var access = WatchAccess()
-    /// Requests of which the streams were not told yet that they are taken.
+    /// Consumed requests that are not acknowledged to their streams yet.
     private var taken: [WatchStreamID: Int] = [:]
     private var pending = Orders()
 
     /// - Parameters:
-    ///   - currentRevision: the store's; later changes are news.
+    ///   - currentRevision: the store's; later changes are events.
     ///   - now: in milliseconds.
-    ///   - progressInterval: the time between two reports of progress to idle watchers, in milliseconds; 0 is etcd's.
-    ///   - countRead: called for each value that is read from the store because a watcher wants the one before a change.
+    ///   - progressInterval: the interval of progress notifications to idle watchers, in milliseconds; 0 means etcd's.
+    ///   - countRead: called for each value that is read from the store because a watcher wants the previous value.
     package init(
         _ options: WatchOptions, currentRevision: Int64, now: Int64, progressInterval: Int64 = 0,
         countRead: @escaping @Sendable () -> Void = {}
@@ -90,7 +90,7 @@ package final class WatchLoop {
     /// The watchers that have yet to read from the store what they missed.
     package var slowWatcherCount: Int { hub.slowWatcherCount }
 
-    /// When the next turn is due though nothing has come; 0 for at once.
+    /// When the next turn is due if no event arrives; 0 for at once.
     package var deadline: Int64 { hub.needsCatchUp ? 0 : nextProgress }
 
     /// A turn begins at `now`, in milliseconds. Responses carry Raft's `term`.
@@ -120,7 +120,7 @@ package final class WatchLoop {
             hub.requestProgress(on: id, askedAt: askedAt)
         case .written(let reports): for (id, bytes) in reports { hub.streamWritten(id, bytes: bytes) }
         case .commits(let commits, let view):
-            // Nobody is told of a change who may no longer read it.
+            // No change may be sent to a watcher that has lost the permission to read it.
             reviewAccess()
             let changes = commits.flatMap { $0.changes.map(WatchChange.init) }
             hub.commit(revision: view.currentRevision, changes: changes, history: history(view))
@@ -129,7 +129,7 @@ package final class WatchLoop {
         }
     }
 
-    /// Lets everything that is due happen. `newest` is asked for the store's newest view when watchers lag.
+    /// Runs everything that is due. `newest` is asked for the store's newest view when watchers lag.
     package func turn(_ newest: () -> StoreView) -> Orders {
         reviewAccess()
         acknowledgeRequests()
@@ -150,7 +150,7 @@ package final class WatchLoop {
         hub.closeStream(id)
     }
 
-    /// Ends what is not allowed any more.
+    /// Ends the watches that are no longer authorized.
     private func reviewAccess() {
         for (id, reason) in access.review(hub, identify: identify) { end(id, reason) }
     }
@@ -160,7 +160,8 @@ package final class WatchLoop {
         pending.ended.append((id, reason))
     }
 
-    /// A stream whose answers wait for its client is told later, so that a client that does not read cannot go on asking.
+    /// A stream with unread responses is acknowledged later, so that a client that does not read cannot keep sending
+    /// requests.
     private func acknowledgeRequests() {
         guard !taken.isEmpty else { return }
         for (id, count) in taken where !hub.isHolding(id) { pending.taken.append((id, count)) }
@@ -172,7 +173,7 @@ package final class WatchLoop {
         do {
             try hub.catchUpStep(history: history(view), byteBudget: historyBytes)
         } catch {
-            // The store's history is damaged: nothing more can be told to anyone who watches.
+            // The store's history is damaged: no watcher can be served any more.
             let reason = EtcdError(.dataLoss, "etcdserver: \(error)")
             for id in streams.sorted(by: Self.isBefore) { end(id, reason) }
         }

@@ -14,7 +14,7 @@ package enum MemberChange: Sendable {
     case promote(UInt64, token: String? = nil)
 }
 
-/// What a client asks about taking the cluster back to an earlier version, which it names as text.
+/// A client's downgrade request, with the target version as text.
 package enum DowngradeAction: Sendable {
     case validate(String)
     case enable(String)

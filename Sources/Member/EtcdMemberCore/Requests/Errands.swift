@@ -5,7 +5,7 @@ import EtcdMembership
 /// back exactly once, with ``MemberLoop/finishErrand(_:_:)``.
 package struct Errand: Sendable {
     package enum Work: Sendable {
-        /// Ask another member over its peer port, for at most `timeout` milliseconds at each of its URLs.
+        /// Send a request to a peer, with a timeout of `timeout` milliseconds for each of its URLs.
         case ask(Member, Question, timeout: Int64)
         /// Hash the published view at its revision.
         case hashStore
@@ -23,7 +23,7 @@ package struct Errand: Sendable {
     }
 
     package enum Outcome: Sendable {
-        /// There was no answer, or none that says anything.
+        /// There was no response, or no usable one.
         case failed
         case renewal(RenewalOutcome)
         /// Nil if there is no such lease.
@@ -40,7 +40,7 @@ package struct Errand: Sendable {
     package var work: Work
 }
 
-/// What goes on when an errand is done, or when a pause is over.
+/// The continuations of errands and pauses.
 struct Errands {
     fileprivate var waiting: [UInt64: (Errand.Outcome) -> Void] = [:]
     fileprivate var lastTicket: UInt64 = 0
@@ -97,6 +97,6 @@ extension MemberLoop {
         for pause in open.pauses { pause.then() }
     }
 
-    /// The cluster's members but for this one, in ascending order of their ids.
+    /// The cluster's members except this one, in ascending order of their ids.
     var otherMembers: [Member] { core.applier.cluster.sortedMembers.filter { $0.id != core.settings.memberID } }
 }

@@ -1,20 +1,20 @@
 import EtcdAPI
 import EtcdMembership
 
-/// Something that only the leader can do. It is tried with whoever leads, this member or another, until an attempt decides it
-/// or the client's request has timed out.
+/// An operation that only the leader can do. It is retried with the current leader, this member or another, until an
+/// attempt is conclusive or the client's request times out.
 struct Forwarding<Decision> {
-    /// Gets the result of an attempt; nil if it decides nothing.
+    /// Gets the result of an attempt; nil if it is inconclusive.
     typealias Attempted = (Decision?) -> Void
 
-    /// After this time no attempt begins, but the first.
+    /// After this time no attempt begins, except the first.
     var deadline: Int64
     /// Between two attempts, in milliseconds.
     var pause: Int64
     /// How long one attempt at another member may take, in milliseconds.
     var attemptTimeout = Int64.max
     var question: Errand.Question
-    /// What another member's answer decides.
+    /// Interprets another member's response.
     var read: (Errand.Outcome) -> Decision?
     /// The attempt if this member leads.
     var here: (@escaping Attempted) -> Void

@@ -5,7 +5,7 @@ import EtcdMembership
 /// What happened in a comparison of the members' data.
 package enum HashCheckNote {
     case differs(own: RevisionHash, MemberHash)
-    /// The comparison at the current revision is over, with so many members that answered.
+    /// The comparison at the current revision is over, with this many members responding.
     case finished(peers: Int)
     case startsCompactions
     case compactionIsEqual(revision: Int64, peers: Int)

@@ -3,14 +3,14 @@ import EtcdApplier
 import EtcdAuth
 import EtcdLease
 
-/// What a member that does not lead has to ask the leader about leases: renewals, and the time that is left.
+/// The lease requests that a follower forwards to the leader: renewals and time-to-live queries.
 ///
 /// Only a few renewals are sent at a time. Further renewals of a lease share one that has not been sent yet; one that is under
 /// way may have been made before they were asked for.
 struct LeaseForwarding {
     /// Renewals sent at a time; more would only queue at the leader.
     fileprivate static let concurrency = 16
-    /// How many questions may be under way.
+    /// How many time-to-live queries may be in flight.
     fileprivate static let questionLimit = 1_000
     /// The pause between two attempts, in milliseconds.
     fileprivate static let pause: Int64 = 50
@@ -20,7 +20,7 @@ struct LeaseForwarding {
 
     fileprivate struct Shared {
         var clients: [(origin: Int, ticket: UInt32)] = []
-        /// When the last of them came, which must have its time, too.
+        /// When the last of them arrived, which gets its full timeout too.
         var since: Int64
     }
 
@@ -104,10 +104,10 @@ extension MemberLoop {
     }
 }
 
-// MARK: - Questions
+// MARK: - Time-to-live queries
 
 extension MemberLoop {
-    /// Finds out for a client how much time `lease` has left.
+    /// Looks up the remaining TTL of `lease` for a client.
     func reportLease(
         _ lease: Int64, keys: Bool, to caller: Caller?,
         _ done: @escaping (Result<WithHeader<LeaseReport?>, EtcdError>) -> Void

@@ -5,7 +5,7 @@ import EtcdWireFormat
 /// What a client learns about a lease: its times, and its keys in no particular order, as in etcd.
 ///
 /// The keys are encoded when they are collected. Answers to clients and to members both have them in field 5. A lease
-/// may have a million keys, and each further look at them would be a million waits for memory.
+/// may have a million keys, and each further pass over them would be a million cache misses.
 package struct LeaseReport: Sendable {
     private static let keyField = 5
 

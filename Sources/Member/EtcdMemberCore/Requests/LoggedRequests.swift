@@ -10,7 +10,7 @@ struct LoggedRequests {
 }
 
 extension MemberLoop {
-    /// Proposes `entry`, and calls `then` when it is applied or its time is up.
+    /// Proposes `entry`, and calls `then` when it is applied or times out.
     func propose(_ entry: [UInt8], id: UInt64, then: @escaping (Applier.Reply) -> Void) {
         if errands.isClosed { return then(.failure(.stopped)) }
         logged.waiting[id] = (now, then)

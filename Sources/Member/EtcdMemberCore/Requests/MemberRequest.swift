@@ -6,10 +6,11 @@ import EtcdMembership
 import EtcdRaft
 import EtcdStoreV2
 
-/// Everything that can be asked of a ``MemberLoop`` besides what comes in batches: proposals, reads and renewals.
+/// The requests to a ``MemberLoop`` other than those that come in batches: proposals, reads and renewals.
 ///
 /// A request carries its reply. The loop decides what the reply gets and hands the call to its owner in
-/// ``MemberLoop/Orders/replies``. Replies see only values, so whoever asks can encode and send, but not reach into the loop.
+/// ``MemberLoop/Orders/replies``. Replies see only values, so the requester can encode and send, but not reach into the
+/// loop.
 package enum MemberRequest: Sendable {
     /// Called once, by the loop's owner.
     package typealias Reply<Value> = @Sendable (Value) -> Void
@@ -23,7 +24,7 @@ package enum MemberRequest: Sendable {
     case defragment(Reply<EtcdError?>)
 
     case changeMembers(MemberChange, Reply<Members>)
-    /// For a client that cannot name a user. The reply is nil where the cluster has users, of either version of the API.
+    /// For a client that cannot authenticate. The reply is nil if v2 or v3 auth is enabled.
     case changeMembersAnonymously(MemberChange, Reply<Members?>)
     case moveLeader(to: UInt64, Reply<EtcdError?>)
     /// The reply is the encoded response.
@@ -44,7 +45,7 @@ package enum MemberRequest: Sendable {
     case readStoreV2(StoreV2Request, Reply<StoreV2Outcome>)
     /// Sends a version-2 request, whose id is new, through the log.
     case proposeStoreV2(StoreV2Request, Reply<StoreV2Outcome>)
-    /// This reply is called again and again.
+    /// This reply is called repeatedly.
     case watchStoreV2(StoreV2Request, Reply<StoreV2WatchUpdate>)
     case endWatchStoreV2(UInt64)
     /// The reply is the text of `/v2/stats/store`.
@@ -52,7 +53,7 @@ package enum MemberRequest: Sendable {
 
     /// The member is about to stop. The reply comes when another member leads, or none can.
     case prepareToStop(Reply<Void>)
-    /// The disk has failed. The reply comes when this member leads no more, or no other can.
+    /// The disk has failed. The reply comes when this member no longer leads, or no other can.
     case diskFailed(Reply<Void>)
 }
 

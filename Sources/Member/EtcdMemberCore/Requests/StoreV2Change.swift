@@ -1,7 +1,7 @@
 import EtcdStoreV2
 import Synchronization
 
-/// An event of the version-2 store on its way to all who wait for it: its text is made once.
+/// A v2 store event on its way to all its watchers; its text is encoded once.
 package final class StoreV2Change: Sendable {
     package let event: StoreV2Event
     private let text = Mutex<[UInt8]?>(nil)
@@ -10,7 +10,7 @@ package final class StoreV2Change: Sendable {
         self.event = event
     }
 
-    /// The line that tells of the event; `now` is in nanoseconds since 1970. Any thread.
+    /// The line that reports the event; `now` is in nanoseconds since 1970. Any thread.
     package func line(now: Int64) -> [UInt8] {
         text.withLock { text in
             if let text { return text }

@@ -1,21 +1,22 @@
 import EtcdMembership
 import EtcdStoreV2
 
-/// Whether all members go on after an entry with a request of the version-2 API. Those of etcd 3.6 and newer end on one, and
-/// again at every start, so none is written while such a member is known.
+/// Whether all members survive an entry with a v2 request. Members of etcd 3.6 and newer crash on one, and again at
+/// every start, so none is written while such a member is known.
 ///
-/// A member that cannot be asked is what it last said, and one that never answered counts as a reader: otherwise one dead
-/// member would stop the API. So members are asked as soon as they connect, to know them when they are away.
+/// An unreachable member counts as what it last reported, and one that never responded counts as a reader: otherwise
+/// one dead member would block the API. So members are asked as soon as they connect, so that they are known when they
+/// are down.
 struct StoreV2Readers {
-    /// How long a question may take, and so how long requests wait for it, in milliseconds.
+    /// The timeout of a query, and so how long requests wait for it, in milliseconds.
     static let timeout: Int64 = 2_000
     /// A connected member that did not answer is asked again after this many milliseconds. Nothing waits for that.
     private static let pause: Int64 = 4_000
 
     private struct Peer {
-        /// What it last said; nil if it never answered.
+        /// What it last reported; nil if it never responded.
         var reads: Bool?
-        /// Its connection when it was asked. A member that comes back may be of another version.
+        /// Its connection when it was asked. A member that reconnects may run another version.
         var connectedSince: Int64?
         var askedAt: Int64
         var state: State
@@ -55,7 +56,7 @@ struct StoreV2Readers {
         peers.values.contains { $0.state == .awaited && now < $0.askedAt + Self.timeout }
     }
 
-    /// Why nothing of version 2 may be written beside the members `others`; nil when it may.
+    /// Why no v2 request may be written with the members `others` in the cluster; nil if it may.
     func refusal(beside others: [Member]) -> StoreV2Error? {
         guard let other = others.first(where: { peers[$0.id]?.reads == false }) else { return nil }
         let name = other.name.isEmpty ? Identity.text(other.id) : other.name

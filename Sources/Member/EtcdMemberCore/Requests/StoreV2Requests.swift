@@ -3,12 +3,12 @@ import EtcdApplier
 import EtcdMembership
 import EtcdStoreV2
 
-/// What the headers of a version-2 answer say of the log.
+/// The log position in the headers of a v2 response.
 package struct LogPosition: Sendable {
     package var committedIndex: UInt64 = 0
     package var term: UInt64 = 0
 
-    /// Of a request that is refused before the log is asked.
+    /// The position for a request that is refused before it reaches the log.
     package init() {}
 
     fileprivate init(_ core: MemberCore) {
@@ -17,13 +17,13 @@ package struct LogPosition: Sendable {
     }
 }
 
-/// What came of a version-2 request.
+/// The outcome of a v2 request.
 package struct StoreV2Outcome: Sendable {
     package var result: Result<StoreV2Event, StoreV2Error>
     package var position: LogPosition
 }
 
-/// What a client that waits for changes of the version-2 store hears.
+/// An update for a client that watches the v2 store.
 package enum StoreV2WatchUpdate: Sendable {
     case refused(StoreV2Error)
     /// Comes before any change. `id` ends the watch; it is nil if the history has the one change that follows.
@@ -34,12 +34,12 @@ package enum StoreV2WatchUpdate: Sendable {
 }
 
 extension StoreV2Error {
-    /// The form in which the version-2 API tells of what went wrong on the way through the log.
+    /// The v2 API's form of an error that occurred on the way through the log.
     package init(_ error: EtcdError) {
         self.init(.raftInternal, error.message)
     }
 
-    /// What etcd tells one who says no user's name where users are asked for.
+    /// etcd's error for an anonymous request while auth is enabled.
     fileprivate static let unauthorized = StoreV2Error(.unauthorized, "Insufficient credentials")
 }
 
@@ -105,7 +105,7 @@ extension MemberLoop {
     }
 
     private func askReaders(isNeeded: Bool) {
-        // While requests wait, no further question begins that they would wait for.
+        // While requests wait, no further query begins that they would wait for.
         guard storeV2.held.isEmpty else { return }
         for other in otherMembers {
             let since = core.peerActiveSince(other.id)
@@ -128,7 +128,7 @@ extension MemberLoop {
         askReaders(isNeeded: false)
     }
 
-    /// As leader, lets version-2 keys go whose time is over.
+    /// On the leader, expires the v2 keys whose TTL is over.
     func expireStoreV2Keys() {
         guard core.isLeader, core.applier.keyTree.hasExpiringNodes else { return }
         askReaders(isNeeded: true)
@@ -136,7 +136,7 @@ extension MemberLoop {
         core.expireKeys(at: timeOfDay())
     }
 
-    /// Takes up what a turn means for the version-2 API.
+    /// Handles a turn's results for the v2 API.
     func followStoreV2(_ output: MemberCore.Output) {
         for case .removed(let id) in output.membership { storeV2.readers.forget(id) }
         if !storeV2.watchers.isEmpty { notifyWatchers() }

@@ -1,7 +1,7 @@
 import EtcdRaftMessages
 import EtcdWireFormat
 
-/// Decodes the frames of one stream, in whatever pieces the bytes arrive.
+/// Decodes the frames of one stream, however the bytes are split.
 ///
 /// Memory grows with what has arrived, not with what a length announces. After an error, the rest of the stream cannot
 /// be decoded.
@@ -26,7 +26,7 @@ package struct StreamDecoder: Sendable {
         }
     }
 
-    /// Above this, the buffer of a long message is given back once the message is decoded.
+    /// Above this, the buffer of a long message is freed once the message is decoded.
     private static let keptCapacity = 1 << 20
 
     /// Which stream this is.

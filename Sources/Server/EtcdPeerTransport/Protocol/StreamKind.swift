@@ -4,8 +4,8 @@ import EtcdRaftMessages
 /// with a body that does not end.
 ///
 /// This module has etcd's peer protocol as bytes, without sockets; `PeerTransport` carries them. `StreamEncoder` and
-/// `StreamDecoder` have the streams' frames, `SnapshotBody` has posted snapshots, `PeerHeaders` who asks and how
-/// requests are refused, and `Message.refusal` which messages may reach Raft.
+/// `StreamDecoder` have the streams' frames, `SnapshotBody` has posted snapshots, `PeerHeaders` the sender's identity
+/// and how requests are refused, and `Message.refusal` which messages may reach Raft.
 package enum StreamKind: Sendable, Hashable, CaseIterable {
     /// Appends alone, in the form that etcd calls `msgappv2`: an append that continues where the previous one ended
     /// consists only of its entries and the commit index.
