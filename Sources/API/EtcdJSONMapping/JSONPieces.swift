@@ -1,8 +1,8 @@
 import EtcdWireFormat
 
 /// Writes a message as JSON while its bytes arrive, so that neither has to be in memory as a whole. The fields must
-/// come in the order of their definition, as this server's long answers have them; only nested messages that are short
-/// enough to wait for may have another order.
+/// come in the order of their definition, as this server's long responses have them; only nested messages that are
+/// short enough to wait for may have another order.
 package struct JSONPieces {
     /// Nested messages up to this size are written as a whole. It is more than a key-value pair usually has, and little
     /// enough to wait for.

@@ -176,7 +176,7 @@ package struct MessageMapping: Sendable {
         return writer.json
     }
 
-    /// The JSON of a message whose bytes come piece by piece.
+    /// The JSON of a message whose bytes come chunk by chunk.
     package func pieces() -> JSONPieces { JSONPieces(schema, type: type) }
 
     /// The encoded message of a JSON value that ``JSONScanner`` accepted.

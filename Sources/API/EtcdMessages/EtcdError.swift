@@ -160,7 +160,7 @@ extension EtcdError {
     public static let noLeader = EtcdError(.unavailable, "etcdserver: no leader")
     /// Only the leader can do this.
     public static let notLeader = EtcdError(.failedPrecondition, "etcdserver: not leader")
-    /// The leader changed while the request was under way.
+    /// The leader changed while the request was in progress.
     public static let leaderChanged = EtcdError(.unavailable, "etcdserver: leader changed")
     /// The cluster's version does not support this call.
     public static let notCapable = EtcdError(.failedPrecondition, "etcdserver: not capable")
@@ -202,10 +202,10 @@ extension EtcdError {
     /// The target is not one minor version below.
     public static let invalidDowngradeTargetVersion = EtcdError(
         .invalidArgument, "etcdserver: invalid downgrade target version")
-    /// A downgrade is under way.
+    /// A downgrade is in progress.
     public static let downgradeInProcess = EtcdError(
         .failedPrecondition, "etcdserver: cluster has a downgrade job in progress")
-    /// No downgrade is under way.
+    /// No downgrade is in progress.
     public static let noInflightDowngrade = EtcdError(.failedPrecondition, "etcdserver: no inflight downgrade job")
 }
 

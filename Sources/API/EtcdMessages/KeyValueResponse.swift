@@ -97,7 +97,7 @@ public struct RangeResponseWriter {
     /// The bytes so far.
     public private(set) var writer: WireWriter
 
-    /// Begins a response with `header`, which may be nil inside a transaction and in a stream's earlier pieces.
+    /// Begins a response with `header`, which may be nil inside a transaction and in a stream's earlier chunks.
     public init(header: ResponseHeader?, into writer: consuming WireWriter = WireWriter()) {
         self.writer = writer
         header?.encodeField(into: &self.writer)

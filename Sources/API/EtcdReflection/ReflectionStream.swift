@@ -1,7 +1,7 @@
 import EtcdWireFormat
 
 /// One stream of requests about a server's services: gRPC's server reflection, whose versions `v1` and `v1alpha` differ
-/// only in their names. The answers come from `DescriptorIndex`.
+/// only in their names. The responses come from `DescriptorIndex`.
 ///
 /// Source: grpc.io, "GRPC Server Reflection Protocol".
 package struct ReflectionStream {

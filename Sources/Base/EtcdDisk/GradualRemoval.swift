@@ -32,7 +32,7 @@ public final class GradualRemoval: Disk {
         self.init(on: disk, piece: Self.piece)
     }
 
-    /// With smaller pieces, small files take the path of large ones.
+    /// With smaller chunks, small files take the path of large ones.
     package init(on disk: any Disk, piece: Int) {
         self.disk = disk
         self.piece = piece

@@ -6,7 +6,7 @@ package final class StageMetrics: Sendable {
     package let sync: Histogram
     /// Until it is applied.
     package let apply: Histogram
-    /// Until the answer is on the client's connection.
+    /// Until the response is on the client's connection.
     package let reply: Histogram
     /// Of linearizable reads: until the leader is confirmed and what was committed is applied.
     package let readIndex: Histogram

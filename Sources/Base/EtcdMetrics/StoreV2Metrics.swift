@@ -1,6 +1,6 @@
 import Synchronization
 
-/// The version-2 API and its store. These metrics change only while the API is switched on: `etcd_http_…` and
+/// The v2 API and its store. These metrics change only while the API is switched on: `etcd_http_…` and
 /// `etcd_debugging_store_…`.
 package final class StoreV2Metrics: Sendable {
     /// Requests for keys, except watches, by method; `QGET` is a read that goes through the log.
@@ -58,7 +58,7 @@ package final class StoreV2Metrics: Sendable {
     /// Takes over what the store counts now.
     package func note(_ now: Store) { store.withLock { $0 = now } }
 
-    /// A request that is under way.
+    /// A request that is in progress.
     package struct Request: Sendable {
         fileprivate let metrics: StoreV2Metrics
         fileprivate let method: String

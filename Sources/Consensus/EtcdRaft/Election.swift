@@ -13,7 +13,7 @@ enum Campaign {
 }
 
 extension MessageType {
-    /// The answer to this request for votes.
+    /// The response to this request for votes.
     fileprivate var voteResponse: MessageType { self == .vote ? .voteResponse : .preVoteResponse }
 }
 

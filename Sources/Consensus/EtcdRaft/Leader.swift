@@ -192,8 +192,9 @@ extension Replica {
         }
     }
 
-    /// Whether this leader and the follower that asks are a quorum, as two of three are. Then no heartbeats are needed: the follower
-    /// takes the answer only if it knows no later term, so neither of the two had voted for another leader when the read arrived.
+    /// Whether this leader and the follower that asks are a quorum, as two of three are. Then no heartbeats are needed:
+    /// the follower takes the response only if it knows no later term, so neither of the two had voted for another
+    /// leader when the read arrived.
     private func makesQuorum(with follower: UInt64) -> Bool {
         guard follower != 0, follower != id else { return false }
         return tracker.configuration.voters.voteResult { $0 == id || $0 == follower } == .won

@@ -84,8 +84,8 @@ public final class RawNode {
         try replica.step(message)
     }
 
-    /// Asks for the index at which a read with `context` is linearizable. The answer comes in ``Ready/readStates``. If
-    /// leadership is lost it never comes, and the owner has to ask again.
+    /// Asks for the index at which a read with `context` is linearizable. The response comes in ``Ready/readStates``.
+    /// If leadership is lost it never comes, and the owner has to ask again.
     public func readIndex(_ context: [UInt8]) {
         stepLocal(Message(type: .readIndex, entries: [Entry(data: context)]))
     }

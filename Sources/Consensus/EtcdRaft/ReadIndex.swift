@@ -1,12 +1,12 @@
 import EtcdRaftMessages
 
-/// The answer to a linearizable read: once the state machine has applied `index`, it may serve the request.
+/// The response to a linearizable read: once the state machine has applied `index`, it may serve the request.
 public struct ReadState: Equatable, Sendable {
     public var index: UInt64
     /// The bytes that the request was made with.
     public var context: [UInt8]
 
-    /// An answer to the request `context`.
+    /// A response to the request `context`.
     public init(index: UInt64, context: [UInt8]) {
         self.index = index
         self.context = context
@@ -23,8 +23,8 @@ struct ReadRequest {
 /// The reads of a leader that wait for a quorum to confirm it (Raft thesis, section 6.4).
 ///
 /// Each round of heartbeats carries a number of its own, made here and never by a client, which members send back. A
-/// member's answer to a round proves that it followed this leader after the round began, and so confirms every read
-/// that arrived before the round. An answer to an earlier round confirms no later read, however late it arrives.
+/// member's response to a round proves that it followed this leader after the round began, and so confirms every read
+/// that arrived before the round. A response to an earlier round confirms no later read, however late it arrives.
 struct PendingReads {
     private struct Waiting {
         var request: ReadRequest
@@ -40,7 +40,7 @@ struct PendingReads {
     private var round: UInt64 = 0
     private var acknowledged: [UInt64: UInt64] = [:]
 
-    /// Whether reads wait for the answers to a round that has begun. Those that arrive meanwhile share the next one.
+    /// Whether reads wait for the responses to a round that has begun. Those that arrive meanwhile share the next one.
     var isRoundUnderWay: Bool { waiting.first.map { $0.round <= round } ?? false }
     /// Whether reads wait for a round that has yet to begin.
     var awaitsRound: Bool { waiting.last.map { $0.round > round } ?? false }

@@ -24,7 +24,7 @@ public enum StepError: Error, Equatable, CustomStringConvertible {
     case proposalDropped(ProposalRefusal)
     /// Another member sent a message that only a member itself may create.
     case localMessage
-    /// An answer came from a member that is not in the configuration.
+    /// A response came from a member that is not in the configuration.
     case unknownPeer
 
     public var description: String {

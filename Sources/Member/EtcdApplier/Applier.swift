@@ -32,14 +32,14 @@ package final class Applier {
         }
     }
 
-    /// The answer to a request.
+    /// The response to a request.
     package enum Reply: Sendable {
         /// The encoded response message.
         case message([UInt8])
         case failure(EtcdError)
         /// A compaction: `message` is sent once the compacted revisions are gone from the backend.
         case whenCompacted(revision: Int64, message: [UInt8])
-        /// The result of a request of the version-2 API. It is large, and every reply would be as large without a box.
+        /// The result of a request of the v2 API. It is large, and every reply would be as large without a box.
         indirect case storeV2(Result<StoreV2Event, StoreV2Error>)
     }
 
@@ -67,7 +67,7 @@ package final class Applier {
         didSet { noteHalfDone() }
     }
 
-    /// The version-2 store, which snapshots carry.
+    /// The v2 store, which snapshots carry.
     package let keyTree: KeyTree
 
     /// Whether a view of the store before each compaction is kept for ``takeCompactedViews()``.

@@ -14,7 +14,7 @@ package enum AuthAnswers {
         return writer.bytes
     }
 
-    /// The answer to a login.
+    /// The response to a login.
     package static func token(_ token: String, _ header: ResponseHeader) throws(EtcdError) -> [UInt8] {
         var response = Etcdserverpb_AuthenticateResponse()
         response.header = Etcdserverpb_ResponseHeader(header)

@@ -93,7 +93,7 @@ extension Applier {
         case .authRoleList: return try AuthAnswers.roles(auth.state, header())
         default: throw EtcdError(.unimplemented, "etcdserver: request \(kind) is not supported")
         }
-        // The answers to all changes have a header and nothing else.
+        // The responses to all changes have a header and nothing else.
         return try AuthAnswers.done(header())
     }
 

@@ -8,9 +8,8 @@ import SwiftProtobuf
 
 /// Applies entries about the cluster itself: members' names and client URLs, the cluster's version, and downgrades.
 extension Applier {
-    /// Applies a request of the version-2 API and returns its result. Requests about the cluster itself are recognised
-    /// by their keys. The version-2 store is in memory alone, so entries that a restart replays are applied to it
-    /// again.
+    /// Applies a request of the v2 API and returns its result. Requests about the cluster itself are recognised by
+    /// their keys. The v2 store is in memory alone, so entries that a restart replays are applied to it again.
     func applyV2(_ bytes: UnsafeRawBufferPointer, _ entry: Entry) -> Outcome? {
         guard let request = Self.storeV2Request(in: bytes) else {
             stop("it holds no request that this version knows")
@@ -34,7 +33,7 @@ extension Applier {
         return Outcome(requestID: request.id, reply: .message(answer))
     }
 
-    /// The version-2 request in an entry: either the whole entry, or wrapped as all other requests are.
+    /// The v2 request in an entry: either the whole entry, or wrapped as all other requests are.
     package static func storeV2Request(in bytes: UnsafeRawBufferPointer) -> StoreV2Request? {
         guard let entry = try? RaftRequestView(bytes) else { return try? StoreV2Request(decoding: bytes) }
         guard entry.kind == .v2, var request = try? StoreV2Request(decoding: entry.request) else { return nil }

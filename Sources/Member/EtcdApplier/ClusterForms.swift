@@ -6,7 +6,7 @@ import EtcdMembership
 /// A joining member may be unable to read entries that are already in the log. It gets a snapshot instead, which every
 /// release reads.
 package struct ClusterForms: Sendable {
-    /// The last entry with a request of the version-2 API, or 0. Members of 3.7 exit at such an entry.
+    /// The last entry with a request of the v2 API, or 0. Members of 3.7 exit at such an entry.
     private var lastStoreV2: UInt64 = 0
     /// The last entry with one of the requests that came with 3.5, or 0. Members of 3.4 exit at such an entry.
     private var lastOwn: UInt64 = 0

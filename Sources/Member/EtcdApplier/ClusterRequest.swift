@@ -8,13 +8,13 @@ import SwiftProtobuf
 /// The requests by which members describe the cluster itself in the log.
 ///
 /// Since 3.5 etcd has dedicated requests for this, on which members of 3.4 crash. Members of 3.4 read requests of the
-/// version-2 API instead, on which members of 3.7 crash.
+/// v2 API instead, on which members of 3.7 crash.
 package enum ClusterRequest {
     /// How an entry encodes such a request.
     package enum Form: Sendable {
         /// As a dedicated request.
         case own
-        /// As a request of the version-2 API.
+        /// As a request of the v2 API.
         case storeV2
     }
 
@@ -70,8 +70,8 @@ package enum ClusterRequest {
         case .version(let version):
             return Self.put(id: id, Self.versionPath, Array(version.description.utf8))
         case .downgrade(let state, let memberID, let attributes):
-            // The version-2 API has no such request. This one repeats what the member has published and adds a field.
-            // Every etcd from 3.4 on reads it and ignores the field.
+            // The v2 API has no such request. This one repeats what the member has published and adds a field. Every
+            // etcd from 3.4 on reads it and ignores the field.
             var value = MemberJSON.encode(attributes)
             value.removeLast()
             if value.count > 1 { value.append(UInt8(ascii: ",")) }
@@ -80,7 +80,7 @@ package enum ClusterRequest {
         }
     }
 
-    /// The member whose attributes a version-2 request to `path` sets, or nil when it sets none.
+    /// The member whose attributes a v2 request to `path` sets, or nil when it sets none.
     static func publishingMember(_ path: String) -> UInt64? {
         guard path.hasPrefix(membersPath), path.hasSuffix(attributesSuffix),
             path.utf8.count > membersPath.utf8.count + attributesSuffix.utf8.count

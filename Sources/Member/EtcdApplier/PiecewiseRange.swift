@@ -3,7 +3,7 @@ import EtcdBackend
 import EtcdMVCC
 import EtcdWireFormat
 
-/// Reads the pairs of a range from one view in pieces. They are measured first, from the index alone, and then written,
+/// Reads the pairs of a range from one view in chunks. They are measured first, from the index alone, and then written,
 /// so that little of a large range is in memory at a time and each pair is read once.
 ///
 /// For a range in key order it holds the next key, and 8 bytes for each leased pair when values are not wanted. For a
@@ -19,7 +19,7 @@ package final class PiecewiseRange: @unchecked Sendable {
     package let count: Int64
     /// Whether the limit left pairs out. Known once ``prepare()`` has returned true.
     package private(set) var more: Bool
-    /// The bytes of all pairs in the answer, once ``prepare()`` has returned true.
+    /// The bytes of all pairs in the response, once ``prepare()`` has returned true.
     package private(set) var length = 0
 
     /// How many pairs ``prepare()`` has yet to look at, and where they begin.
@@ -125,7 +125,7 @@ package final class PiecewiseRange: @unchecked Sendable {
             prefix: prefix)
     }
 
-    /// Appends pairs to `piece` as long as it stays within `limit` bytes; an empty piece gets at least one. Returns
+    /// Appends pairs to `piece` as long as it stays within `limit` bytes; an empty chunk gets at least one. Returns
     /// false when there are no more. Call it only after ``prepare()`` has returned true.
     package func write(to piece: inout WireWriter, until limit: Int) throws(EtcdError) -> Bool {
         if let candidates {

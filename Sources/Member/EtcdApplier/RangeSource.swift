@@ -1,6 +1,6 @@
 import EtcdMVCC
 
-/// What a range can be read from: a view of the store at one revision, or a write transaction that is under way.
+/// What a range can be read from: a view of the store at one revision, or a write transaction that is in progress.
 protocol RangeSource {
     func range(
         key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int, countOnly: Bool, visit: (RawKeyValue) -> Void

@@ -4,7 +4,7 @@ import EtcdMVCC
 import EtcdWireFormat
 
 /// The response to a range or a read-only transaction, without having all of it in memory: it is measured in steps, and
-/// then written in pieces.
+/// then written in chunks.
 ///
 /// It holds its view until it is released. Used by one thread at a time.
 package final class ReadAnswer: @unchecked Sendable {
@@ -48,7 +48,7 @@ package final class ReadAnswer: @unchecked Sendable {
         unmeasured = ranges
     }
 
-    /// The answer to `request`, which only reads; see ``init(_:on:header:)-(RangeRequest,_,_)``.
+    /// The response to `request`, which only reads; see ``init(_:on:header:)-(RangeRequest,_,_)``.
     package init(_ request: TxnRequest, on view: StoreView, header: ResponseHeader) throws(EtcdError) {
         var execution = TxnExecution(request, on: view)
         try execution.check(request, on: view) { _ in true }
@@ -83,7 +83,7 @@ package final class ReadAnswer: @unchecked Sendable {
         return transaction
     }
 
-    /// Bytes of memory that the answer holds besides its view.
+    /// Bytes of memory that the response holds besides its view.
     package var heldBytes: Int { ranges.reduce(0) { $0 + $1.heldBytes } }
 
     /// Measures for a few milliseconds. Returns true when the length is known.

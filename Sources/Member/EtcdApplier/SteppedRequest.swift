@@ -130,7 +130,7 @@ struct TxnSteps: SteppedRequest {
     private let request: TxnRequest
     private var execution: TxnExecution
     private var stage = Stage.deciding
-    /// The deletion that is under way.
+    /// The deletion that is in progress.
     private var deletion: Deletion?
     /// The reads and writes so far.
     private var operations = 0

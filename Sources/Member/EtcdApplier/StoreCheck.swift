@@ -6,8 +6,8 @@ import EtcdMembership
 
 /// The consistency check of a whole store: a member's memory must match its database exactly.
 extension Applier {
-    /// Describes the differences; empty for a sound store. Reads the whole database. No commit may be under way, and no
-    /// drop of a compaction may wait for one. Of a store that is in the middle of an entry, only the pages can be
+    /// Describes the differences; empty for a sound store. Reads the whole database. No commit may be in progress, and
+    /// no drop of a compaction may wait for one. Of a store that is in the middle of an entry, only the pages can be
     /// checked.
     ///
     /// - Parameter appliedIndex: the entry up to which ``cluster`` has followed the log. A start replays the log from a snapshot on,

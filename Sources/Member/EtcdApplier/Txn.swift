@@ -20,7 +20,7 @@ struct TxnExecution {
     /// The next comparison of the last of them, and the key to continue with when only some of its keys are compared.
     private var comparison = 0
     private var nextKey: [UInt8]?
-    /// The levels whose operations are under way, the outermost first.
+    /// The levels whose operations are in progress, the outermost first.
     private var levels: [Level] = []
 
     private struct Level {

@@ -34,7 +34,7 @@ package struct MemberConfiguration: Sendable {
     /// Whether the first election comes earlier than an election timeout when the peers are connected.
     package var advancesFirstElection: Bool
     package var preVote: Bool
-    /// Whether changes of the members that would put the quorum at risk are refused.
+    /// Whether membership changes that would put the quorum at risk are refused.
     package var strictReconfigurationCheck: Bool
     /// The learners that the cluster may have; the same on all members.
     package var maximumLearners: Int

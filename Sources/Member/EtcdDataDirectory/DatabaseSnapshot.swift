@@ -66,7 +66,7 @@ extension RestoredLog {
         try explaining("cannot continue the write-ahead log") { try append([]) }
     }
 
-    /// The version-2 store with `cluster` in it. Its keys are not in the database, so it has those that snapshot and log still
+    /// The v2 store with `cluster` in it. Its keys are not in the database, so it has those that snapshot and log still
     /// know of.
     private func keyTree(upTo index: UInt64, _ cluster: Cluster) throws -> KeyTree {
         let tree = snapshot.data.isEmpty ? KeyTree() : try KeyTree(decoding: snapshot.data)

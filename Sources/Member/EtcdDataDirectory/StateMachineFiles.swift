@@ -86,7 +86,7 @@ package struct StateMachineFiles: Sendable {
         return applier
     }
 
-    /// The version-2 store of `snapshot`. One from etcd 3.8 has none: the members are then those of its database.
+    /// The v2 store of `snapshot`. One from etcd 3.8 has none: the members are then those of its database.
     private static func keyTree(of snapshot: Snapshot, _ backend: Backend) throws -> KeyTree {
         if snapshot.isEmpty { return KeyTree() }
         guard snapshot.data.isEmpty else { return try KeyTree(decoding: snapshot.data) }

@@ -53,7 +53,7 @@ extension Lessor {
         }
     }
 
-    /// A checkpoint that was handed out is not under way any more.
+    /// A checkpoint that was handed out is not in progress any more.
     private func noteArrival(of id: Int64) {
         guard let count = handedOut[id] else { return }
         handedOut[id] = count > 1 ? count - 1 : nil

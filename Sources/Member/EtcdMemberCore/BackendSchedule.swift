@@ -7,7 +7,7 @@ import EtcdRaftMessages
 /// Decides when the backend is committed, what waits for the commit, and when a leader's snapshot may replace the
 /// database.
 ///
-/// Only one commit or replacement of the database is under way at a time. The owner of a ``MemberCore`` also owns a
+/// Only one commit or replacement of the database is in progress at a time. The owner of a ``MemberCore`` also owns a
 /// schedule, carries out its work on another thread, and reports when that is done. `Waiter` is whatever the owner
 /// keeps for a request that waits for a commit.
 package struct BackendSchedule<Waiter> {
@@ -64,7 +64,7 @@ package struct BackendSchedule<Waiter> {
     private var isWanted = false
     /// Whether a snapshot was made that the log has not recorded yet.
     private var isSnapshotting = false
-    /// Waiters for the next commit, and for the one under way.
+    /// Waiters for the next commit, and for the one in progress.
     private var waiting: [Waiter] = []
     private var served: [Waiter] = []
     /// Messages that the log has written. Those from the position `told` on have not reached the core yet: a snapshot
@@ -80,10 +80,10 @@ package struct BackendSchedule<Waiter> {
 
     // MARK: Commits
 
-    /// Whether a commit is under way.
+    /// Whether a commit is in progress.
     package var isCommitting: Bool { work == .committing }
 
-    /// Whether neither a commit nor a replacement of the database is under way.
+    /// Whether neither a commit nor a replacement of the database is in progress.
     package var isIdle: Bool { work == .none }
 
     /// When a commit becomes due by time alone; `Int64.max` if none will.
@@ -157,7 +157,7 @@ package struct BackendSchedule<Waiter> {
     }
 
     /// What to do next with what the log has written; nil if nothing can be done now. A snapshot waits for the commit
-    /// that is under way, and so do the messages after it. Everything else in the member continues.
+    /// that is in progress, and so do the messages after it. Everything else in the member continues.
     package mutating func nextWritten() -> Written? {
         guard work != .restoring, told < written.count else { return nil }
         if let snapshot = written[told].snapshot, !snapshot.isEmpty {

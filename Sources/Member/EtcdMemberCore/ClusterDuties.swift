@@ -38,7 +38,7 @@ extension MemberCore {
         return next
     }
 
-    /// The log entry with the request id `id` that starts a downgrade to `target`; nil ends the one under way.
+    /// The log entry with the request id `id` that starts a downgrade to `target`; nil ends the one in progress.
     package func downgradeEntry(_ target: ClusterVersion?, id: UInt64) -> [UInt8] {
         let own = applier.cluster.members[settings.memberID]
         let published = PublishedAttributes(name: own?.name ?? "", clientURLs: own?.clientURLs ?? [])

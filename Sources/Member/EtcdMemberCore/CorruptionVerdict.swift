@@ -9,7 +9,7 @@ package struct MemberHash: Equatable, Sendable {
     /// The member's revision when it was asked.
     package var currentRevision: Int64
 
-    /// A member's answer.
+    /// A member's response.
     package init(memberID: UInt64, hash: UInt32, compactRevision: Int64, currentRevision: Int64) {
         self.memberID = memberID
         self.hash = hash

@@ -270,7 +270,7 @@ package final class MemberCore {
     /// What `message` ordered to append is on disk.
     ///
     /// If it contains a snapshot, that is installed: the state machine is replaced by the leader's. No commit of the
-    /// backend may be under way then. `restored` is the new state machine if another thread has already opened it
+    /// backend may be in progress then. `restored` is the new state machine if another thread has already opened it
     /// (``StateMachineFiles/restore(_:publisher:)``). After an error the member must stop.
     package func appended(
         _ message: Message, restored: RestoredState? = nil

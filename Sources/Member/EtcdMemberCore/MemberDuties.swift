@@ -48,7 +48,7 @@ extension MemberCore {
     }
 
     /// Proposes to clear the checkpoints of `leases`, which were renewed, and returns the request's id. The client may
-    /// get its answer only after that is applied; otherwise a new leader could end the lease early.
+    /// get its response only after that is applied; otherwise a new leader could end the lease early.
     package func clearCheckpoints(of leases: [Int64], now: Int64) -> UInt64 {
         let request = entry(.leaseCheckpoint, Self.encode(leases.map { LeaseCheckpoint(id: $0, remainingTTL: 0) }))
         propose([request], now: now)

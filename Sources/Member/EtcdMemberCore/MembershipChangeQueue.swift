@@ -3,8 +3,8 @@ import EtcdRaftMessages
 /// Membership changes that this member was asked for and that are not applied yet.
 ///
 /// Raft makes one change at a time and silently drops any other that arrives before it is applied. So only one change
-/// is proposed at a time, and the others wait here. A proposed change is not proposed again, since it may still be
-/// under way and would be made twice, unless the log shows that the leader dropped it. To find that out, a follower
+/// is proposed at a time, and the others wait here. A proposed change is not proposed again, since it may still be in
+/// progress and would be made twice, unless the log shows that the leader dropped it. To find that out, a follower
 /// proposes another entry directly after the change, the marker. The two are next to each other in the log, and a
 /// dropped change is an empty entry there.
 struct MembershipChangeQueue {

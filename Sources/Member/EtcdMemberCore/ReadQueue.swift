@@ -1,8 +1,8 @@
 /// Linearizable reads that wait: first for the leader to confirm an index, then for the entries up to it to be applied
 /// (Raft thesis, section 6.4).
 ///
-/// All reads that arrive before a round is asked for share that round. A round without an answer is asked for again
-/// under another context, so that a late answer to the first attempt cannot release reads that came after it. If the
+/// All reads that arrive before a round is asked for share that round. A round without a response is asked for again
+/// under another context, so that a late response to the first attempt cannot release reads that came after it. If the
 /// leader is lost, its rounds fail at once, and their clients can try again, here or at another member.
 struct ReadQueue {
     /// An unanswered round is repeated after this many milliseconds, as etcd does.
@@ -49,7 +49,8 @@ struct ReadQueue {
     }
 
     /// The contexts to ask the leader about now: one for the reads that came since the last call, and one for each
-    /// round that was left without an answer. With `oneAtATime`, reads that come during a round share the one after it.
+    /// round that was left without a response. With `oneAtATime`, reads that come during a round share the one after
+    /// it.
     mutating func contextsToAsk(now: Int64, oneAtATime: Bool = false) -> [UInt64] {
         var contexts: [UInt64] = []
         for index in rounds.indices where now >= rounds[index].askAgainAt {
@@ -72,7 +73,7 @@ struct ReadQueue {
         return contexts
     }
 
-    /// The leader confirmed `index` for the round of `context`; an answer to an earlier attempt is ignored.
+    /// The leader confirmed `index` for the round of `context`; a response to an earlier attempt is ignored.
     mutating func confirm(_ context: UInt64, index: UInt64) {
         guard let position = rounds.firstIndex(where: { $0.context == context }) else {
             slowRounds += 1

@@ -8,7 +8,7 @@ import EtcdRaftMessages
 extension MemberCore {
     /// Replaces the state machine by the one that came with `snapshot`, which the log has already recorded.
     ///
-    /// Requests that wait for an entry which the snapshot covers get no answer, because their results are not known
+    /// Requests that wait for an entry which the snapshot covers get no response, because their results are not known
     /// here.
     func install(_ snapshot: Snapshot, _ restored: RestoredState?) throws(SnapshotInstallationError) {
         invariant(!applier.backend.isCommitting, "a snapshot is installed between two commits of the backend")

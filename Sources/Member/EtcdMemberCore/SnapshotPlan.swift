@@ -3,8 +3,8 @@ import EtcdRaft
 import EtcdRaftMessages
 import EtcdStoreV2
 
-/// A snapshot of the log that is still to be encoded and saved. Its data, an image of the version-2 store, takes long
-/// to encode if that store is large.
+/// A snapshot of the log that is still to be encoded and saved. Its data, an image of the v2 store, takes long to
+/// encode if that store is large.
 package struct SnapshotPlan: Sendable {
     let metadata: SnapshotMetadata
     let store: KeyTreeMoment

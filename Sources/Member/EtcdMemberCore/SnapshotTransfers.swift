@@ -6,7 +6,7 @@ import EtcdRaftMessages
 /// Raft asks for a snapshot with a message that names the last one saved. What is sent is newer: the state at the next
 /// commit of the backend, since only what is committed can be read while writes go on.
 struct SnapshotTransfers {
-    /// Snapshots under way at a time; each pins pages of the database (etcd's `maxInFlightMsgSnap`).
+    /// Snapshots in progress at a time; each pins pages of the database (etcd's `maxInFlightMsgSnap`).
     static let limit = 16
     /// The log is kept for this many milliseconds after a snapshot arrived, so that its receiver can follow with
     /// entries and does not need another (etcd's `releaseDelayAfterSnapshot`).
@@ -15,7 +15,7 @@ struct SnapshotTransfers {
     enum Stage {
         /// Waits for a commit of the backend to begin.
         case waiting
-        /// The commit whose state it describes is under way.
+        /// The commit whose state it describes is in progress.
         case committing
         /// It was handed out, and its result is not known yet.
         case sending

@@ -1,15 +1,15 @@
 import EtcdApplier
 import EtcdStoreV2
 
-/// The version-2 API's part of a member.
+/// The v2 API's part of a member.
 extension MemberCore {
     /// Proposes `request` under its id; ``Output/outcomes`` has the result.
     package func propose(_ request: StoreV2Request, now: Int64) {
         propose([(request.id, request.encoded)], now: now)
     }
 
-    /// If this member leads and any version-2 key has a time to live, proposes the current time to all members, which
-    /// then delete the expired keys. `time` is in nanoseconds since 1970.
+    /// If this member leads and any v2 key has a time to live, proposes the current time to all members, which then
+    /// delete the expired keys. `time` is in nanoseconds since 1970.
     package func expireKeys(at time: Int64) {
         guard isLeader, applier.keyTree.hasExpiringNodes else { return }
         var request = StoreV2Request(.sync)

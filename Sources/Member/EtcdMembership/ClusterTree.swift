@@ -1,8 +1,8 @@
 import EtcdStoreV2
 import FoundationEssentials
 
-/// The cluster as the version-2 store has it. Members up to 3.5 are restored from there, so this server must be able to
-/// read it, and must write it as they do, with the same number of changes.
+/// The cluster as the v2 store has it. Members up to 3.5 are restored from there, so this server must be able to read
+/// it, and must write it as they do, with the same number of changes.
 extension Cluster {
     /// What is wrong with a store.
     package struct MalformedTree: Error, CustomStringConvertible {

@@ -20,8 +20,8 @@ package struct ClusterVersion: Comparable, Hashable, Sendable, CustomStringConve
     /// From this version on the log carries versions and attributes in dedicated requests, which members of 3.4 do not
     /// know.
     package static let clusterRequests = ClusterVersion(3, 5)
-    /// From this version on the backend names the version of its own layout. Of the version-2 requests in the log,
-    /// members of these versions read at most those about members and versions.
+    /// From this version on the backend names the version of its own layout. Of the v2 requests in the log, members of
+    /// these versions read at most those about members and versions.
     package static let storageVersions = ClusterVersion(3, 6)
     /// From this version on, in every patch release, a learner stays a learner when its URLs change.
     package static let updatesOfURLsAlone = ClusterVersion(3, 7)
@@ -79,7 +79,7 @@ package enum VersionDecision {
         let known = servers.compactMap(\.self)
         let lowest = known.count == servers.count ? known.min() : nil
         guard let cluster else {
-            // Whichever members are missing, one of those present reads only requests of the version-2 API.
+            // Whichever members are missing, one of those present reads only requests of the v2 API.
             return lowest ?? known.min().flatMap { $0 < .clusterRequests ? $0 : nil } ?? .minimum
         }
         guard let lowest else { return nil }

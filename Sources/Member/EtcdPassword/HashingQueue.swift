@@ -11,8 +11,8 @@ package struct HashingQueue<Job: AnyObject> {
         var since: Int64
     }
 
-    /// How long a job waits for an idle thread, or is under way on one, before the rescuer may take it: about what a hash
-    /// of the usual cost takes on a thread that gets to run. Clients give up after two seconds.
+    /// How long a job waits for an idle thread, or is in progress on one, before the rescuer may take it: about what a
+    /// hash of the usual cost takes on a thread that gets to run. Clients give up after two seconds.
     private let patience: Int64 = 100
     /// The rescuer's allowance grows by this many microseconds a millisecond: a fifth of one core, some three logins a
     /// second.

@@ -1,4 +1,4 @@
-/// The response body for an event, made piece by piece, so that the body for a large directory need not be in memory as
+/// The response body for an event, made chunk by chunk, so that the body for a large directory need not be in memory as
 /// a whole.
 package struct EventText: Sendable {
     private let prefix: [UInt8]
@@ -39,7 +39,7 @@ package struct EventText: Sendable {
         walk = event.contents?.walk
     }
 
-    /// The next piece, which is empty only if no visible node was found.
+    /// The next chunk, which is empty only if no visible node was found.
     ///
     /// - Parameters:
     ///   - bytes: the size beyond which nothing is added.

@@ -1,4 +1,4 @@
-/// etcd's version-2 store: a tree of directories and keys with indexes, times to live and a history of events.
+/// etcd's v2 store: a tree of directories and keys with indexes, times to live and a history of events.
 ///
 /// Two subtrees are etcd's own: `/0` has the cluster's members, `/1` the users' keys. Each change of the tree takes the
 /// next index and makes an event. All members reach the same tree through the same log entries; only the statistics and
@@ -46,8 +46,7 @@ package final class KeyTree {
     /// Whether any node expires, so that the leader must put the time into the log.
     package var hasExpiringNodes: Bool { !expiries.isEmpty }
 
-    /// Whether etcd 3.4 has enabled authentication for its version-2 API, whose users it keeps in a subtree of their
-    /// own.
+    /// Whether etcd 3.4 has enabled authentication for its v2 API, whose users it keeps in a subtree of their own.
     package var asksForUsers: Bool { value(at: "/2/enabled") == Array("true".utf8) }
 
     // MARK: Reading

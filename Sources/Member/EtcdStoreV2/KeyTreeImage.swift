@@ -1,4 +1,4 @@
-/// The JSON in which etcd's snapshot files carry the version-2 store.
+/// The JSON in which etcd's snapshot files carry the v2 store.
 extension KeyTreeMoment {
     /// The version that etcd gives the store.
     private static let version: UInt64 = 2

@@ -1,6 +1,6 @@
-/// What a server of the version-2 API answered about keys, as a client reads it.
+/// What a server of the v2 API answered about keys, as a client reads it.
 package struct KeysReply: Equatable, Sendable {
-    /// A node in an answer.
+    /// A node in a response.
     package struct Node: Equatable, Sendable {
         package var key = ""
         package var value = ""
@@ -27,7 +27,7 @@ package struct KeysReply: Equatable, Sendable {
     /// An empty answer.
     package init() {}
 
-    /// The answer in `body`; nil when it is not the JSON that such servers write.
+    /// The response in `body`; nil when it is not the JSON that such servers write.
     package init?(decoding body: [UInt8]) {
         var reader = ReplyReader(body)
         guard (try? reader.read()) != nil, reader.reply.errorCode != 0 || !reader.reply.action.isEmpty else {

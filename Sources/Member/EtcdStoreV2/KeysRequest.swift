@@ -1,4 +1,4 @@
-/// A request to the keys of the version-2 API, as it came over HTTP.
+/// A request to the keys of the v2 API, as it came over HTTP.
 package struct KeysRequest: Equatable, Sendable {
     package enum Kind: Equatable, Sendable {
         /// It goes through the log.
@@ -12,7 +12,7 @@ package struct KeysRequest: Equatable, Sendable {
     package var kind: Kind
     /// What is to be done; for reads and watches, only the path and the options count.
     package var request: StoreV2Request
-    /// Whether the answer to a write has only its action.
+    /// Whether the response to a write has only its action.
     package var hidesNodes: Bool
 
     /// The maximum number of path components in a key. Directories are created on the way to a key, and each costs far

@@ -1,4 +1,4 @@
-/// Events and errors in the JSON of the version-2 API.
+/// Events and errors in the JSON of the v2 API.
 package enum KeysText {
     /// The response body for `event`, with `prefix` removed from its keys. `now` is in nanoseconds since 1970.
     ///

@@ -1,4 +1,4 @@
-/// Why the version-2 store refuses a request, as its API reports it.
+/// Why the v2 store refuses a request, as its API reports it.
 package struct StoreV2Error: Error, Equatable, Sendable, CustomStringConvertible {
     /// etcd's numbers for the reasons.
     package enum Code: Int, Sendable {
@@ -47,7 +47,7 @@ package struct StoreV2Error: Error, Equatable, Sendable, CustomStringConvertible
             }
         }
 
-        /// The HTTP status of an answer with this error.
+        /// The HTTP status of a response with this error.
         package var status: Int {
             switch self {
             case .keyNotFound: 404

@@ -1,6 +1,6 @@
 import EtcdWireFormat
 
-/// A request of the version-2 API as it is in the log (`etcdserverpb.Request`).
+/// A request of the v2 API as it is in the log (`etcdserverpb.Request`).
 package struct StoreV2Request: Equatable, Sendable {
     package enum Method: String, Sendable {
         case post = "POST"
@@ -104,7 +104,7 @@ package struct StoreV2Request: Equatable, Sendable {
 }
 
 extension KeyTree {
-    /// Carries out a logged request. Returns nil for a request that has no answer.
+    /// Carries out a logged request. Returns nil for a request that has no response.
     package func apply(_ request: StoreV2Request) -> Result<StoreV2Event, StoreV2Error>? {
         do throws(StoreV2Error) {
             switch request.method {

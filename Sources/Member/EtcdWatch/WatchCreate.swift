@@ -10,7 +10,7 @@ package struct WatchCreate: Sendable {
     /// The first revision to report, 0 for the next one. It may lie in the future.
     package var startRevision: Int64 = 0
     /// The store's revision when the client asked for the watch. A watch without a start revision reports the changes
-    /// after it, and no answer to the request names less. Nil means the hub's revision when it gets the request.
+    /// after it, and no response to the request names less. Nil means the hub's revision when it gets the request.
     package var askedAt: Int64?
     /// Whether an idle watcher gets periodic progress notifications.
     package var progressNotify = false

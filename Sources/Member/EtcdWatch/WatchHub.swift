@@ -186,7 +186,7 @@ package final class WatchHub {
         send(delivery, on: stream)
     }
 
-    /// Answers a request. While the stream is full the answer waits, after the others unless it `goesFirst`.
+    /// Answers a request. While the stream is full the response waits, after the others unless it `goesFirst`.
     func answer(_ stream: Int32, _ head: ResponseHead, revision: Int64? = nil, goesFirst: Bool = false) {
         guard let id = streams[Int(stream)].id else { return }
         let header = headers.header(revision: revision ?? currentRevision)

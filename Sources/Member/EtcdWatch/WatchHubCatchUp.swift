@@ -12,7 +12,7 @@ extension WatchHub {
     /// Whether there are lagging watchers that could continue.
     package var needsCatchUp: Bool { !scans.isEmpty || !continuing.isEmpty }
 
-    /// Sends the next fragment of a response that is under way, and reads a bounded part of history for one of the
+    /// Sends the next fragment of a response that is in progress, and reads a bounded part of history for one of the
     /// scans and delivers its events.
     ///
     /// Scans take turns. A watcher joins the scan that will be the first to reach the revision it needs, or starts one.

@@ -20,7 +20,7 @@ extension WatchHub {
         if !streams[Int(stream)].isBlocked { continuing.append(stream) }
     }
 
-    /// Whether a response that is under way can continue with history up to this revision.
+    /// Whether a response that is in progress can continue with history up to this revision.
     func canContinue(through revision: Int64) -> Bool {
         continuing.contains { (streams[Int($0)].unfinished?.revision ?? .max) <= revision }
     }
@@ -80,7 +80,7 @@ extension WatchHub {
         return (bytes, eventCount, isLast ? nil : sub)
     }
 
-    /// Forgets what is left of the response that is under way on a stream.
+    /// Forgets what is left of the response that is in progress on a stream.
     func endResponse(on stream: Int32) {
         streams[Int(stream)].unfinished = nil
         continuing.removeAll { $0 == stream }

@@ -74,7 +74,7 @@ extension WatchHub {
     }
 
     /// Ends a watch and tells its client, with a reason unless the client asked for it. An id that is not in use gets
-    /// no answer, as in etcd.
+    /// no response, as in etcd.
     package func cancel(watchID: Int64, on id: WatchStreamID, reason: String = "") {
         guard let stream = streamSlots[id], let slot = streams[Int(stream)].watchers[watchID] else { return }
         var head = ResponseHead(watchID: watchID)
@@ -86,7 +86,7 @@ extension WatchHub {
     /// Forgets a watcher and sends `head` to its client.
     func end(_ slot: Int32, _ head: ResponseHead, revision: Int64? = nil) {
         let stream = table[slot].stream
-        // The answer then ends the response that is under way, so it must be the next thing sent.
+        // The response then ends the response that is in progress, so it must be the next thing sent.
         let goesFirst = streams[Int(stream)].unfinished?.watcher == slot
         drop(slot)
         answer(stream, head, revision: revision, goesFirst: goesFirst)
@@ -154,7 +154,7 @@ extension WatchHub {
         if streams[Int(stream)].unfinished != nil { continuing.append(stream) } else { release(stream) }
     }
 
-    /// Sends the waiting answers while the stream has room, and then lets its watchers continue.
+    /// Sends the waiting responses while the stream has room, and then lets its watchers continue.
     func release(_ stream: Int32) {
         var sent = 0
         while sent < streams[Int(stream)].held.count, !streams[Int(stream)].isHeld {
@@ -170,7 +170,7 @@ extension WatchHub {
         reportProgressIfDue(stream)
     }
 
-    /// Whether answers on the stream wait for its client to read. Until it does, no more of its requests should be
+    /// Whether responses on the stream wait for its client to read. Until it does, no more of its requests should be
     /// taken.
     package func isHolding(_ id: WatchStreamID) -> Bool {
         streamSlots[id].map { !streams[Int($0)].held.isEmpty } ?? false

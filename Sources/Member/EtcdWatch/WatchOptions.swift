@@ -13,8 +13,8 @@ package struct WatchOptions: Sendable {
     /// When a revision brings a batch over this many bytes of events, the next revision begins a new response, so that
     /// a busy applier does not make one giant response.
     package var responseByteLimit = 1 << 20
-    /// The maximum number of scans of history under way at once, 1 to 200. With more, late watchers would start sooner,
-    /// but the same history would be read more often.
+    /// The maximum number of scans of history in progress at once, 1 to 200. With more, late watchers would start
+    /// sooner, but the same history would be read more often.
     package var maximumScans = 8
     /// The maximum number of watchers of a hub; a slot is a 32-bit number, and a row with its key takes about 200
     /// bytes.

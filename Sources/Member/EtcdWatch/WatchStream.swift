@@ -21,9 +21,9 @@ struct WatchStream {
     /// The highest ``Watcher/firstReport`` of its watchers that may be ahead of the store, 0 for none; nil when it must
     /// be computed again.
     var furthestReport: Int64? = 0
-    /// The response in fragments that is under way.
+    /// The response in fragments that is in progress.
     var unfinished: UnfinishedResponse?
-    /// Answers to requests, which wait until the stream takes more.
+    /// Responses to requests, which wait until the stream takes more.
     var held: [WatchDelivery] = []
 
     /// Whether nothing new is sent: the client has much to read, or is in the middle of a response.

@@ -14,7 +14,7 @@ struct Watcher {
 
     /// The list or index that a watcher is in.
     enum Place: Equatable {
-        /// In none; a new row, a free one, or a watcher whose response is under way.
+        /// In none; a new row, a free one, or a watcher whose response is in progress.
         case nowhere
         /// In the index of this number, which is the synced one or that of a scan.
         case index(UInt8)
@@ -41,7 +41,7 @@ struct Watcher {
     /// Neighbours in the index or list that the watcher is in.
     var previousMember: Int32 = -1
     var nextMember: Int32 = -1
-    /// The events matched in the batch under way, as a list of ``EventBatch`` cells.
+    /// The events matched in the batch in progress, as a list of ``EventBatch`` cells.
     var firstCell: Int32 = -1
     var lastCell: Int32 = -1
 }

@@ -34,7 +34,7 @@ package struct AuditEvent: Sendable {
     package var user: String?
     /// The common name in the client's certificate, when it was verified.
     package var certificate: String?
-    /// How the call ended, as gRPC names it, or the status of an answer over plain HTTP; nil while it has not.
+    /// How the call ended, as gRPC names it, or the status of a response over plain HTTP; nil while it has not.
     package var code: String?
     /// Whether the call was refused or failed.
     package var isFailure: Bool

@@ -53,7 +53,7 @@ package struct LockService: Sendable {
         }
     }
 
-    /// The header of the answer. Throws if the key was lost during the wait, because the lock is then not held.
+    /// The header of the response. Throws if the key was lost during the wait, because the lock is then not held.
     private static func header(of key: Data, _ calls: CoordinationCalls) async throws -> Etcdserverpb_ResponseHeader {
         var request = Etcdserverpb_RangeRequest()
         request.key = key

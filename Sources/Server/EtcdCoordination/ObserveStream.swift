@@ -4,7 +4,7 @@ import FoundationEssentials
 
 /// `Election.Observe`: each leader and each of its values from now on.
 ///
-/// Belongs to its event loop. The task runs elsewhere, and uses the rest only through the event loop.
+/// Confined to its event loop. The task runs elsewhere, and uses the rest only through the event loop.
 final class ObserveStream: StreamHandler, @unchecked Sendable {
     private let call: StreamCall
     private let waiting: WaitingCalls

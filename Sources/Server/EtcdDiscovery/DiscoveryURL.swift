@@ -1,4 +1,4 @@
-/// The address of a version-2 discovery service, and the path of the cluster's directory there.
+/// The address of a v2 discovery service, and the path of the cluster's directory there.
 package struct DiscoveryURL: Equatable, Sendable {
     package var isSecure: Bool
     package var host: String

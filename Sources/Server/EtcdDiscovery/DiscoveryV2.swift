@@ -1,8 +1,8 @@
 import EtcdMembership
 import EtcdStoreV2
 
-/// Finds the members of a new cluster through a version-2 discovery service: it reads the size, registers this member,
-/// and waits for the others.
+/// Finds the members of a new cluster through a v2 discovery service: it reads the size, registers this member, and
+/// waits for the others.
 ///
 /// It does no input or output itself. The owner carries out each step and calls ``next(_:)`` with the result.
 ///
@@ -26,11 +26,11 @@ package struct DiscoveryV2 {
 
     /// The result of a step.
     package enum Answer: Equatable, Sendable {
-        /// The service's answer, and its index.
+        /// The service's response, and its index.
         case reply(KeysReply, index: UInt64)
-        /// An answer that does not come from such a service.
+        /// A response that does not come from such a service.
         case nonsense
-        /// There was no answer, or the service had an error.
+        /// There was no response, or the service had an error.
         case unreachable(String)
         /// A watch ended without an event, or a pause is over.
         case nothing

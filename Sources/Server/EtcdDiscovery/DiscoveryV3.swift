@@ -1,7 +1,7 @@
 import EtcdMembership
 
-/// Finds the members of a new cluster through a version-3 discovery service, which is another etcd cluster: it reads
-/// the size, registers this member, and waits for the others.
+/// Finds the members of a new cluster through a v3 discovery service, which is another etcd cluster: it reads the size,
+/// registers this member, and waits for the others.
 ///
 /// It does no input or output itself. The owner carries out each step and calls ``next(_:)`` with the result.
 package struct DiscoveryV3 {

@@ -8,7 +8,7 @@ package enum ErrorShape: Sendable {
     /// etcd 3.6 and 3.7: `{"code":…,"message":…,"details":[]}`, and in streams the same under `error`.
     case second
 
-    /// The error as the answer to a call.
+    /// The error as the response to a call.
     func body(_ status: Status) -> [UInt8] {
         let text = JSONString.quoted(status.message)
         switch self {

@@ -2,7 +2,7 @@ import EtcdJSONMapping
 import EtcdRPC
 import NIOCore
 
-/// One request in JSON and the call that it makes. Belongs to its event loop.
+/// One request in JSON and the call that it makes. Confined to its event loop.
 final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
     private let http: HTTPCall
     private let method: GatewayMethod
@@ -24,7 +24,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
     private var isOver = false
     private var hasBegun = false
     private var reply: [UInt8] = []
-    /// Turns a reply that comes in pieces into JSON.
+    /// Turns a reply that comes in chunks into JSON.
     private var pieces: JSONPieces?
     private var headers = Metadata()
 
@@ -187,7 +187,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         call?.cancel(.connectionClosed)
     }
 
-    // MARK: The answer
+    // MARK: The response
 
     var pendingBytes: Int { http.pendingBytes }
 
@@ -212,7 +212,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         return list
     }
 
-    /// A WebSocket's answer is one message, so there it must be whole.
+    /// A WebSocket's response is one message, so there it must be whole.
     func callBeginsReply(length: Int) -> Bool {
         guard !method.repliesStream, !http.request.isWebSocket, !isOver else { return false }
         pieces = method.mapping.response.pieces()
@@ -234,7 +234,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         if !json.isEmpty { http.write(json) }
     }
 
-    /// Breaks off an incomplete answer, so that the client notices.
+    /// Breaks off an incomplete response, so that the client notices.
     private func breakOff() {
         call = nil
         guard hasBegun else { return fail(Status(.internal, "the response could not be read")) }
@@ -297,7 +297,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         }
     }
 
-    /// Answers with an error, if no answer has begun.
+    /// Answers with an error, if no response has begun.
     private func fail(_ status: Status) {
         guard !isOver else { return }
         isOver = true

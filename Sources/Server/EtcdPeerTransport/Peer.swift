@@ -5,7 +5,7 @@ import Logging
 import NIOCore
 import NIOHTTP1
 
-/// All traffic between this member and one other. Belongs to the event loop.
+/// All traffic between this member and one other. Confined to the event loop.
 ///
 /// Messages to the peer go through the streams that it has opened or, while there are none, through posts. Messages
 /// from it arrive on the streams that this member opens.

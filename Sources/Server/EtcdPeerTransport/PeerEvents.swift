@@ -56,7 +56,7 @@ package struct PeerRequest: Sendable {
     package var path: String { String(target.prefix { $0 != "?" }) }
 }
 
-/// The answer to a ``PeerRequest``.
+/// The response to a ``PeerRequest``.
 package struct PeerResponse: Sendable {
     package var status: Int
     package var headers: [(name: String, value: String)]
@@ -78,7 +78,7 @@ package struct PeerResponse: Sendable {
     }
 }
 
-/// A request that waits for its answer.
+/// A request that waits for its response.
 package struct PeerCall: Sendable {
     package var request: PeerRequest
     /// Answers, once. Any thread.

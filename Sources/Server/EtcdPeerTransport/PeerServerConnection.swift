@@ -3,7 +3,7 @@ import EtcdRaftMessages
 import NIOCore
 import NIOHTTP1
 
-/// An incoming connection on this member's peer port. Belongs to the event loop.
+/// An incoming connection on this member's peer port. Confined to the event loop.
 final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
@@ -22,9 +22,9 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         case receiving(SnapshotReceiver)
         /// The request is refused, and the rest of it is discarded.
         case refusing(PeerResponse, discarded: Int)
-        /// The answer is being made.
+        /// The response is being made.
         case answering
-        /// The answer is a stream that does not end.
+        /// The response is a stream that does not end.
         case streaming(StreamWriter?)
         case closed
     }
@@ -35,7 +35,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     private var head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/")
     private var body = ByteBuffer()
     private var reserved = 0
-    /// Counts requests, so that an answer goes only to its own request.
+    /// Counts requests, so that a response goes only to its own request.
     private var request = 0
     private(set) var lastRead = NIODeadline.now()
     /// Whether the request has arrived completely.
@@ -261,7 +261,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
             }
             guard headers.raftTo == core.identity.memberText else { return answerStream(.receiverMismatch, headers) }
             beginStream()
-            // The peer may be gone by now, which shows when the answer's head is written.
+            // The peer may be gone by now, which shows when the response's head is written.
             if case .streaming = state { peer.attach(self, kind, version: headers.serverVersion) }
         }
     }
@@ -362,7 +362,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         }
     }
 
-    /// Whether nothing is lost when the connection ends: there is no stream, no snapshot and no answer on it.
+    /// Whether nothing is lost when the connection ends: there is no stream, no snapshot and no response on it.
     var mayGo: Bool {
         switch state {
         case .idle, .gathering, .refusing: true

@@ -184,7 +184,7 @@ package final class PeerTransport: Sendable {
     /// What is known of each peer's connections.
     package var statuses: [UInt64: PeerStatus] { core.board.all }
 
-    /// Sends `request` to a member. Tries `urls` in order until one answers, each for at most `timeout`.
+    /// Sends `request` to a member. Tries `urls` in order until one responses, each for at most `timeout`.
     package func request(
         _ request: PeerRequest, urls: [String], timeout: TimeAmount
     ) async throws -> PeerResponse {

@@ -9,7 +9,7 @@ final class PieceGate: Sendable {
     private let permits = DispatchSemaphore(value: 0)
     private let isClosed = Atomic(false)
 
-    /// Lets `count` pieces through at first.
+    /// Lets `count` chunks through at first.
     init(_ count: Int) {
         for _ in 0..<count { permits.signal() }
     }

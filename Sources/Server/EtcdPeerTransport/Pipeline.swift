@@ -3,12 +3,12 @@ import Logging
 import NIOCore
 import NIOHTTP1
 
-/// Posts messages one by one to a member that has not opened its streams. Belongs to the event loop.
+/// Posts messages one by one to a member that has not opened its streams. Confined to the event loop.
 final class Pipeline {
     /// How many posts may be in progress, and how many messages may wait for their turn, as in etcd.
     private static let connectionCount = 4
     private static let waitingLimit = 64
-    /// The longest answer to a post, in bytes. Answers are empty or one line.
+    /// The longest answer to a post, in bytes. Responses are empty or one line.
     private static let answerLimit = 64 << 10
 
     private let id: UInt64
@@ -85,7 +85,7 @@ final class Pipeline {
     }
 }
 
-/// What the answer to a posted message or snapshot means.
+/// What the response to a posted message or snapshot means.
 enum PostAnswer {
     /// Throws unless the member accepted what was posted.
     static func check(_ result: Result<RequestConnection.Answer, any Error>) throws(TransportError) {

@@ -4,7 +4,7 @@ import Logging
 import NIOCore
 import NIOHTTP1
 
-/// Probes a member regularly, which measures the round trip and how far its clock differs. Belongs to the event loop.
+/// Probes a member regularly, which measures the round trip and how far its clock differs. Confined to the event loop.
 final class Prober {
     /// The clock drift that causes a warning, and the interval between warnings, both as in etcd.
     private static let warnedDrift: Int64 = 1_000_000_000
@@ -38,7 +38,7 @@ final class Prober {
                 let probe = ProbeAnswer(json: String(buffer: answer.body))
             else { return }
             let roundTrip = answer.roundTrip.nanoseconds
-            // The answer was made about half a round trip ago.
+            // The response was made about half a round trip ago.
             let drift = probe.unixNanoseconds - (UnixClock.nanoseconds - roundTrip / 2)
             core.peers[id]?.probed(roundTrip, drift: drift)
             warn(drift, roundTrip)

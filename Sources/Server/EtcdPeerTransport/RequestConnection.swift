@@ -3,14 +3,14 @@ import EtcdMembership
 import NIOCore
 import NIOHTTP1
 
-/// A connection to a member that carries one request at a time and is kept for the next. Belongs to the event loop.
+/// A connection to a member that carries one request at a time and is kept for the next. Confined to the event loop.
 final class RequestConnection: @unchecked Sendable {
     struct Question {
         var method: HTTPMethod
         var path: String
         var headers: HTTPHeaders
         var body: ByteBuffer?
-        /// The longest body that is taken as an answer.
+        /// The longest body that is taken as a response.
         var answerLimit: Int
         var timeout: TimeAmount
     }
@@ -19,7 +19,7 @@ final class RequestConnection: @unchecked Sendable {
         var status: UInt
         var headers: HTTPHeaders
         var body: ByteBuffer
-        /// From the request's last byte to the answer's first.
+        /// From the request's last byte to the response's first.
         var roundTrip: TimeAmount
     }
 

@@ -9,7 +9,7 @@ import Logging
 import NIOCore
 import NIOHTTP1
 
-/// Receives one posted snapshot: its message, and its database, which goes to a file as it arrives. Belongs to the
+/// Receives one posted snapshot: its message, and its database, which goes to a file as it arrives. Confined to the
 /// event loop; the file is written on the transport's disk threads.
 final class SnapshotReceiver: @unchecked Sendable {
     /// How many bytes may wait for the disk. Beyond that, the connection is not read.

@@ -7,11 +7,12 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// Posts one snapshot, with its database, to a member. Belongs to the event loop; a thread of its own reads the database.
+/// Posts one snapshot, with its database, to a member. Confined to the event loop; a thread of its own reads the
+/// database.
 ///
 /// The connection carries nothing else, so that no message waits behind the database.
 final class SnapshotSender: @unchecked Sendable {
-    /// How many pieces of 256 KiB may wait for the network.
+    /// How many chunks of 256 KiB may wait for the network.
     private static let piecesUnderWay = 4
     /// The timeout for the receiver to accept more of the database.
     private static let progressTimeout = TimeAmount.seconds(30)

@@ -4,10 +4,10 @@ import Logging
 import NIOCore
 import NIOHTTP1
 
-/// Keeps one stream from a peer open, and reads what arrives on it. Belongs to the event loop.
+/// Keeps one stream from a peer open, and reads what arrives on it. Confined to the event loop.
 ///
 /// During a partition, the system's delays between retransmissions grow to seconds, for open connections as well as for
-/// new ones. So another attempt begins while earlier ones still wait for an answer, and also while an open stream is
+/// new ones. So another attempt begins while earlier ones still wait for a response, and also while an open stream is
 /// silent. The first one that the peer accepts replaces the others.
 final class StreamReader: @unchecked Sendable {
     /// How many attempts may wait at a time. With ``PeerTimeout/nextAttempt`` this covers the default time to connect.
@@ -95,7 +95,7 @@ final class StreamReader: @unchecked Sendable {
     }
 
     private func ask(_ connection: StreamReaderConnection, _ channel: any Channel) {
-        // The network works. Only the peer's answer is missing now, and one request for it is enough.
+        // The network works. Only the peer's response is missing now, and one request for it is enough.
         let others = attempts.filter { $0 !== connection }
         attempts = [connection]
         for other in others { other.close() }

@@ -3,7 +3,7 @@ import EtcdRaftMessages
 import Logging
 import NIOCore
 
-/// Writes one of the streams that a peer has opened. Belongs to the event loop.
+/// Writes one of the streams that a peer has opened. Confined to the event loop.
 final class StreamWriter: @unchecked Sendable {
     /// How many messages and bytes may wait for the network, as in etcd.
     private static let messageLimit = 4096

@@ -9,7 +9,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// The transport's state. Belongs to its event loop.
+/// The transport's state. Confined to its event loop.
 final class TransportCore: @unchecked Sendable {
     /// How often timeouts are checked and idle streams kept alive.
     private static let tickInterval = TimeAmount.milliseconds(500)
@@ -23,7 +23,7 @@ final class TransportCore: @unchecked Sendable {
     /// The maximum bytes of posts that are being gathered: two of the longest, or many of the usual size.
     private static let bodyBudget = 2 * PeerLimit.postedMessage
     /// The maximum bytes of snapshots' messages that are being gathered: one of the longest. They are short unless
-    /// there is a large version-2 store.
+    /// there is a large v2 store.
     private static let snapshotMessageBudget = PeerLimit.message + (1 << 20)
     /// The longest answer to a request other than Raft's traffic: the keys of a large lease, for example.
     static let answerLimit = 64 << 20

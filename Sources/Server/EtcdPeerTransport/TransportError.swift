@@ -10,9 +10,9 @@ package enum TransportError: Error, Equatable, Sendable, CustomStringConvertible
     case connect(String)
     /// The request timed out.
     case timedOut
-    /// The connection ended before the answer.
+    /// The connection ended before the response.
     case closed
-    /// The answer is longer than the limit.
+    /// The response is longer than the limit.
     case tooLong
     /// The member refused.
     case status(Int, String)

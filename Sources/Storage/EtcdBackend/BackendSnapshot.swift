@@ -35,7 +35,7 @@ public final class BackendSnapshot: Sendable {
     /// The image's length in bytes.
     public var size: Int { file.transaction.fileSize }
 
-    /// Hands the file image, from its first byte to its last, to `sink` in pieces that are valid during the call. If a
+    /// Hands the file image, from its first byte to its last, to `sink` in chunks that are valid during the call. If a
     /// member's file is damaged, it throws before handing out anything.
     public func write(to sink: (UnsafeRawBufferPointer) throws -> Void) throws {
         try check()

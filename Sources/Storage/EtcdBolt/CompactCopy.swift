@@ -1,11 +1,11 @@
 import EtcdDisk
 
-/// A tightly packed copy of a database, made piece by piece in order of buckets and keys while the original stays in
+/// A tightly packed copy of a database, made chunk by chunk in order of buckets and keys while the original stays in
 /// use.
 ///
-/// Each piece is read from the state that is the newest when it begins, so no old state is held for long. Later changes
+/// Each chunk is read from the state that is the newest when it begins, so no old state is held for long. Later changes
 /// ahead of the copy's position are read when the copy gets there. Changes behind the position
-/// (``hasCopied(bucket:key:)``) have to be written into the copy by its owner, with the next piece. When
+/// (``hasCopied(bucket:key:)``) have to be written into the copy by its owner, with the next chunk. When
 /// ``advance(bytes:records:catchingUp:)`` returns true the copy holds what the original held when that call began.
 ///
 /// Its owner is the writer of the original: no commit of the original may run during a call.
@@ -61,16 +61,16 @@ public final class CompactCopy {
         try target.makeDurable()
     }
 
-    /// Returns when the pieces so far are on stable storage, so that ``makeDurable()`` has less to wait for.
+    /// Returns when the chunks so far are on stable storage, so that ``makeDurable()`` has less to wait for.
     public func synchronize() throws(BoltError) {
         try onDisk { () throws(DiskError) in try target.file.file.synchronize() }
     }
 
-    /// How much one piece may still take.
+    /// How much one chunk may still take.
     struct Piece {
         var bytes: Int
         var records: Int
-        /// The root pages of the buckets that the piece has entered. In a damaged file a bucket may contain itself, and
+        /// The root pages of the buckets that the chunk has entered. In a damaged file a bucket may contain itself, and
         /// that ends the copy.
         var roots = PageBits()
 
@@ -93,7 +93,7 @@ public final class CompactCopy {
         return isComplete
     }
 
-    /// Copies entries of the bucket at the position until it ends, a bucket inside it begins, or the piece is full.
+    /// Copies entries of the bucket at the position until it ends, a bucket inside it begins, or the chunk is full.
     private func copyOneBucket(
         from state: ReadTransaction, to write: WriteTransaction, _ piece: inout Piece
     ) throws(BoltError) {

@@ -2,8 +2,8 @@ import EtcdDisk
 
 /// Finds the pages that a state's trees use, and thus those that are free.
 struct Reachability {
-    /// Pages are fetched from the disk by pieces of this size. Touching them one by one in the mapping would read a cold
-    /// file in single pages, which takes minutes for a few gigabytes.
+    /// Pages are fetched from the disk by chunks of this size. Touching them one by one in the mapping would read a
+    /// cold file in single pages, which takes minutes for a few gigabytes.
     private static let pieceSize = 1 << 20
 
     private let space: PageSpace

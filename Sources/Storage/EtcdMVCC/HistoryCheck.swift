@@ -59,7 +59,8 @@ struct HistoryCheck {
         return .corrupt(revision: Revision(main: main, sub: 0), what: "it is missing")
     }
 
-    /// Whether `etcdctl migrate` may have written the change. That tool stores each version-2 key at its index, which leaves gaps.
+    /// Whether `etcdctl migrate` may have written the change. That tool stores each v2 key at its index, which leaves
+    /// gaps.
     private static func isMigrated(_ key: RevisionKey, _ fields: KeyValueFields) -> Bool {
         key.sub == 0 && !key.isTombstone && fields.version == 1 && fields.lease == 0
             && fields.key.first == UInt8(ascii: "/")

@@ -13,7 +13,7 @@ struct ListLookups: ~Copyable {
 
     /// A core keeps about this many fetches in flight.
     static let groupSize = 16
-    /// A change within so many revisions of the one before is on the same page or close by.
+    /// A change within this many revisions of the one before is on the same page or close by.
     private static let nearRevisions: UInt64 = 16
 
     private let reader: RangeReader

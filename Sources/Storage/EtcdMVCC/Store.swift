@@ -97,7 +97,7 @@ public final class Store {
     /// Its writes go to the backend one by one: until it ends no commit may begin, see ``Backend/isWithinEntry``.
     ///
     /// - Parameter changes: About how many changes there will be. Without room for them, the growing list would be
-    ///   copied again and again.
+    ///   copied repeatedly.
     public func beginLong(changes: Int = 0) {
         before = index.snapshot()
         begin()

@@ -58,7 +58,7 @@ public final class StoreView: Sendable {
     }
 
     /// Visits the key-values of a range in ascending key order until `visit` returns false, for reading a large range
-    /// in pieces.
+    /// in chunks.
     ///
     /// - Parameters:
     ///   - key: The first key.
@@ -195,7 +195,7 @@ public final class StoreView: Sendable {
         try hash(at: revision) { true }
     }
 
-    /// The same hash, with a call of `goesOn` after each small piece of the file; nil when that returned false.
+    /// The same hash, with a call of `goesOn` after each small chunk of the file; nil when that returned false.
     package func hashByRevision(_ revision: Int64, while goesOn: () -> Bool) throws(StoreError) -> RevisionHash? {
         var isWanted = true
         let hash = try hash(at: revision) {

@@ -5,8 +5,8 @@ import EtcdWireFormat
 
 /// A `.snap` file: `snappb.Snapshot`, which is a Raft snapshot's bytes after their CRC-32C.
 enum SnapshotFile {
-    /// These files hold only the version-2 tree; the key space is in the Bolt file. A file larger than this is damaged,
-    /// and is not read into memory.
+    /// These files hold only the v2 tree; the key space is in the Bolt file. A file larger than this is damaged, and is
+    /// not read into memory.
     private static let largest = 512 << 20
 
     /// The file's bytes for `snapshot`.

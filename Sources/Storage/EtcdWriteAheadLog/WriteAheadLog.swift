@@ -61,7 +61,7 @@ public final class WriteAheadLog: @unchecked Sendable {
     let options: Options
     let shared: Mutex<Shared>
     let preparation: SegmentPreparation
-    /// Held during a synchronisation.
+    /// Held during a sync.
     private let synchronizing = Mutex(())
     var segments: [Segment]
     /// The bytes that were written since the log was opened.
@@ -114,7 +114,7 @@ public final class WriteAheadLog: @unchecked Sendable {
         return mustSynchronize
     }
 
-    /// Runs `appends`, which says whether a synchronisation follows, and writes all that it appended at once.
+    /// Runs `appends`, which says whether a sync follows, and writes all that it appended at once.
     package func batch(_ appends: () throws -> Bool) throws {
         let before = writtenBytes
         isInBatch = true
@@ -134,7 +134,7 @@ public final class WriteAheadLog: @unchecked Sendable {
     private static let zeros = [UInt8](repeating: 0, count: 8 << 10)
 
     /// Writes zeros where the next records will go. A file system must record the first write to each reserved block,
-    /// in its journal, and a synchronisation waits for that. This way one sync does that for many blocks.
+    /// in its journal, and a sync waits for that. This way one sync does that for many blocks.
     private func zeroAhead() throws(WALError) {
         guard options.synchronizes, shortage == nil, offset > zeroed, offset < options.segmentSize else { return }
         let tail = try usableTail()

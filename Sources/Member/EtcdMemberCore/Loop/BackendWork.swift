@@ -64,7 +64,7 @@ package final class BackendWork {
     private let walDirectory: String
     private let snapshots: SnapshotDirectory
     private let kept: Kept
-    /// The defragmentation that is under way.
+    /// The defragmentation that is in progress.
     package private(set) var defragmentation: Defragmentation?
 
     package init(disk: any Disk, walDirectory: String, snapshots: SnapshotDirectory, kept: Kept) {

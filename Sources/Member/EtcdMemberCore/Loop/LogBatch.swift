@@ -1,7 +1,7 @@
 import EtcdRaftMessages
 import EtcdWriteAheadLog
 
-/// What the log writes together, so that one synchronisation makes all of it durable.
+/// What the log writes together, so that one sync makes all of it durable.
 ///
 /// The log's owner makes a batch of the queued orders, synchronises the log when ``mustSynchronize`` says so, calls
 /// ``finish(_:)``, acknowledges ``appended``, and then records each of ``snapshots``.

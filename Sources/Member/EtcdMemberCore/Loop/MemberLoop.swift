@@ -17,7 +17,7 @@ import EtcdRaftMessages
 ///     loop.wake(at: now)
 ///     for event in events { loop.take(event) }   // also requests, and errands that are done
 ///     carry out loop.advance()      // other members and the log, which work while this member goes on
-///     carry out loop.settle()       // answers, and everything else that follows from what was applied
+///     carry out loop.settle()       // responses, and everything else that follows from what was applied
 ///     carry out loop.nextCommit()
 ///
 /// and sleeps until the next event or ``deadline``. The server's threads own a loop, and so does the simulator.
@@ -75,7 +75,7 @@ package final class MemberLoop {
     package var pace: Pace
     /// Requests for the log that wait outside this loop; they count against the limit on waiting requests.
     package var requestsElsewhere = 0
-    /// The time in nanoseconds since 1970, by which version-2 keys expire while this member leads.
+    /// The time in nanoseconds since 1970, by which v2 keys expire while this member leads.
     package var timeOfDay: () -> Int64 = { 0 }
     /// The time of the current turn, in milliseconds.
     package private(set) var now: Int64
@@ -372,10 +372,11 @@ package final class MemberLoop {
 
     // MARK: The end
 
-    /// Whether a commit is under way. The owner waits for it before the end, so that the next owner of the backend may commit.
+    /// Whether a commit is in progress. The owner waits for it before the end, so that the next owner of the backend
+    /// may commit.
     package var isCommitting: Bool { schedule.isCommitting }
 
-    /// Whether neither a commit nor an exchange of the database is under way.
+    /// Whether neither a commit nor an exchange of the database is in progress.
     package var isBackendIdle: Bool { schedule.isIdle }
 
     /// The last append, which must reach the log before it is closed.

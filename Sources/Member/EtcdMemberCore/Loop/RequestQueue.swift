@@ -36,7 +36,7 @@ extension MemberLoop {
         }
     }
 
-    /// The answer to a ``Proposal``.
+    /// The response to a ``Proposal``.
     package struct Answer: Sendable {
         package var ticket: UInt32
         package var kind: RaftRequestView.Kind
@@ -46,7 +46,7 @@ extension MemberLoop {
         package var proposed: Int64
     }
 
-    /// The answers of a turn by the origin of their requests.
+    /// The responses of a turn by the origin of their requests.
     package struct Answers {
         package private(set) var byOrigin: [[Answer]] = []
 
@@ -57,7 +57,7 @@ extension MemberLoop {
     }
 }
 
-/// Requests for the log, from their arrival to their answer.
+/// Requests for the log, from their arrival to their response.
 struct RequestQueue {
     /// An accepted request.
     private struct Waiter {

@@ -18,7 +18,7 @@ package struct Errand: Sendable {
         case timeToLive(lease: Int64, keys: Bool)
         case promotion(UInt64, token: String? = nil)
         case hash(revision: Int64)
-        /// Whether its server can apply an entry with a write of the version-2 API.
+        /// Whether its server can apply an entry with a write of the v2 API.
         case readsStoreV2
     }
 

@@ -33,7 +33,7 @@ package struct CompactionHashes: Sendable {
         if newestFirst.count > Self.limit { newestFirst.removeLast() }
     }
 
-    /// The answer for `revision` of a store that is at `currentRevision`, if it was compacted there.
+    /// The response for `revision` of a store that is at `currentRevision`, if it was compacted there.
     package func hash(at revision: Int64, currentRevision: Int64) -> RevisionHash? {
         guard revision > 0, var kept = newestFirst.first(where: { $0.revision == revision }) else { return nil }
         kept.currentRevision = currentRevision
@@ -132,7 +132,7 @@ extension MemberLoop {
         }
     }
 
-    /// Returns whether the answers give a result.
+    /// Returns whether the responses give a result.
     private func judge(compaction own: RevisionHash, _ answers: [MemberHash?]) -> Bool {
         let wrong: [UInt64]
         switch CorruptionVerdict.compaction(leader: core.settings.memberID, own, peers: answers) {

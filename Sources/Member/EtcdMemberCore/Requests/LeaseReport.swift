@@ -4,14 +4,14 @@ import EtcdWireFormat
 
 /// What a client learns about a lease: its times, and its keys in no particular order, as in etcd.
 ///
-/// The keys are encoded when they are collected. Answers to clients and to members both have them in field 5. A lease
+/// The keys are encoded when they are collected. Responses to clients and to members both have them in field 5. A lease
 /// may have a million keys, and each further pass over them would be a million cache misses.
 package struct LeaseReport: Sendable {
     private static let keyField = 5
 
     package var grantedTTL: Int64 = 0
     package var remainingTTL: Int64 = 0
-    /// Fields of an answer, one for each key.
+    /// Fields of a response, one for each key.
     package private(set) var encodedKeys = WireWriter()
 
     /// A report without times and keys.

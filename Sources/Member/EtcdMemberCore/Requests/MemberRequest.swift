@@ -41,9 +41,9 @@ package enum MemberRequest: Sendable {
     case timeToLiveForPeer(lease: Int64, keys: Bool, Reply<Result<LeaseReport?, LeaseQuestionFailure>>)
     case promoteForPeer(UInt64, Reply<Result<[Member], MembershipChangeError>>)
 
-    /// Reads this member's version-2 store.
+    /// Reads this member's v2 store.
     case readStoreV2(StoreV2Request, Reply<StoreV2Outcome>)
-    /// Sends a version-2 request, whose id is new, through the log.
+    /// Sends a v2 request, whose id is new, through the log.
     case proposeStoreV2(StoreV2Request, Reply<StoreV2Outcome>)
     /// This reply is called repeatedly.
     case watchStoreV2(StoreV2Request, Reply<StoreV2WatchUpdate>)

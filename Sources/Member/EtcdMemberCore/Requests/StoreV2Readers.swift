@@ -51,7 +51,7 @@ struct StoreV2Readers {
 
     mutating func forget(_ id: UInt64) { peers[id] = nil }
 
-    /// Whether an answer is on its way that requests wait for.
+    /// Whether a response is on its way that requests wait for.
     func isWaiting(now: Int64) -> Bool {
         peers.values.contains { $0.state == .awaited && now < $0.askedAt + Self.timeout }
     }

@@ -43,7 +43,7 @@ extension StoreV2Error {
     fileprivate static let unauthorized = StoreV2Error(.unauthorized, "Insufficient credentials")
 }
 
-/// The clients of the version-2 API that wait: for the other members' versions, or for changes.
+/// The clients of the v2 API that wait: for the other members' versions, or for changes.
 struct StoreV2Requests {
     /// Watches that may wait at once; each holds a connection too.
     fileprivate static let watchLimit = 100_000

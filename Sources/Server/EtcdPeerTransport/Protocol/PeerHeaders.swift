@@ -64,7 +64,7 @@ package struct PeerRefusal: Equatable, Sendable {
     package static let notProcessed = PeerRefusal(status: 500, text: "error processing raft message")
     package static let wrongMessageType = PeerRefusal(status: 400, text: "wrong raft message type")
 
-    /// The answer to a removed member that posts a message. An etcd member that receives it stops.
+    /// The response to a removed member that posts a message. An etcd member that receives it stops.
     package static let removedSender = "cannot process message from removed member"
 }
 

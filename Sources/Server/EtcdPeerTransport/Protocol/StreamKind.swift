@@ -43,6 +43,6 @@ package enum PeerLimit {
     package static let message = 512 << 20
     /// The longest message that is posted on its own, in bytes. Appends carry 512 KiB, or one entry if that is larger.
     package static let postedMessage = 64 << 20
-    /// The most entries in one frame, as in a message.
+    /// The maximum number of entries in one frame, as in a message.
     package static let entries = Message.largestEntryCount
 }

@@ -7,7 +7,7 @@ import NIOCore
 /// Records the HTTP requests that do not become a call of a gRPC method: those of version 2, changes of the log level,
 /// and those that are refused unread.
 extension AuditTrail {
-    /// Records `call` when it is answered. Called on its event loop, before the answer.
+    /// Records `call` when it is answered. Called on its event loop, before the response.
     func follow(_ call: HTTPCall, isWatch: Bool = false) {
         let start = NIODeadline.now()
         call.onAnswer { [self, unowned call] status in

@@ -41,7 +41,7 @@ final class ReadObservation: Sendable {
     private let succeeded: Histogram
     private let failed: Histogram
     private let slow: SlowRequests
-    /// From the arrival of a request to its answer.
+    /// From the arrival of a request to its response.
     private let ranges: Outcomes
     private let transactions: Outcomes
 
@@ -106,7 +106,7 @@ final class ReadObservation: Sendable {
         }
     }
 
-    /// Notes a range that is answered in pieces, when its length is known or it has failed.
+    /// Notes a range that is answered in chunks, when its length is known or it has failed.
     func noteRange(_ request: RangeRequest, arrival: Int64, _ outcome: LargeReads.Outcome) {
         store.ranges.add()
         let end = Clock.nanoseconds
@@ -116,7 +116,7 @@ final class ReadObservation: Sendable {
         noteSlow("read-only range ", arrival, outcome) { RequestText.describe(request) }
     }
 
-    /// Notes a transaction that is answered in pieces, when its length is known or it has failed.
+    /// Notes a transaction that is answered in chunks, when its length is known or it has failed.
     func noteTransaction(_ request: TxnRequest, arrival: Int64, _ outcome: LargeReads.Outcome) {
         if case .success(let answer) = outcome.answer {
             store.ranges.add(answer.counts.ranges)

@@ -15,7 +15,7 @@ enum LeaseInternal {
         return writer.bytes
     }
 
-    /// The TTL in the answer to a renewal, in seconds; nil if `body` is not an answer to the renewal of `lease`.
+    /// The TTL in the response to a renewal, in seconds; nil if `body` is not a response to the renewal of `lease`.
     static func renewedTTL(in body: [UInt8], of lease: Int64) -> Int64? {
         body.withUnsafeBytes { bytes in
             var reader = WireReader(bytes)

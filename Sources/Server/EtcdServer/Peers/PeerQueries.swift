@@ -69,7 +69,7 @@ struct PeerQueries {
         }
     }
 
-    /// The cluster as described by the first of `urls` that gives a good answer; nil if none does. Logs the failures.
+    /// The cluster as described by the first of `urls` that gives a good response; nil if none does. Logs the failures.
     func cluster(at urls: [String], timeout: TimeAmount) async -> RunningCluster? {
         for url in urls {
             do {

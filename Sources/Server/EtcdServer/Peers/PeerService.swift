@@ -5,8 +5,8 @@ import Logging
 
 /// Answers what other members ask on the peer port, apart from Raft's traffic.
 ///
-/// This folder contains both sides of these requests: the senders, ``ErrandRunner`` and ``PeerQueries``, and the answers, as
-/// extensions of this class. Begin with ``answer(_:)``, which lists the requests by path.
+/// This folder contains both sides of these requests: the senders, ``ErrandRunner`` and ``PeerQueries``, and the
+/// responses, as extensions of this class. Begin with ``answer(_:)``, which lists the requests by path.
 final class PeerService: Sendable {
     let member: MemberThread
     private let batchers: RequestBatchers

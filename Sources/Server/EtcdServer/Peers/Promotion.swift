@@ -14,7 +14,7 @@ enum Promotion {
         return PeerRequest("POST", "\(path)\(id)", headers: isText ? [("authorization", token ?? "")] : [])
     }
 
-    /// What the leader's answer says; nil if it names no result.
+    /// What the leader's response says; nil if it names no result.
     static func result(_ answer: PeerResponse) -> Result<[Member], MembershipChangeError>? {
         let text = String(decoding: answer.body, as: UTF8.self)
         switch answer.status {

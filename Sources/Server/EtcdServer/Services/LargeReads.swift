@@ -6,15 +6,16 @@ import NIOCore
 import NIOPosix
 import Synchronization
 
-/// Reads whose answers may be large. The answers are made on the readers' threads, piece by piece as clients take them.
-/// There are limits on the number of such reads, on their share of the memory for replies, and on how long each may
-/// hold its view of the store.
+/// Reads whose responses may be large. The responses are made on the readers' threads, chunk by chunk as clients take
+/// them. There are limits on the number of such reads, on their share of the memory for responses, and on how long each
+/// may hold its view of the store.
 final class LargeReads: Sendable {
     /// The memory for responses that clients have not read yet, over all connections.
     static let memoryLimit = 512 << 20
-    /// Reads under way, waiting ones included. Each holds a view, which pins pages of the file and memory of the index.
+    /// Reads in progress, waiting ones included. Each holds a view, which pins pages of the file and memory of the
+    /// index.
     private static let limit = 512
-    /// The size of a piece of an answer. An answer that is not larger is sent as a whole.
+    /// The size of a chunk of a response. A response that is not larger is sent as a whole.
     static let pieceBytes = 512 << 10
     /// The timeouts for a client to read one chunk, and the whole response.
     static let patience = ReplyPatience.Limits(piece: .seconds(60), whole: .minutes(10))
@@ -28,7 +29,7 @@ final class LargeReads: Sendable {
         self.memory = memory
     }
 
-    /// Answers `call` with the read that `make` prepares on a reader's thread. `confirm` runs before the answer is
+    /// Answers `call` with the read that `make` prepares on a reader's thread. `confirm` runs before the response is
     /// sent, and throws if the caller may not have it after all. Call this on the call's event loop.
     func answer(
         _ call: UnaryCall, confirming confirm: @escaping @Sendable () throws(EtcdError) -> Void,
@@ -39,7 +40,7 @@ final class LargeReads: Sendable {
         UnaryRead(call, place, confirm, observe, make).begin()
     }
 
-    /// The result of preparing a read, reported when the length of its answer is known.
+    /// The result of preparing a read, reported when the length of its response is known.
     struct Outcome {
         /// When it began, in nanoseconds of the monotonic clock.
         var start: Int64
@@ -88,13 +89,13 @@ final class LargeReads: Sendable {
         }
     }
 
-    /// The status for a client that is too slow. etcd has no such case, because it holds the whole answer in memory.
+    /// The status for a client that is too slow. etcd has no such case, because it holds the whole response in memory.
     static let tooSlow = Status(
         .resourceExhausted, "etcdserver: the response was not read in time, and its view of the store cannot be kept")
 }
 
-/// A unary read under way. The answer's length is measured and its pieces are made on the readers' threads; everything
-/// else happens on the call's event loop.
+/// A unary read in progress. The response's length is measured and its chunks are made on the readers' threads;
+/// everything else happens on the call's event loop.
 private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private let call: UnaryCall
     private let place: LargeReads.Place
@@ -126,7 +127,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
 
     private func prepare() {
         place.reads.readers.submit { [self] _ in
-            // The call is over, so the answer is not needed any more.
+            // The call is over, so the response is not needed any more.
             if isOver.load(ordering: .relaxed) { return }
             do throws(EtcdError) {
                 guard let answer = try prepared() else {
@@ -156,12 +157,12 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private func send(first piece: [UInt8], of answer: ReadAnswer) {
         do throws(EtcdError) { try confirm() } catch { return call.fail(Status(error)) }
         guard answer.unwritten > 0 else {
-            // The call lets go of this read when it is answered, so there is nothing else to end.
+            // The call releases this read when it is answered, so there is nothing else to end.
             self.answer = nil
             return call.respond(piece)
         }
         guard !isOver.load(ordering: .relaxed) else { return }
-        // Queued pieces are counted separately.
+        // Queued chunks are counted separately.
         place.shrink(to: LargeReads.pieceBytes / 2 + answer.heldBytes)
         progress = ReplyPatience(call.eventLoop, LargeReads.patience) { [weak self] in self?.giveUp() }
         call.beginReply(length: answer.length, source: self)

@@ -158,7 +158,7 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
         if waiting < Self.waitingLimit { call.resumeReading() }
     }
 
-    /// Sends the answer to one renewal. On the stream's event loop.
+    /// Sends the response to one renewal. On the stream's event loop.
     func deliver(_ reply: Result<[UInt8], EtcdError>) {
         guard !isOver else { return }
         waiting -= 1

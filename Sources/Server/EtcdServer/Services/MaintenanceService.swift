@@ -100,7 +100,7 @@ final class MaintenanceService: Sendable {
         member.ask(
             .defragment { error in
                 notice.defragmentationEnds()
-                // etcd's answer has no header.
+                // etcd's response has no header.
                 if let error { call.reply(error) } else { call.reply(Etcdserverpb_DefragmentResponse()) }
             })
     }
@@ -110,7 +110,7 @@ final class MaintenanceService: Sendable {
             let request = try Etcdserverpb_MoveLeaderRequest(serializedBytes: message)
             member.ask(
                 .moveLeader(to: request.targetID) { error in
-                    // etcd's answer has no header.
+                    // etcd's response has no header.
                     if let error { call.reply(error) } else { call.reply(Etcdserverpb_MoveLeaderResponse()) }
                 })
         }

@@ -7,12 +7,12 @@ import EtcdWireFormat
 import NIOCore
 import NIOPosix
 
-/// `KV.RangeStream`: a range in pieces, of which only a few are in memory at a time.
+/// `KV.RangeStream`: a range in chunks, of which only a few are in memory at a time.
 ///
-/// Merged, the pieces are the answer of `Range`. Header, `more` and `count` are in the last one. Only an empty range
-/// has a piece without pairs, because the API server of Kubernetes continues from each piece's last key.
+/// Merged, the chunks are the response of `Range`. Header, `more` and `count` are in the last one. Only an empty range
+/// has a chunk without pairs, because the API server of Kubernetes continues from each chunk's last key.
 final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
-    /// The approximate size of a piece.
+    /// The approximate size of a chunk.
     private static let bytesPerPiece = 512 << 10
 
     private let call: StreamCall
@@ -105,7 +105,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         var isLast: Bool
     }
 
-    /// The next piece, or nil after a step that only prepared for it.
+    /// The next chunk, or nil after a step that only prepared for it.
     private static func piece(
         of range: PiecewiseRange, _ header: ResponseHeader, _ place: LargeReads.Place
     ) throws(EtcdError) -> Piece? {

@@ -236,7 +236,7 @@ final class RequestBatchers: Sendable {
         return batcher
     }
 
-    /// The batcher that an answer goes back to.
+    /// The batcher that a response goes back to.
     subscript(origin: Int) -> RequestBatcher { batchers[origin] }
 
     /// Runs `body` when the published view holds everything that was committed before. Any thread.

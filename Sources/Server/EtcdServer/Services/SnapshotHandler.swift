@@ -31,7 +31,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     private let durations: Histogram
     private var hasBegun = false
     private var isOver = false
-    /// Lets the reading thread send one more piece, or end when the stream is gone.
+    /// Lets the reading thread send one more chunk, or end when the stream is gone.
     private let permits = PiecePermits()
     private var waiting: ReplyPatience?
 

@@ -3,7 +3,7 @@ import EtcdRaftMessages
 import EtcdStoreV2
 import Synchronization
 
-/// What the statistics and metrics of the version-2 API count. The member's thread counts, and any thread reads. There is none
+/// What the statistics and metrics of the v2 API count. The member's thread counts, and any thread reads. There is none
 /// while the API is switched off.
 final class StoreV2Observation: Sendable {
     private struct State {
@@ -21,12 +21,12 @@ final class StoreV2Observation: Sendable {
         self.metrics = metrics
     }
 
-    /// The answer of `/v2/stats/self`, of the member `id` called `name`.
+    /// The response of `/v2/stats/self`, of the member `id` called `name`.
     func ownStatistics(name: String, id: UInt64) -> [UInt8] {
         state.withLock { $0.messages }.own(name: name, id: id, now: Clock.unixNanoseconds)
     }
 
-    /// The answer of `/v2/stats/leader`; nil when the member `id` does not lead.
+    /// The response of `/v2/stats/leader`; nil when the member `id` does not lead.
     func followerStatistics(of id: UInt64, _ members: [UInt64]) -> [UInt8]? {
         state.withLock { $0.messages }.followers(of: id, members)
     }

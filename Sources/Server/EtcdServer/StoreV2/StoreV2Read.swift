@@ -4,7 +4,7 @@ import EtcdRPC
 import EtcdStoreV2
 import NIOCore
 
-/// A request that reads version-2 keys.
+/// A request that reads v2 keys.
 ///
 /// The result is an immutable value, so the member's thread only looks it up. A short response is written on the
 /// connection's event loop; a long one on a reader's thread, chunk by chunk as the client reads.
@@ -25,7 +25,7 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
     private var text: EventText?
     private var piece: [UInt8] = []
     private var headers: [(name: String, value: String)] = []
-    /// Bytes of an answer to HEAD, which are counted and not sent.
+    /// Bytes of a response to HEAD, which are counted and not sent.
     private var length = 0
     private var place: LargeReads.Place?
     private var progress: ReplyPatience?

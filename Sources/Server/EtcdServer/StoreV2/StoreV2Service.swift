@@ -6,8 +6,8 @@ import EtcdMetrics
 import EtcdRPC
 import EtcdStoreV2
 
-/// The version-2 API over plain HTTP (`--enable-v2`), as etcd 3.4 serves it: keys, members, machines and statistics.
-/// There is no `/v2/auth`, so version-2 keys have no users. If etcd 3.4 has enabled v2 auth, access is denied.
+/// The v2 API over plain HTTP (`--enable-v2`), as etcd 3.4 serves it: keys, members, machines and statistics. There is
+/// no `/v2/auth`, so v2 keys have no users. If etcd 3.4 has enabled v2 auth, access is denied.
 ///
 /// This folder contains the paths of the API. The member's loop carries their requests out, and the tree itself is in
 /// `EtcdStoreV2`.
@@ -15,7 +15,7 @@ final class StoreV2Service: Sendable {
     let member: MemberThread
     let status: MemberStatus
     let name: String
-    /// Where long answers are made.
+    /// Where long responses are made.
     let large: LargeReads
     let metrics: StoreV2Metrics
     let observation: StoreV2Observation
@@ -182,7 +182,7 @@ final class StoreV2Service: Sendable {
             body: KeysText.body(error, trimming: KeyTree.keysPath))
     }
 
-    // MARK: Parts of answers
+    // MARK: Parts of responses
 
     /// Go's server says "Method Not Allowed" in this way.
     func refuseAllBut(_ methods: [String], _ call: HTTPCall) -> Bool {
@@ -237,7 +237,7 @@ final class StoreV2Service: Sendable {
 }
 
 extension LogPosition {
-    /// The headers of an answer about keys.
+    /// The headers of a response about keys.
     func headers(storeIndex: UInt64, clusterID: UInt64) -> [(name: String, value: String)] {
         [
             ("content-type", "application/json"), (StoreV2Service.clusterHeader, Identity.text(clusterID)),

@@ -6,7 +6,7 @@ import NIOCore
 
 /// A watch on a v2 key: for one change, or with `stream` for all that follow.
 ///
-/// Belongs to the connection's event loop.
+/// Confined to the connection's event loop.
 final class StoreV2Watch: HTTPStreamHandler, @unchecked Sendable {
     /// A stream whose client leaves this many bytes unread is ended: etcd ends one that is a hundred events behind.
     private static let unreadLimit = 4 << 20

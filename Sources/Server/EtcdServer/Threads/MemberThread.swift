@@ -24,7 +24,7 @@ final class MemberThread: @unchecked Sendable {
         indirect case request(MemberRequest)
         indirect case errandDone(ticket: UInt64, Errand.Outcome)
         case stop
-        /// Stop without finishing anything: another thread of the member cannot go on.
+        /// Stop without finishing anything: another thread of the member cannot continue.
         case abandon
     }
 
@@ -64,7 +64,7 @@ final class MemberThread: @unchecked Sendable {
     private var parts: Parts?
     /// Whether the turns have begun and not ended.
     private var isOpen = false
-    /// Whether the member cannot go on.
+    /// Whether the member cannot continue.
     private var isLost = false
     /// Taken from ``parts``, since every turn looks at it.
     private var storeV2: StoreV2Observation?
@@ -227,7 +227,7 @@ final class MemberThread: @unchecked Sendable {
         if orders.applied.restored { followRestoration() }
         for (view, revision) in orders.applied.compactedViews { running.hashes.noteCompaction(view, at: revision) }
         updateStatus(orders)
-        // Before the answers: a client that asks for progress after its write must hear of that revision.
+        // Before the responses: a client that asks for progress after its write must hear of that revision.
         if !orders.applied.commits.isEmpty {
             // The watchers' thread must hold the only reference, so that it is the one that frees them.
             running.watch.post(orders.applied.takeCommits(), view: core.applier.store.publisher.latest())

@@ -62,8 +62,8 @@ final class MemberThreads {
         memberThread = member.start(parts)
     }
 
-    /// Ends the member's thread first: the others carry out what it has ordered. One that cannot go on does nothing more, and leaves
-    /// what was under way.
+    /// Ends the member's thread first: the others carry out what it has ordered. One that cannot continue does nothing
+    /// more, and leaves what was in progress.
     func stop(isLost: Bool = false) {
         member.send(isLost ? .abandon : .stop)
         memberThread?.join()
