@@ -82,7 +82,7 @@ extension MemberProcess {
 
     private func write(_ answer: ReadAnswer, after written: [UInt8], _ reply: @escaping (Reply) -> Void) {
         do throws(EtcdError) {
-            let written = written + (try answer.nextPiece(1 + random.below(600)))
+            let written = written + (try answer.nextChunk(1 + random.below(600)))
             guard answer.unwritten == 0 else { return afterStep { [self] in write(answer, after: written, reply) } }
             world.recorder.note(.readInChunks, machine.number, UInt64(written.count))
             reply(.success(written))

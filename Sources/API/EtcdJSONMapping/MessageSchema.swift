@@ -43,7 +43,7 @@ struct EnumerationSchema: Sendable {
 /// All messages of etcd's API, by their names.
 ///
 /// This module translates them between protobuf's bytes and JSON as etcd's gateway does. Begin with `MessageMapping`,
-/// which has both directions: `JSONWriter` (or `JSONPieces`, for long messages) writes JSON, `JSONScanner` finds where
+/// which has both directions: `JSONWriter` (or `ChunkedJSONWriter`, for long messages) writes JSON, `JSONScanner` finds where
 /// a JSON value ends, and `JSONReader` reads it.
 package struct Schema: Sendable {
     var messages: [MessageSchema] = []
@@ -177,7 +177,7 @@ package struct MessageMapping: Sendable {
     }
 
     /// The JSON of a message whose bytes come chunk by chunk.
-    package func pieces() -> JSONPieces { JSONPieces(schema, type: type) }
+    package func chunkedWriter() -> ChunkedJSONWriter { ChunkedJSONWriter(schema, type: type) }
 
     /// The encoded message of a JSON value that ``JSONScanner`` accepted.
     /// - Throws: ``JSONMappingError``, worded as Go words it.

@@ -9,7 +9,7 @@ import EtcdWireFormat
 /// It holds its view until it is released. Used by one thread at a time.
 package final class ReadAnswer: @unchecked Sendable {
     private enum Layout {
-        case range(PiecewiseRange)
+        case range(ChunkedRange)
         case txn(Transaction)
     }
 
@@ -22,26 +22,26 @@ package final class ReadAnswer: @unchecked Sendable {
     /// A part of the response, in the order in which they are written.
     private enum Part {
         case bytes([UInt8])
-        case pairs(PiecewiseRange)
+        case pairs(ChunkedRange)
     }
 
     private let header: ResponseHeader
     private let layout: Layout
     /// The ranges that are not measured yet, the next one last.
-    private var unmeasured: [PiecewiseRange] = []
-    private let ranges: [PiecewiseRange]
+    private var unmeasured: [ChunkedRange] = []
+    private let ranges: [ChunkedRange]
     private var parts: [Part] = []
     private var nextPart = 0
     /// What a transaction reads, for metrics.
     package private(set) var counts = OperationCounts()
     /// The size of the whole response in bytes, once ``prepare()`` has returned true.
     package private(set) var length = 0
-    /// How many bytes ``nextPiece(_:)`` has yet to return.
+    /// How many bytes ``nextChunk(_:)`` has yet to return.
     package private(set) var unwritten = 0
 
     /// The response to `request`. The revision in its header is the view's. Throws when the store refuses the request.
     package init(_ request: RangeRequest, on view: StoreView, header: ResponseHeader) throws(EtcdError) {
-        let range = try PiecewiseRange(request, on: view)
+        let range = try ChunkedRange(request, on: view)
         self.header = header.at(view.currentRevision)
         layout = .range(range)
         ranges = [range]
@@ -53,7 +53,7 @@ package final class ReadAnswer: @unchecked Sendable {
         var execution = TxnExecution(request, on: view)
         try execution.check(request, on: view) { _ in true }
         counts.ranges = execution.takeReads()
-        var ranges: [PiecewiseRange] = []
+        var ranges: [ChunkedRange] = []
         var branches = execution.branches[...]
         layout = .txn(try Self.transaction(request, &branches, on: view, &ranges))
         self.header = header.at(view.currentRevision)
@@ -65,13 +65,13 @@ package final class ReadAnswer: @unchecked Sendable {
 
     private static func transaction(
         _ request: TxnRequest, _ branches: inout ArraySlice<Bool>, on view: StoreView,
-        _ ranges: inout [PiecewiseRange]
+        _ ranges: inout [ChunkedRange]
     ) throws(EtcdError) -> Transaction {
         var transaction = Transaction(succeeded: branches.removeFirst())
         for operation in transaction.succeeded ? request.success : request.failure {
             switch operation {
             case .range(let request):
-                let range = try PiecewiseRange(request, on: view)
+                let range = try ChunkedRange(request, on: view)
                 ranges.append(range)
                 transaction.operations.append(.range(range))
             case .txn(let nested):
@@ -87,7 +87,7 @@ package final class ReadAnswer: @unchecked Sendable {
     package var heldBytes: Int { ranges.reduce(0) { $0 + $1.heldBytes } }
 
     /// Measures for a few milliseconds. Returns true when the length is known.
-    package func prepare() throws(EtcdError) -> Bool { try prepare(pairs: PiecewiseRange.pairsPerStep) }
+    package func prepare() throws(EtcdError) -> Bool { try prepare(pairs: ChunkedRange.pairsPerStep) }
 
     package func prepare(pairs: Int) throws(EtcdError) -> Bool {
         if let range = unmeasured.last, try range.prepare(pairs: pairs) { unmeasured.removeLast() }
@@ -105,7 +105,7 @@ package final class ReadAnswer: @unchecked Sendable {
 
     /// The next bytes: about `limit` of them, a single pair that is longer, or what is left. Throws when the store
     /// turns out to be damaged; the response cannot be completed then.
-    package func nextPiece(_ limit: Int) throws(EtcdError) -> [UInt8] {
+    package func nextChunk(_ limit: Int) throws(EtcdError) -> [UInt8] {
         var writer = WireWriter(capacity: min(limit, unwritten) + 64)
         parts: while writer.bytes.count < limit, nextPart < parts.count {
             switch parts[nextPart] {
@@ -114,12 +114,12 @@ package final class ReadAnswer: @unchecked Sendable {
             }
             nextPart += 1
         }
-        let piece = writer.bytes
-        unwritten -= piece.count
+        let chunk = writer.bytes
+        unwritten -= chunk.count
         guard unwritten >= 0, unwritten == 0 || nextPart < parts.count else {
             throw EtcdError(.unknown, "etcdserver: the response differs from its computed size")
         }
-        return piece
+        return chunk
     }
 
     // MARK: Layout
@@ -184,7 +184,7 @@ package final class ReadAnswer: @unchecked Sendable {
         return writer.bytes
     }
 
-    private static func tail(_ range: PiecewiseRange) -> [UInt8] {
+    private static func tail(_ range: ChunkedRange) -> [UInt8] {
         RangeResponseWriter(header: nil).finish(more: range.more, count: range.count).bytes
     }
 }

@@ -4,7 +4,9 @@ import EtcdFlags
 extension MemberConfiguration {
     static let auditFlags: [FlagDefinition] = [
         .text("audit-log-path", "Audit log file, one JSON line per client request; empty disables auditing."),
-        .choice("audit-log-keys", ["plain", "hash"], "plain", "Whether the audit log records keys in full or only their SHA-256."),
+        .choice(
+            "audit-log-keys", ["plain", "hash"], "plain",
+            "Whether the audit log records keys in full or only their SHA-256."),
         .unsigned(
             "audit-log-sample", 1, upTo: UInt64(Int32.max),
             "Record one in this many successful requests; failed requests are always recorded."),

@@ -104,7 +104,8 @@ struct FileReading {
         }
         return mapping.enumerated().filter { index, pair in
             guard let name = pair.key.text, last[name, default: index] != index else { return true }
-            settings.warn("\(file):\(pair.key.line): the key \"\(name)\" is repeated further down; the last value is used")
+            settings.warn(
+                "\(file):\(pair.key.line): the key \"\(name)\" is repeated further down; the last value is used")
             return false
         }.map(\.element)
     }

@@ -19,10 +19,14 @@ extension MemberConfiguration {
         .choice("proxy", ["off", "readonly", "on"], "off", "v2 proxy mode; only 'off' is supported."),
         .unsigned("proxy-failure-wait", 5000, "How long the v2 proxy avoids a failed endpoint, in milliseconds.")
             .withoutEffect(proxyReason),
-        .unsigned("proxy-refresh-interval", 30_000, "Interval at which the v2 proxy refreshes its endpoints, in milliseconds.")
-            .withoutEffect(proxyReason),
-        .unsigned("proxy-dial-timeout", 1000, "Dial timeout of the v2 proxy, in milliseconds.").withoutEffect(proxyReason),
-        .unsigned("proxy-write-timeout", 5000, "Write timeout of the v2 proxy, in milliseconds.").withoutEffect(proxyReason),
+        .unsigned(
+            "proxy-refresh-interval", 30_000, "Interval at which the v2 proxy refreshes its endpoints, in milliseconds."
+        )
+        .withoutEffect(proxyReason),
+        .unsigned("proxy-dial-timeout", 1000, "Dial timeout of the v2 proxy, in milliseconds.").withoutEffect(
+            proxyReason),
+        .unsigned("proxy-write-timeout", 5000, "Write timeout of the v2 proxy, in milliseconds.").withoutEffect(
+            proxyReason),
         .unsigned("proxy-read-timeout", 0, "Read timeout of the v2 proxy, in milliseconds.").withoutEffect(proxyReason),
     ]
 
@@ -48,7 +52,8 @@ package struct V2Settings: Equatable, Sendable {
             settings.note("--proxy=\(proxy): the v2 proxy is not supported (removed in v3.6); run etcd without it")
         }
         if !settings.text("experimental-enable-v2v3").isEmpty {
-            settings.note("--experimental-enable-v2v3: emulating the v2 API on the v3 store is not supported (removed in v3.6)")
+            settings.note(
+                "--experimental-enable-v2v3: emulating the v2 API on the v3 store is not supported (removed in v3.6)")
         }
     }
 }

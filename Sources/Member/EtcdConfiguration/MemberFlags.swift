@@ -17,20 +17,27 @@ extension MemberConfiguration {
             .warning("--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8."),
         .unsigned(
             "max-wals", 5, upTo: UInt64(Int32.max), "Number of WAL files to keep; 0 keeps all."),
-        .signed("quota-backend-bytes", 0, "Backend size in bytes at which the NOSPACE alarm is raised and writes are refused; 0 means 2 GiB."),
+        .signed(
+            "quota-backend-bytes", 0,
+            "Backend size in bytes at which the NOSPACE alarm is raised and writes are refused; 0 means 2 GiB."),
         .choice("backend-bbolt-freelist-type", ["array", "map"], "map", "Freelist type of the backend.")
             .formerly("experimental-backend-bbolt-freelist-type")
             .withoutEffect("free pages are always indexed by size, like etcd's 'map' freelist"),
         .duration(
             "backend-batch-interval", "0s", "Maximum time before a backend transaction is committed; 0 means 100ms."),
-        .signed("backend-batch-limit", 0, "Number of operations after which a backend transaction is committed; 0 means 10000."),
+        .signed(
+            "backend-batch-limit", 0,
+            "Number of operations after which a backend transaction is committed; 0 means 10000."),
         .unsigned("max-txn-ops", 128, upTo: UInt64(Int32.max), "Maximum number of operations in a transaction."),
-        .unsigned("max-request-bytes", 1_572_864, upTo: UInt64(Int32.max), "Maximum size of a client request, in bytes."),
+        .unsigned(
+            "max-request-bytes", 1_572_864, upTo: UInt64(Int32.max), "Maximum size of a client request, in bytes."),
         .signed("compaction-batch-limit", 1000, "Maximum number of revisions deleted per compaction batch.")
             .formerly("experimental-compaction-batch-limit"),
         .duration("compaction-sleep-interval", "10ms", "Pause between compaction batches.")
             .formerly("experimental-compaction-sleep-interval"),
-        .text("auto-compaction-retention", "0", "History that auto compaction keeps: hours, a duration, or a number of revisions."),
+        .text(
+            "auto-compaction-retention", "0",
+            "History that auto compaction keeps: hours, a duration, or a number of revisions."),
         .text("auto-compaction-mode", "periodic", "Auto compaction mode: 'periodic' or 'revision'."),
         .unsigned(
             "bootstrap-defrag-threshold-megabytes", 0, upTo: UInt64(Int32.max),

@@ -10,10 +10,15 @@ extension MemberConfiguration {
         .urls("listen-metrics-urls", "", "URLs to listen on for /metrics and /health."),
         .duration("warning-apply-duration", "100ms", "Log a warning when applying a request takes longer than this.")
             .formerly("experimental-warning-apply-duration"),
-        .duration("warning-unary-request-duration", "300ms", "Log a warning when a unary request takes longer than this.")
-            .formerly("experimental-warning-unary-request-duration"),
-        .toggle("experimental-initial-corrupt-check", false, "Check for corruption against the other members before serving.")
-            .switching("InitialCorruptCheck"),
+        .duration(
+            "warning-unary-request-duration", "300ms", "Log a warning when a unary request takes longer than this."
+        )
+        .formerly("experimental-warning-unary-request-duration"),
+        .toggle(
+            "experimental-initial-corrupt-check", false,
+            "Check for corruption against the other members before serving."
+        )
+        .switching("InitialCorruptCheck"),
         .duration("corrupt-check-time", "0s", "Interval between cluster-wide corruption checks; 0s disables them.")
             .formerly("experimental-corrupt-check-time"),
         .toggle(

@@ -9,18 +9,28 @@ extension MemberConfiguration {
     static let securityFlags: [FlagDefinition] = [
         .text("cert-file", "TLS certificate file for serving clients.").inFile(client, "cert-file"),
         .text("key-file", "Private key file for cert-file.").inFile(client, "key-file"),
-        .text("client-cert-file", "Client certificate file for this member's connections to itself; defaults to cert-file.")
-            .inFile(client, "client-cert-file"),
+        .text(
+            "client-cert-file",
+            "Client certificate file for this member's connections to itself; defaults to cert-file."
+        )
+        .inFile(client, "client-cert-file"),
         .text("client-key-file", "Private key file for client-cert-file.").inFile(client, "client-key-file"),
-        .toggle("client-cert-auth", false, "Require clients to present a valid certificate.").inFile(client, "client-cert-auth"),
+        .toggle("client-cert-auth", false, "Require clients to present a valid certificate.").inFile(
+            client, "client-cert-auth"),
         .text("client-crl-file", "Revocation list (CRL) file for client certificates.").inFile(client, "crl-file"),
-        .list("client-cert-allowed-hostname", inFile: .either, "Hostnames, one of which a client's certificate must match.")
-            .inFile(client, "allowed-hostname"),
+        .list(
+            "client-cert-allowed-hostname", inFile: .either,
+            "Hostnames, one of which a client's certificate must match."
+        )
+        .inFile(client, "allowed-hostname"),
         .list("client-cert-allowed-cn", inFile: .either, "Common names (CN) allowed in client certificates.")
             .inFile(client, "allowed-cn").onlyInFile(),
-        .toggle("client-skip-client-san-verification", false, "Do not check a client's address against its certificate's SANs.")
-            .inFile(client, "skip-client-san-verification").onlyInFile()
-            .withoutEffect("client addresses are never checked against certificates"),
+        .toggle(
+            "client-skip-client-san-verification", false,
+            "Do not check a client's address against its certificate's SANs."
+        )
+        .inFile(client, "skip-client-san-verification").onlyInFile()
+        .withoutEffect("client addresses are never checked against certificates"),
         .text("trusted-ca-file", "CA file for verifying client certificates.")
             .inFile(client, "trusted-ca-file"),
         .toggle("auto-tls", false, "Serve clients over TLS with an automatically generated, self-signed certificate.")
@@ -41,9 +51,13 @@ extension MemberConfiguration {
             .inFile(peer, "client-cert-file"),
         .text("peer-client-key-file", "Private key file for peer-client-cert-file.").inFile(peer, "client-key-file"),
         .text("peer-crl-file", "Revocation list (CRL) file for peer certificates.").inFile(peer, "crl-file"),
-        .toggle("peer-skip-client-san-verification", false, "Do not check a peer's address against its certificate's SANs.")
-            .formerly("experimental-peer-skip-client-san-verification").inFile(peer, "skip-client-san-verification"),
-        .unsigned("self-signed-cert-validity", 1, upTo: 1000, "Validity of the certificates that auto-tls and peer-auto-tls generate, in years."),
+        .toggle(
+            "peer-skip-client-san-verification", false, "Do not check a peer's address against its certificate's SANs."
+        )
+        .formerly("experimental-peer-skip-client-san-verification").inFile(peer, "skip-client-san-verification"),
+        .unsigned(
+            "self-signed-cert-validity", 1, upTo: 1000,
+            "Validity of the certificates that auto-tls and peer-auto-tls generate, in years."),
         .list("cipher-suites", "Allowed TLS cipher suites; a secure default set when empty."),
         .text("tls-min-version", "TLS1.2", "Minimum TLS version: TLS1.2 or TLS1.3."),
         .text("tls-max-version", "Maximum TLS version: TLS1.2 or TLS1.3."),

@@ -10,8 +10,10 @@ extension MemberConfiguration {
 
     /// Flags that are not settings of a member.
     static let commandFlags: [FlagDefinition] = [
-        .text("config-file", "Path to a configuration file; all other flags and environment variables are then ignored.")
-            .notInFile(),
+        .text(
+            "config-file", "Path to a configuration file; all other flags and environment variables are then ignored."
+        )
+        .notInFile(),
         .toggle("version", false, "Print the version and exit.").notInFile(),
     ]
 }

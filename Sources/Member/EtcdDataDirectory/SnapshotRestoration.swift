@@ -112,11 +112,11 @@ package struct SnapshotRestoration {
         var hash = SHA256()
         var done = 0
         while done < length {
-            let piece = try source.read(at: done, count: min(Self.copiedAtOnce, length - done))
-            guard !piece.isEmpty else { throw StartError("\(snapshot) became shorter while it was read") }
-            if checksIntegrity { hash.update(data: piece) }
-            try target.write(piece, at: done)
-            done += piece.count
+            let chunk = try source.read(at: done, count: min(Self.copiedAtOnce, length - done))
+            guard !chunk.isEmpty else { throw StartError("\(snapshot) became shorter while it was read") }
+            if checksIntegrity { hash.update(data: chunk) }
+            try target.write(chunk, at: done)
+            done += chunk.count
             progress(done, length)
         }
         if checksIntegrity {

@@ -27,9 +27,9 @@ package final class Lessor {
         var ttl: Int64
         /// Seconds left at the last checkpoint, 0 when there was none.
         var remainingTTL: Int64
-        /// When the lease expires, in milliseconds, if it was set in this `office`; see ``Lessor/expiry(of:)``.
+        /// When the lease expires, in milliseconds, if it was set in this `primaryTerm`; see ``Lessor/expiry(of:)``.
         var expiry: Int64
-        var office: UInt32
+        var primaryTerm: UInt32
         var keys: LeasedKeys
     }
 
@@ -51,7 +51,7 @@ package final class Lessor {
     /// Whether this lessor decides about expiry.
     package internal(set) var isPrimary = false
     /// How often this lessor has become the primary.
-    var office: UInt32 = 0
+    var primaryTerm: UInt32 = 0
     /// When it last became the primary, and the extra time that it then gave all leases.
     var promotion: (at: Int64, extend: Int64) = (0, 0)
     /// The planning of expiries that is still to be done since then; nil when it is complete.
@@ -173,7 +173,8 @@ package final class Lessor {
 
     @discardableResult
     private func insert(id: Int64, ttl: Int64, remainingTTL: Int64) -> Int32 {
-        let row = Row(id: id, ttl: ttl, remainingTTL: remainingTTL, expiry: Self.forever, office: 0, keys: LeasedKeys())
+        let row = Row(
+            id: id, ttl: ttl, remainingTTL: remainingTTL, expiry: Self.forever, primaryTerm: 0, keys: LeasedKeys())
         let slot: Int32
         if let free = freeSlots.popLast() {
             slot = free

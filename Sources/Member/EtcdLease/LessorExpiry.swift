@@ -42,7 +42,7 @@ extension Lessor {
         checkpoints.removeAll()
         handedOut.removeAll()
         isPrimary = true
-        office &+= 1
+        primaryTerm &+= 1
         promotion = (now, max(0, extend))
         planning = ExpiryPlanning(spreads: slots.count > Self.plannedExpiriesPerSecond)
         _ = plan(limit: limit)
@@ -69,7 +69,7 @@ extension Lessor {
         let end = min(rows.count, limit < rows.count - start ? start + limit : rows.count)
         for slot in start..<max(start, end) where rows[slot].id != 0 {
             let row = rows[slot]
-            if row.office != office { setExpiry(Int32(slot), planning.place(expiry(of: row))) }
+            if row.primaryTerm != primaryTerm { setExpiry(Int32(slot), planning.place(expiry(of: row))) }
             scheduleCheckpoint(Int32(slot), now: promotion.at)
         }
         planning.next = max(start, end)
@@ -99,7 +99,8 @@ extension Lessor {
     /// When a lease expires: ``forever`` if this is not the primary.
     func expiry(of row: Row) -> Int64 {
         guard isPrimary else { return Self.forever }
-        return row.office == office ? row.expiry : firstExpiry(row, extend: promotion.extend, now: promotion.at)
+        return row.primaryTerm == primaryTerm
+            ? row.expiry : firstExpiry(row, extend: promotion.extend, now: promotion.at)
     }
 
     /// The expiry of a lease whose term begins at `now`.
@@ -111,7 +112,7 @@ extension Lessor {
     /// primary began with what the checkpoint had left of the lease, and gives it the full TTL after all.
     func noteRenewalByPredecessor(_ slot: Int32) {
         let row = rows[Int(slot)]
-        guard row.office == office else { return }
+        guard row.primaryTerm == primaryTerm else { return }
         let expiry = firstExpiry(row, extend: promotion.extend, now: promotion.at)
         if expiry > row.expiry { setExpiry(slot, expiry) }
     }
@@ -124,7 +125,7 @@ extension Lessor {
 
     private func setExpiry(_ slot: Int32, _ expiry: Int64) {
         rows[Int(slot)].expiry = expiry
-        rows[Int(slot)].office = office
+        rows[Int(slot)].primaryTerm = primaryTerm
         expiries.set(slot: slot, deadline: expiry, tie: rows[Int(slot)].id)
     }
 }

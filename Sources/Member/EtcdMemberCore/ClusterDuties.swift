@@ -18,7 +18,7 @@ extension MemberCore {
     /// How long the leader of a new cluster waits for members that have not reported their versions, in milliseconds.
     /// Members that start together with it report within that time, and one that starts later gets a snapshot. The
     /// cluster serves no clients during the wait.
-    static let patienceWithMissingMembers: Int64 = 1_000
+    static let missingMembersTimeout: Int64 = 1_000
 
     /// If this member leads, proposes the cluster version that follows from the versions of the members' servers,
     /// unless it is the current one. `servers` has nil for a member that did not report its version.
@@ -30,8 +30,8 @@ extension MemberCore {
         let next = VersionDecision.next(
             cluster: clusterVersion, servers: servers, target: applier.cluster.downgradeTarget)
         guard let next else { return nil }
-        let isPatient = now < (electedAt ?? now) + Self.patienceWithMissingMembers
-        if clusterVersion == nil, next == .minimum, servers.contains(nil), isPatient { return nil }
+        let isStillWaiting = now < (electedAt ?? now) + Self.missingMembersTimeout
+        if clusterVersion == nil, next == .minimum, servers.contains(nil), isStillWaiting { return nil }
         // No member is older than `next`, so all can read an entry in its form. In a downgrade the log must have that
         // form.
         propose(.version(next), for: next, now: now)

@@ -25,11 +25,11 @@ extension MemberCore {
     package var diskHasFailed: Bool { watchdog.hasFailed }
 
     /// Whether no write has finished for a long time.
-    var diskIsSilent: Bool { diskState != .answering }
+    var diskIsStalled: Bool { diskState != .answering }
 
     func superviseDisk(now: Int64) {
         let state = watchdog.state(now: now)
-        let wasSilent = diskIsSilent
+        let wasSilent = diskIsStalled
         diskState = state
         switch state {
         case .answering:

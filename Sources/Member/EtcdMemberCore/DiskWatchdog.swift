@@ -13,7 +13,7 @@ struct DiskWatchdog {
 
     /// The fraction of an election timeout after which a disk without progress counts as stalled. An ordinary slow
     /// write is over by then, and a fifth of the timeout is left for the leadership transfer.
-    private static let patience: (part: Int64, of: Int64) = (4, 5)
+    private static let stallFraction: (part: Int64, of: Int64) = (4, 5)
 
     private let electionMilliseconds: Int64
     private var outstanding = 0
@@ -57,6 +57,7 @@ struct DiskWatchdog {
         guard let silentSince else { return .answering }
         let silence = now - silentSince
         if silence >= electionMilliseconds { return .lost(silence) }
-        return silence >= electionMilliseconds * Self.patience.part / Self.patience.of ? .stalled(silence) : .answering
+        return silence >= electionMilliseconds * Self.stallFraction.part / Self.stallFraction.of
+            ? .stalled(silence) : .answering
     }
 }

@@ -27,7 +27,7 @@ package final class MemberCore {
         /// Results of requests, by the ids that they were proposed under.
         package var outcomes: [Applier.Outcome] = []
         /// Requests that are applied and now wait for a compaction to finish, however long that takes.
-        package var patientRequests: [UInt64] = []
+        package var requestsWithoutTimeout: [UInt64] = []
         /// Reads that may be answered from the published view.
         package var readyReads: [UInt64] = []
         /// Reads that failed, and why.
@@ -244,7 +244,7 @@ package final class MemberCore {
     /// One heartbeat interval has passed.
     package func tick() {
         // A member that cannot write its vote does not campaign.
-        if isLeader || !diskIsSilent { raft.tick() }
+        if isLeader || !diskIsStalled { raft.tick() }
     }
 
     /// Shortens the wait for a leader, so that at least two heartbeat intervals are left. A member that has just
@@ -261,7 +261,7 @@ package final class MemberCore {
 
     /// A message from another member arrived.
     package func step(_ message: Message) {
-        if message.type == .timeoutNow && diskIsSilent { return }
+        if message.type == .timeoutNow && diskIsStalled { return }
         if message.type == .propose && keepsForLater(message) { return }
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }
@@ -551,7 +551,7 @@ package final class MemberCore {
         if case .whenCompacted(let revision, let message) = outcome.reply {
             physicalCompactions.append(
                 PhysicalCompaction(requestID: outcome.requestID, revision: revision, message: message))
-            output.patientRequests.append(outcome.requestID)
+            output.requestsWithoutTimeout.append(outcome.requestID)
         } else {
             output.outcomes.append(Applier.Outcome(requestID: outcome.requestID, reply: bounded(outcome.reply)))
         }

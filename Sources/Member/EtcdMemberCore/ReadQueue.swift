@@ -9,7 +9,7 @@ struct ReadQueue {
     private static let retryInterval: Int64 = 500
     /// New reads wait for the response to a round that is younger than this many milliseconds. An older one may be
     /// lost.
-    private static let sharingPatience: Int64 = 10
+    private static let sharingWindow: Int64 = 10
 
     /// Reads that share one confirmation, by the owner's tokens.
     private struct Round {
@@ -59,7 +59,7 @@ struct ReadQueue {
             rounds[index].askAgainAt = now + Self.retryInterval
             contexts.append(lastContext)
         }
-        let isAsking = rounds.last.map { now + Self.retryInterval - Self.sharingPatience < $0.askAgainAt } ?? false
+        let isAsking = rounds.last.map { now + Self.retryInterval - Self.sharingWindow < $0.askAgainAt } ?? false
         if !unasked.isEmpty, !(oneAtATime && isAsking) {
             lastContext &+= 1
             rounds.append(

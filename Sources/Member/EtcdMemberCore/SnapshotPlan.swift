@@ -7,7 +7,7 @@ import EtcdStoreV2
 /// encode if that store is large.
 package struct SnapshotPlan: Sendable {
     let metadata: SnapshotMetadata
-    let store: KeyTreeMoment
+    let store: KeyTreeSnapshot
 
     /// Encodes the snapshot. Call this once, on a thread that nothing waits for.
     package func snapshot() -> Snapshot { Snapshot(data: store.encoded(), metadata: metadata) }
@@ -26,7 +26,7 @@ extension MemberCore {
     package func planSnapshot() -> SnapshotPlan {
         bytesSinceSnapshot = 0
         snapshotIndex = appliedIndex
-        return SnapshotPlan(metadata: presentMetadata, store: applier.keyTree.moment)
+        return SnapshotPlan(metadata: presentMetadata, store: applier.keyTree.snapshot)
     }
 
     /// Whether another snapshot is due: more than `count` entries or ``snapshotBytes`` were applied since the last one,

@@ -13,7 +13,7 @@ package struct HashingQueue<Job: AnyObject> {
 
     /// How long a job waits for an idle thread, or is in progress on one, before the rescuer may take it: about what a
     /// hash of the usual cost takes on a thread that gets to run. Clients give up after two seconds.
-    private let patience: Int64 = 100
+    private let rescueDelay: Int64 = 100
     /// The rescuer's allowance grows by this many microseconds a millisecond: a fifth of one core, some three logins a
     /// second.
     private let growth: Int64 = 200
@@ -55,7 +55,7 @@ package struct HashingQueue<Job: AnyObject> {
     /// running is done a second time, because its thread may not get to run for a long while.
     package mutating func rescue(now: Int64) -> Job? {
         guard let due = nextRescue, due <= now else { return nil }
-        if let first = running.first, first.since + patience <= now { return running.removeFirst().job }
+        if let first = running.first, first.since + rescueDelay <= now { return running.removeFirst().job }
         return waiting.removeFirst().job
     }
 
@@ -69,6 +69,6 @@ package struct HashingQueue<Job: AnyObject> {
     package var nextRescue: Int64? {
         guard let oldest = [running.first, waiting.first].compactMap({ $0?.since }).min() else { return nil }
         let isBroke = allowance < 0
-        return max(oldest + patience, isBroke ? allowanceTime + (-allowance + growth - 1) / growth : .min)
+        return max(oldest + rescueDelay, isBroke ? allowanceTime + (-allowance + growth - 1) / growth : .min)
     }
 }

@@ -1,5 +1,5 @@
 /// The JSON in which etcd's snapshot files carry the v2 store.
-extension KeyTreeMoment {
+extension KeyTreeSnapshot {
     /// The version that etcd gives the store.
     private static let version: UInt64 = 2
 

@@ -25,7 +25,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
     private var hasBegun = false
     private var reply: [UInt8] = []
     /// Turns a reply that comes in chunks into JSON.
-    private var pieces: JSONPieces?
+    private var chunks: ChunkedJSONWriter?
     private var headers = Metadata()
 
     init(_ http: HTTPCall, _ method: GatewayMethod, errors: ErrorShape, limit: Int) {
@@ -215,14 +215,14 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
     /// A WebSocket's response is one message, so there it must be whole.
     func callBeginsReply(length: Int) -> Bool {
         guard !method.repliesStream, !http.request.isWebSocket, !isOver else { return false }
-        pieces = method.mapping.response.pieces()
+        chunks = method.mapping.response.chunkedWriter()
         return true
     }
 
-    func callContinued(_ piece: [UInt8]) {
-        guard !isOver, pieces != nil else { return }
+    func callContinued(_ chunk: [UInt8]) {
+        guard !isOver, chunks != nil else { return }
         do throws(JSONMappingError) {
-            write(try pieces?.append(piece) ?? [])
+            write(try chunks?.append(chunk) ?? [])
         } catch {
             call?.cancel(.connectionClosed)
             breakOff()
@@ -242,9 +242,9 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         http.abort()
     }
 
-    private func endPieces() {
+    private func endChunks() {
         do throws(JSONMappingError) {
-            write(try pieces?.finish() ?? [])
+            write(try chunks?.finish() ?? [])
         } catch {
             return breakOff()
         }
@@ -287,8 +287,8 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
             }
             isOver = true
             http.end()
-        } else if pieces != nil, hasBegun || status.code == .ok {
-            if status.code == .ok { endPieces() } else { breakOff() }
+        } else if chunks != nil, hasBegun || status.code == .ok {
+            if status.code == .ok { endChunks() } else { breakOff() }
         } else if status.code == .ok {
             isOver = true
             http.respond(HTTPResponse(status: 200, headers: successHeaders, body: reply))

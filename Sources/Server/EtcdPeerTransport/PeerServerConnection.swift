@@ -94,7 +94,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
             request += 1
             isRequestComplete = false
             begin()
-        case .body(let piece): gather(piece)
+        case .body(let part): gather(part)
         case .end(let trailers):
             isRequestComplete = true
             endRequest(trailers)
@@ -122,20 +122,20 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         }
     }
 
-    private func gather(_ piece: ByteBuffer) {
+    private func gather(_ part: ByteBuffer) {
         switch state {
         case .gathering(let limit):
-            guard body.readableBytes + piece.readableBytes <= limit, core.gather(piece.readableBytes) else {
+            guard body.readableBytes + part.readableBytes <= limit, core.gather(part.readableBytes) else {
                 releaseBody()
                 return refuse(response(.unreadable))
             }
-            reserved += piece.readableBytes
-            body.writeImmutableBuffer(piece)
+            reserved += part.readableBytes
+            body.writeImmutableBuffer(part)
         case .receiving(let receiver):
-            receiver.feed(piece)
+            receiver.feed(part)
             setPaused(!receiver.hasRoom)
         case .refusing(let response, let discarded):
-            let total = discarded + piece.readableBytes
+            let total = discarded + part.readableBytes
             guard total <= Self.discardLimit else { return answer(response, thenClose: true) }
             state = .refusing(response, discarded: total)
         default: break

@@ -95,12 +95,12 @@ final class RequestConnection: @unchecked Sendable {
             pending.head = head
             pending.answeredAt = .now()
             self.pending = pending
-        case .body(let piece):
-            guard pending.body.readableBytes + piece.readableBytes <= pending.question.answerLimit else {
+        case .body(let chunk):
+            guard pending.body.readableBytes + chunk.readableBytes <= pending.question.answerLimit else {
                 return fail(TransportError.tooLong)
             }
             self.pending = nil
-            pending.body.writeImmutableBuffer(piece)
+            pending.body.writeImmutableBuffer(chunk)
             self.pending = pending
         case .end:
             guard let head = pending.head else { return }

@@ -41,21 +41,21 @@ final class SnapshotReceiver: @unchecked Sendable {
     /// Whether the connection should go on reading.
     var hasRoom: Bool { waitingBytes < Self.waitingLimit }
 
-    func feed(_ piece: ByteBuffer) {
+    func feed(_ chunk: ByteBuffer) {
         guard !isOver else { return }
-        if message != nil { return add(piece) }
-        guard core.gatherSnapshotMessage(piece.readableBytes) else {
+        if message != nil { return add(chunk) }
+        guard core.gatherSnapshotMessage(chunk.readableBytes) else {
             return refuse(503, "too many snapshots in flight")
         }
-        gathered += piece.readableBytes
+        gathered += chunk.readableBytes
         do throws(PeerProtocolError) {
-            let found = try piece.readableBytesView.withUnsafeBytes { (bytes) throws(PeerProtocolError) in
+            let found = try chunk.readableBytesView.withUnsafeBytes { (bytes) throws(PeerProtocolError) in
                 try preamble.feed(bytes)
             }
             guard let found else { return }
             releaseGathered()
             guard begin(found.message) else { return }
-            add(piece.getSlice(at: piece.writerIndex - found.rest, length: found.rest) ?? ByteBuffer())
+            add(chunk.getSlice(at: chunk.writerIndex - found.rest, length: found.rest) ?? ByteBuffer())
         } catch {
             refuse(400, "failed to decode raft message (\(error))")
         }
@@ -85,10 +85,10 @@ final class SnapshotReceiver: @unchecked Sendable {
         return true
     }
 
-    private func add(_ piece: ByteBuffer) {
-        guard piece.readableBytes > 0 else { return }
-        waiting.append(piece)
-        waitingBytes += piece.readableBytes
+    private func add(_ chunk: ByteBuffer) {
+        guard chunk.readableBytes > 0 else { return }
+        waiting.append(chunk)
+        waitingBytes += chunk.readableBytes
         work()
     }
 
@@ -106,10 +106,10 @@ final class SnapshotReceiver: @unchecked Sendable {
     private func work() {
         guard !isWorking, !isOver, let keeper else { return }
         if !waiting.isEmpty {
-            let pieces = waiting
+            let chunks = waiting
             waiting = []
-            let bytes = pieces.reduce(0) { $0 + $1.readableBytes }
-            run({ try keeper.abandonOnFailure { try keeper.write(pieces) } }, then: { $0.waitingBytes -= bytes })
+            let bytes = chunks.reduce(0) { $0 + $1.readableBytes }
+            run({ try keeper.abandonOnFailure { try keeper.write(chunks) } }, then: { $0.waitingBytes -= bytes })
         } else if let end {
             let announcesHash = announcesHash
             run(
@@ -229,11 +229,11 @@ private final class DatabaseKeeper: @unchecked Sendable {
         }
     }
 
-    func write(_ pieces: [ByteBuffer]) throws {
+    func write(_ chunks: [ByteBuffer]) throws {
         let file = try file ?? directory.receiveDatabase(index: index, serial: serial)
         self.file = file
-        for piece in pieces {
-            try piece.withUnsafeReadableBytes { bytes in
+        for chunk in chunks {
+            try chunk.withUnsafeReadableBytes { bytes in
                 hash.update(bufferPointer: bytes)
                 try file.append(bytes)
             }

@@ -13,7 +13,7 @@ import NIOPosix
 /// The connection carries nothing else, so that no message waits behind the database.
 final class SnapshotSender: @unchecked Sendable {
     /// How many chunks of 256 KiB may wait for the network.
-    private static let piecesUnderWay = 4
+    private static let chunksInFlight = 4
     /// The timeout for the receiver to accept more of the database.
     private static let progressTimeout = TimeAmount.seconds(30)
     /// How long the receiver may take to check and store the database once it has all of it. Gigabytes take minutes.
@@ -25,7 +25,7 @@ final class SnapshotSender: @unchecked Sendable {
     private let database: BackendSnapshot
     private let core: TransportCore
     private let picker: URLPicker
-    private let gate = PieceGate(piecesUnderWay)
+    private let gate = ChunkGate(chunksInFlight)
     private let thread = NIOThreadPool(numberOfThreads: 1)
     private let startedAt = NIODeadline.now()
     private var url: ServiceURL?
@@ -99,10 +99,10 @@ final class SnapshotSender: @unchecked Sendable {
     /// Runs on the thread: passes the database on at the pace of the network, and returns its hash.
     private func readDatabase(to channel: any Channel) throws -> String {
         var hash = SHA256()
-        try database.write { piece in
+        try database.write { chunk in
             try gate.pass()
-            hash.update(bufferPointer: piece)
-            let bytes = ByteBuffer(bytes: piece)
+            hash.update(bufferPointer: chunk)
+            let bytes = ByteBuffer(bytes: chunk)
             core.loop.execute {
                 channel.writeAndFlush(HTTPClientRequestPart.body(.byteBuffer(bytes))).whenComplete { _ in
                     self.lastProgress = .now()
@@ -127,8 +127,8 @@ final class SnapshotSender: @unchecked Sendable {
     fileprivate func read(_ part: HTTPClientResponsePart) {
         switch part {
         case .head(let head): if head.status.code >= 200 { answer = head }
-        case .body(let piece):
-            if text.readableBytes + piece.readableBytes <= Self.answerLimit { text.writeImmutableBuffer(piece) }
+        case .body(let chunk):
+            if text.readableBytes + chunk.readableBytes <= Self.answerLimit { text.writeImmutableBuffer(chunk) }
         case .end:
             guard let answer else { return }
             let result = Result<RequestConnection.Answer, any Error>.success(

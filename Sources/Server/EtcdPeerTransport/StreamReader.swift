@@ -240,22 +240,22 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
             } else if head.status.code >= 200 {
                 refusal = (head.status.code, "")
             }
-        case .body(let piece):
+        case .body(let chunk):
             if refusal != nil {
-                refusal?.text += String(String(buffer: piece).prefix(Self.refusalLimit))
+                refusal?.text += String(String(buffer: chunk).prefix(Self.refusalLimit))
                 if (refusal?.text.utf8.count ?? 0) > Self.refusalLimit { end(.closed) }
             } else {
-                decode(piece)
+                decode(chunk)
             }
         case .end: end(.closed)
         }
     }
 
-    private func decode(_ piece: ByteBuffer) {
-        reader.read(piece.readableBytes)
-        bytes += piece.readableBytes
+    private func decode(_ chunk: ByteBuffer) {
+        reader.read(chunk.readableBytes)
+        bytes += chunk.readableBytes
         do throws(PeerProtocolError) {
-            try piece.readableBytesView.withUnsafeBytes { (bytes) throws(PeerProtocolError) in
+            try chunk.readableBytesView.withUnsafeBytes { (bytes) throws(PeerProtocolError) in
                 try decoder.feed(bytes, into: &messages)
             }
         } catch {

@@ -44,7 +44,7 @@ public final class TestCluster: Sendable {
                 "unsafe-no-fsync": "true",
             ]
             configuration.logger.logLevel = .critical
-            configuration.isForgotten = true
+            configuration.isEphemeral = true
             members.append(try EtcdMember(configuration))
         }
         self.members = members
@@ -87,7 +87,8 @@ public final class TestCluster: Sendable {
         let parent = getenv("TMPDIR").map { String(cString: $0) } ?? "/tmp"
         var template = Array("\(parent)/etcd-test-XXXXXX".utf8CString)
         guard mkdtemp(&template) != nil else {
-            throw EtcdMember.Failure.start("cannot create a directory in \(parent): \(String(cString: strerror(errno)))")
+            throw EtcdMember.Failure.start(
+                "cannot create a directory in \(parent): \(String(cString: strerror(errno)))")
         }
         return String(decoding: template.dropLast().map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }

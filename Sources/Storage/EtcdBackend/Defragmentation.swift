@@ -71,7 +71,7 @@ public final class Defragmentation: @unchecked Sendable {
     public func step() throws(DefragmentationError) -> Progress {
         let isComplete: Bool
         do throws(BackendError) {
-            isComplete = try copyPiece()
+            isComplete = try copyChunk()
             if isComplete { try rename() }
         } catch {
             cancel()
@@ -96,7 +96,7 @@ public final class Defragmentation: @unchecked Sendable {
         try? removeLeftover()
     }
 
-    private func copyPiece() throws(BackendError) -> Bool {
+    private func copyChunk() throws(BackendError) -> Bool {
         // In the copy, what the damage has hidden would be gone without a trace.
         if let damage = current.damage.first { throw .corrupt(path: path, what: damage) }
         let copy = try begun()

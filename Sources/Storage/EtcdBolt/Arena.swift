@@ -12,33 +12,33 @@ final class Arena {
     private var used = 0
 
     deinit {
-        for piece in chunks + large { piece.deallocate() }
+        for block in chunks + large { block.deallocate() }
     }
 
     /// A copy of `bytes` that lasts until ``reset()``.
     @inline(__always)
     func copy(_ bytes: ByteView) -> ByteView {
-        let piece = take(bytes.count)
-        piece.copyMemory(from: bytes.start, byteCount: bytes.count)
-        return ByteView(start: UnsafeRawPointer(piece), count: bytes.count)
+        let block = take(bytes.count)
+        block.copyMemory(from: bytes.start, byteCount: bytes.count)
+        return ByteView(start: UnsafeRawPointer(block), count: bytes.count)
     }
 
     /// `count` bytes that last until ``reset()``.
     @inline(__always)
     func take(_ count: Int) -> UnsafeMutableRawPointer {
         if current < chunks.count && used &+ count <= Self.chunkSize {
-            let piece = chunks[current] + used
+            let block = chunks[current] + used
             used &+= count
-            return piece
+            return block
         }
         return takeElsewhere(count)
     }
 
     private func takeElsewhere(_ count: Int) -> UnsafeMutableRawPointer {
         if count > Self.chunkSize / 4 {
-            let piece = UnsafeMutableRawPointer.allocate(byteCount: count, alignment: 16)
-            large.append(piece)
-            return piece
+            let block = UnsafeMutableRawPointer.allocate(byteCount: count, alignment: 16)
+            large.append(block)
+            return block
         }
         if current < chunks.count { current += 1 }
         if current == chunks.count {
@@ -50,7 +50,7 @@ final class Arena {
 
     /// Frees everything, except a few chunks that stay for the next transaction.
     func reset() {
-        for piece in large { piece.deallocate() }
+        for block in large { block.deallocate() }
         large.removeAll()
         while chunks.count > Self.keptChunks { chunks.removeLast().deallocate() }
         current = 0

@@ -51,8 +51,8 @@ public final class CompactCopy {
     ) throws(BoltError) -> Bool {
         let state = try source.beginRead()
         defer { state.close() }
-        var piece = Piece(bytes: bytes, records: records)
-        return try advance(from: state, piece: &piece, catchingUp: catchingUp)
+        var chunk = Chunk(bytes: bytes, records: records)
+        return try advance(from: state, chunk: &chunk, catchingUp: catchingUp)
     }
 
     /// Returns when everything committed to the copy is on stable storage. Each later commit is durable when it
@@ -67,7 +67,7 @@ public final class CompactCopy {
     }
 
     /// How much one chunk may still take.
-    struct Piece {
+    struct Chunk {
         var bytes: Int
         var records: Int
         /// The root pages of the buckets that the chunk has entered. In a damaged file a bucket may contain itself, and
@@ -78,12 +78,12 @@ public final class CompactCopy {
     }
 
     func advance(
-        from state: ReadTransaction, piece: inout Piece, catchingUp: (WriteTransaction) throws(BoltError) -> Void
+        from state: ReadTransaction, chunk: inout Chunk, catchingUp: (WriteTransaction) throws(BoltError) -> Void
     ) throws(BoltError) -> Bool {
         let write = try target.beginWrite()
         do throws(BoltError) {
             try catchingUp(write)
-            while !isComplete && !piece.isFull { try copyOneBucket(from: state, to: write, &piece) }
+            while !isComplete && !chunk.isFull { try copyOneBucket(from: state, to: write, &chunk) }
         } catch {
             write.rollback()
             throw error
@@ -95,7 +95,7 @@ public final class CompactCopy {
 
     /// Copies entries of the bucket at the position until it ends, a bucket inside it begins, or the chunk is full.
     private func copyOneBucket(
-        from state: ReadTransaction, to write: WriteTransaction, _ piece: inout Piece
+        from state: ReadTransaction, to write: WriteTransaction, _ chunk: inout Chunk
     ) throws(BoltError) {
         var original = state.rootBucket
         for name in path {
@@ -112,13 +112,13 @@ public final class CompactCopy {
         while let (key, value) = element {
             guard let value else {
                 reached = nil
-                return try enter([UInt8](key), of: original, &piece)
+                return try enter([UInt8](key), of: original, &chunk)
             }
             try copy?.putBorrowed(key, value)
             reached = key
-            piece.bytes -= key.count + value.count
-            piece.records -= 1
-            if piece.isFull { return }
+            chunk.bytes -= key.count + value.count
+            chunk.records -= 1
+            if chunk.isFull { return }
             element = try cursor.next()
         }
         reached = nil
@@ -126,20 +126,20 @@ public final class CompactCopy {
     }
 
     /// Goes to the beginning of the bucket `name` in `parent`.
-    private func enter(_ name: [UInt8], of parent: Bucket, _ piece: inout Piece) throws(BoltError) {
+    private func enter(_ name: [UInt8], of parent: Bucket, _ chunk: inout Chunk) throws(BoltError) {
         guard path.count < BoltLimit.bucketDepth else { throw .bucketsTooDeep }
         guard let bucket = try parent.bucket(name) else { throw .bucketNotFound(name: name) }
         if bucket.header.root != 0 {
             // Read first, so that the page number is known to lie within the file.
             _ = try bucket.space.page(bucket.header.root)
-            guard !piece.roots.contains(bucket.header.root) else {
+            guard !chunk.roots.contains(bucket.header.root) else {
                 throw .damagedPage(id: bucket.header.root, defect: .usedTwice)
             }
-            piece.roots.insert(bucket.header.root)
+            chunk.roots.insert(bucket.header.root)
         }
         path.append(name)
         last = nil
-        piece.records -= 1
+        chunk.records -= 1
     }
 
     /// The copy's bucket at `path`, created where needed; nil for the top level, which holds buckets only.
@@ -165,11 +165,11 @@ extension Database {
         defer { state.close() }
         let copy = try CompactCopy(of: self, at: path, on: disk)
         defer { copy.target.close() }
-        var piece = CompactCopy.Piece(bytes: 0, records: 0)
+        var chunk = CompactCopy.Chunk(bytes: 0, records: 0)
         repeat {
-            piece.bytes = Self.copyCommitSize
-            piece.records = Self.copyCommitRecords
-        } while try !copy.advance(from: state, piece: &piece, catchingUp: { _ in })
+            chunk.bytes = Self.copyCommitSize
+            chunk.records = Self.copyCommitRecords
+        } while try !copy.advance(from: state, chunk: &chunk, catchingUp: { _ in })
         try copy.makeDurable()
     }
 }

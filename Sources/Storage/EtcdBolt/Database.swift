@@ -9,7 +9,7 @@ import Synchronization
 ///
 /// This is the place to begin reading the module. A ``ReadTransaction`` reads pages in place from the mapped file
 /// (`PageView`). A ``WriteTransaction`` turns the pages that it changes into nodes (`WritableBucket`, `Node`), and its
-/// commit turns the nodes back into pages (`Settling.swift`). `Format.swift` describes the file.
+/// commit turns the nodes back into pages (`Rebalancing.swift`). `Format.swift` describes the file.
 public final class Database: @unchecked Sendable {
     /// The path under which the file was opened.
     public let path: String

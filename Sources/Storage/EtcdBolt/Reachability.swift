@@ -4,19 +4,19 @@ import EtcdDisk
 struct Reachability {
     /// Pages are fetched from the disk by chunks of this size. Touching them one by one in the mapping would read a
     /// cold file in single pages, which takes minutes for a few gigabytes.
-    private static let pieceSize = 1 << 20
+    private static let chunkSize = 1 << 20
 
     private let space: PageSpace
     private let file: any DiskFile
     private var fetched = PageBits()
-    private let piece = UnsafeMutableRawBufferPointer.allocate(byteCount: pieceSize, alignment: 4096)
+    private let chunk = UnsafeMutableRawBufferPointer.allocate(byteCount: chunkSize, alignment: 4096)
     private var used = PageBits()
     private var waiting: [PageView] = []
 
     /// The pages of `space` that neither the trees of `meta` nor its stored free list use, in ascending order.
     static func freeIDs(in space: PageSpace, of file: any DiskFile, _ meta: Meta) throws(BoltError) -> [UInt64] {
         var walk = Reachability(space: space, file: file)
-        defer { walk.piece.deallocate() }
+        defer { walk.chunk.deallocate() }
         try walk.visit(meta.root)
         try walk.finish()
         if meta.freeList != Format.noFreeList { try walk.use(FreeListPage.run(of: meta.freeList, in: space)) }
@@ -30,10 +30,10 @@ struct Reachability {
 
     private mutating func fetch(_ id: UInt64) throws(BoltError) {
         guard id < space.pageCount else { return }
-        let index = Int(id) * space.pageSize / Self.pieceSize
+        let index = Int(id) * space.pageSize / Self.chunkSize
         guard !fetched.contains(UInt64(index)) else { return }
         fetched.insert(UInt64(index))
-        _ = try onDisk { () throws(DiskError) in try file.read(into: piece, at: index * Self.pieceSize) }
+        _ = try onDisk { () throws(DiskError) in try file.read(into: chunk, at: index * Self.chunkSize) }
     }
 
     private mutating func visit(_ id: UInt64) throws(BoltError) {

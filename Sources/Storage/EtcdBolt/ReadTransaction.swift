@@ -65,7 +65,7 @@ public final class ReadTransaction: @unchecked Sendable {
     }
 
     /// Bytes handed to the sink of ``writeCopy(to:)`` at once: large enough to make calls cheap, small enough to send on.
-    private static let copyPieceSize = 256 << 10
+    private static let copyChunkSize = 256 << 10
 
     /// Gives `sink` the whole file of this state, ``fileSize`` bytes in order, as bbolt's `Tx.WriteTo` does: both meta
     /// pages describe this state, the second under a transaction number lower by one. The borrowed bytes are valid for the
@@ -75,19 +75,19 @@ public final class ReadTransaction: @unchecked Sendable {
         second.transaction = max(meta.transaction, 1) - 1
         let metaPages = meta.page(slot: 0) + second.page(slot: 1)
         try metaPages.withUnsafeBytes(sink)
-        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: Self.copyPieceSize, alignment: 4096)
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: Self.copyChunkSize, alignment: 4096)
         defer { buffer.deallocate() }
         try withExtendedLifetime(self) {
             var offset = metaPages.count
             while offset < fileSize {
-                let piece = UnsafeMutableRawBufferPointer(rebasing: buffer[..<min(buffer.count, fileSize - offset)])
+                let chunk = UnsafeMutableRawBufferPointer(rebasing: buffer[..<min(buffer.count, fileSize - offset)])
                 // Read, not taken from the mapping, because the system then reads ahead when the file is not cached.
-                if try database.read(into: piece, at: offset) {
-                    try sink(UnsafeRawBufferPointer(piece))
+                if try database.read(into: chunk, at: offset) {
+                    try sink(UnsafeRawBufferPointer(chunk))
                 } else {
-                    try sink(UnsafeRawBufferPointer(start: space.base + offset, count: piece.count))
+                    try sink(UnsafeRawBufferPointer(start: space.base + offset, count: chunk.count))
                 }
-                offset += piece.count
+                offset += chunk.count
             }
         }
     }

@@ -42,7 +42,7 @@ public struct RevisionHash: Sendable, Equatable {
     }
 
     /// The bytes that are read between two calls of `goesOn`.
-    private static let piece = 64 << 10
+    private static let chunkSize = 64 << 10
 
     /// The result means nothing once `goesOn` has returned false.
     static func compute(
@@ -79,7 +79,7 @@ public struct RevisionHash: Sendable, Equatable {
             try backend.forEach(fromMain: 0) { key, value in
                 if key.main > revision { return false }
                 bytesRead += value.count
-                if bytesRead >= piece {
+                if bytesRead >= chunkSize {
                     bytesRead = 0
                     guard goesOn() else { return false }
                 }

@@ -16,7 +16,7 @@ public final class IncomingDatabase: @unchecked Sendable {
     /// The bytes that are on stable storage.
     private var synchronized = 0
     /// A disk that has to sync gigabytes at once stalls every other log on it for seconds.
-    private static let synchronizedPiece = 1 << 20
+    private static let bytesPerSync = 1 << 20
 
     private let path: String
     private let directory: SnapshotDirectory
@@ -38,7 +38,7 @@ public final class IncomingDatabase: @unchecked Sendable {
     public func append(_ bytes: UnsafeRawBufferPointer) throws(SnapshotError) {
         try onSnapshotDisk { () throws(DiskError) in try file.write(bytes, at: size) }
         size += bytes.count
-        if size - synchronized >= Self.synchronizedPiece {
+        if size - synchronized >= Self.bytesPerSync {
             try onSnapshotDisk { () throws(DiskError) in try file.synchronize() }
             synchronized = size
         }

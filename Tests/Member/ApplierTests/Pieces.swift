@@ -20,7 +20,7 @@ enum Pieces {
         while try !answer.prepare() {}
         var bytes: [UInt8] = []
         while answer.unwritten > 0 {
-            let piece = try answer.nextPiece(size)
+            let piece = try answer.nextChunk(size)
             #expect(!piece.isEmpty)
             bytes += piece
         }

@@ -107,7 +107,7 @@ import Testing
         let answer = try ReadAnswer(RangeRequest(key: [0], rangeEnd: [0]), on: view, header: Self.header)
         while try !answer.prepare() {}
         #expect(answer.heldBytes == 0)
-        while answer.unwritten > 0 { #expect(try answer.nextPiece(20_000).count < 101_000) }
+        while answer.unwritten > 0 { #expect(try answer.nextChunk(20_000).count < 101_000) }
     }
 
     @Test func refusalsAreThoseOfTheStore() throws {

@@ -57,7 +57,7 @@ import Testing
         let servers: [ClusterVersion?] = [.server, .server, nil]
         // Members that start together come one after the other.
         #expect(leader.core.decideClusterVersion(servers, now: leader.now) == nil)
-        leader.now += MemberCore.patienceWithMissingMembers
+        leader.now += MemberCore.missingMembersTimeout
         #expect(leader.core.decideClusterVersion(servers, now: leader.now) == .minimum)
         try trio.settle()
         for member in trio.members where member !== missing { member.core.publish(own, now: member.now) }

@@ -239,7 +239,9 @@ import Testing
             }
             scene.late.crash(random: &random)
             try scene.late.reopen()
-            if scene.late.opened.directory.notes.contains(where: { $0.contains("finished the interrupted installation") }) {
+            if scene.late.opened.directory.notes.contains(where: {
+                $0.contains("finished the interrupted installation")
+            }) {
                 takenUp += 1
             }
             #expect(scene.late.core.appliedIndex <= scene.late.core.applier.backend.consistentIndex)

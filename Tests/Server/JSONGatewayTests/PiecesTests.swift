@@ -43,7 +43,7 @@ import Testing
         _ message: [UInt8], _ name: String, wholeBytes: Int, _ random: inout FuzzTests.Generator
     ) throws -> String {
         let type = try #require(Schema.etcd.type(name))
-        var pieces = JSONPieces(type.schema, type: type.type, wholeBytes: wholeBytes)
+        var pieces = ChunkedJSONWriter(type.schema, type: type.type, wholeBytes: wholeBytes)
         var json: [UInt8] = []
         var rest = message[...]
         while !rest.isEmpty {
@@ -77,7 +77,7 @@ import Testing
         var response = Etcdserverpb_RangeResponse()
         response.kvs = (0..<100).map { _ in Mvccpb_KeyValue.with { $0.value = Data(count: 1_000) } }
         let message: [UInt8] = try response.serializedBytes()
-        var pieces = try #require(Schema.etcd.type("etcdserverpb.RangeResponse")).pieces()
+        var pieces = try #require(Schema.etcd.type("etcdserverpb.RangeResponse")).chunkedWriter()
         var json = 0
         for start in stride(from: 0, to: message.count, by: 500) {
             json += try pieces.append(Array(message[start..<min(start + 500, message.count)])).count
@@ -92,7 +92,7 @@ import Testing
     func whatIsNoMessageIsRefused(bytes: [UInt8]) throws {
         let type = try #require(Schema.etcd.type("etcdserverpb.RangeResponse"))
         #expect(throws: JSONMappingError.self) {
-            var pieces = JSONPieces(type.schema, type: type.type, wholeBytes: 10)
+            var pieces = ChunkedJSONWriter(type.schema, type: type.type, wholeBytes: 10)
             for byte in bytes { _ = try pieces.append([byte]) }
             _ = try pieces.finish()
         }

@@ -8,7 +8,7 @@ import EtcdRaftMessages
 struct CommitDeferral {
     /// Entries within this many milliseconds of each other count as close; a commit index waits no longer than this for
     /// the next.
-    static let patience: Int64 = 5
+    static let maximumDelay: Int64 = 5
 
     /// What a follower has told its leader, or will when its log is written.
     private struct Acknowledgement: Equatable {
@@ -29,11 +29,11 @@ struct CommitDeferral {
     private var kept: Message?
 
     /// When the deferred order is due; the maximum time if there is none.
-    var deadline: Int64 { kept == nil ? .max : entriesAt + Self.patience }
+    var deadline: Int64 { kept == nil ? .max : entriesAt + Self.maximumDelay }
 
     /// The order to pass to the log for Raft's `order`; nil if it can wait.
     mutating func pass(_ order: consuming Message, now: Int64) -> Message? {
-        if isBusy, now < entriesAt + Self.patience, onlyCommits(order) {
+        if isBusy, now < entriesAt + Self.maximumDelay, onlyCommits(order) {
             // A leader that lacks the first acknowledgement asks again after its next heartbeat.
             order.responses = []
             kept = order
@@ -45,7 +45,7 @@ struct CommitDeferral {
         if order.term != 0 { ordered = HardState(term: order.term, vote: order.vote) }
         for response in order.responses { acknowledged = Acknowledgement(response) ?? acknowledged }
         if !order.entries.isEmpty {
-            isBusy = now < entriesAt + Self.patience
+            isBusy = now < entriesAt + Self.maximumDelay
             entriesAt = now
         }
         return order

@@ -151,7 +151,7 @@ struct RequestQueue {
             case .storeV2: waiter.answer(.failure(.answerOfAnotherKind), &answers)
             }
         }
-        for id in output.patientRequests { proposed[id]?.deadline = .max }
+        for id in output.requestsWithoutTimeout { proposed[id]?.deadline = .max }
     }
 
     /// Answers the requests refused for lack of space, once the alarm is raised or has timed out.

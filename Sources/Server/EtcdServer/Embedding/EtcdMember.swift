@@ -49,7 +49,7 @@ public final class EtcdMember: Sendable {
         public var flags: [String: String] = [:]
         /// Whether the member belongs to a throwaway test cluster. It does not ask its peers whether it was
         /// bootstrapped before, and it stops without notifying them.
-        package var isForgotten = false
+        package var isEphemeral = false
         /// Receives the member's log messages.
         public var logger = Logger(label: "etcd.server")
 
@@ -84,10 +84,10 @@ public final class EtcdMember: Sendable {
     }
 
     private let configuration: MemberConfiguration
-    private let isForgotten: Bool
+    private let isEphemeral: Bool
     private let logger: Logger
     private let group: MultiThreadedEventLoopGroup
-    private let door: Door
+    private let listener: InProcessListener
     private let hasBegun = Atomic(false)
     /// A client that reaches the member without a socket. Its calls wait, up to the client's timeout, until the member
     /// serves.
@@ -96,13 +96,13 @@ public final class EtcdMember: Sendable {
     /// Creates a member; ``run()`` starts it.
     public init(_ configuration: Configuration) throws(Failure) {
         self.configuration = try Self.settings(configuration)
-        isForgotten = configuration.isForgotten
+        isEphemeral = configuration.isEphemeral
         logger = configuration.logger
         group = MultiThreadedEventLoopGroup(numberOfThreads: RunningMember.eventLoops)
-        let door = Door()
-        self.door = door
+        let listener = InProcessListener()
+        self.listener = listener
         let endpoint = Etcd.Endpoint(
-            InProcessMember(name: configuration.name) { door.connect(on: $0, $1, lost: $2) })
+            InProcessMember(name: configuration.name) { listener.connect(on: $0, $1, lost: $2) })
         var settings = Etcd.Configuration(endpoints: [endpoint])
         settings.eventLoop = group.next()
         settings.logger = configuration.logger
@@ -164,14 +164,14 @@ public final class EtcdMember: Sendable {
         let member: RunningMember
         do {
             member = try await RunningMember.start(
-                configuration, logger: logger, group: group, isKnownToBeNew: isForgotten,
+                configuration, logger: logger, group: group, isKnownToBeNew: isEphemeral,
                 removed: { end.signal(.removed) },
                 ended: { end.signal(.lost($0)) })
         } catch {
             await takeDown()
             throw Failure.start("\(error)")
         }
-        door.open(member.clients)
+        listener.open(member.clients)
         let reason = await withTaskCancellationHandler {
             #if Lifecycle
                 await withGracefulShutdownHandler {
@@ -185,9 +185,9 @@ public final class EtcdMember: Sendable {
         } onCancel: {
             end.signal(nil)
         }
-        door.close()
+        listener.close()
         let isLost = if case .lost = reason { true } else { false }
-        if isLost || isForgotten { await member.abandon() } else { await member.stop() }
+        if isLost || isEphemeral { await member.abandon() } else { await member.stop() }
         await takeDown()
         if let reason { throw reason }
     }
@@ -196,13 +196,13 @@ public final class EtcdMember: Sendable {
     public func waitUntilServing() async throws { _ = try await client.cluster.members() }
 
     private func takeDown() async {
-        door.close()
+        listener.close()
         await client.close()
     }
 }
 
 /// Where in-process clients wait until the member serves, and then connect.
-private final class Door: Sendable {
+private final class InProcessListener: Sendable {
     private struct Visitor: @unchecked Sendable {
         var loop: any EventLoop
         var connected: (any CallConnection) -> Void

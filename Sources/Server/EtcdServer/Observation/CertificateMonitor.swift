@@ -23,7 +23,8 @@ final class CertificateMonitor: Sendable {
         guard !listeners.isEmpty else { return }
         metrics.registry.observed(
             "swift_etcd_certificate_expiry_timestamp_seconds",
-            "Expiry time of each certificate file in use, in seconds since the Unix epoch.", labels: ["listener", "path"]
+            "Expiry time of each certificate file in use, in seconds since the Unix epoch.",
+            labels: ["listener", "path"]
         ) {
             listeners.flatMap { kind, tls in
                 tls.validities.map { (labels: [kind, $0.path], value: Double($0.notAfter)) }

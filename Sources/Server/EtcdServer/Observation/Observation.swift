@@ -54,7 +54,8 @@ struct Observation: Sendable {
             "swift_etcd_spans_sent_total", "Total number of spans that the collector accepted.", .counter
         ) { Double(exporter.sentCount) }
         metrics.registry.observed(
-            "swift_etcd_spans_dropped_total", "Total number of spans dropped because the collector did not accept them.", .counter
+            "swift_etcd_spans_dropped_total",
+            "Total number of spans dropped because the collector did not accept them.", .counter
         ) { Double(tracer.dropped) }
         return exporter
     }

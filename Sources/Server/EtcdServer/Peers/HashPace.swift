@@ -2,7 +2,7 @@
 /// takes to read the store. Times are in nanoseconds.
 struct HashPace {
     /// The work between two pauses: too short for a request to notice.
-    private static let stint: Int64 = 500_000
+    private static let workSlice: Int64 = 500_000
     /// A pause lasts only as long as the work before it, since the hash pins pages that the compaction has freed. A
     /// pause longer than this would delay a shutdown or a request.
     private static let longestRest: Int64 = 10_000_000
@@ -13,7 +13,7 @@ struct HashPace {
 
     /// How long to pause now; 0 to continue.
     mutating func rest(at now: Int64) -> Int64 {
-        guard now - workingSince >= Self.stint else { return 0 }
+        guard now - workingSince >= Self.workSlice else { return 0 }
         let rest = min(now - workingSince, Self.longestRest)
         workingSince = now + rest
         return rest

@@ -54,7 +54,7 @@ final class HashStore: Sendable {
         guard mayWait else { return }
         hashers.submit { [self] _ in
             // Not measured in `durations`, where etcd has only the hashes that were requested.
-            let hash = Result { () throws(StoreError) in try hashAtLeisure(view, at: revision) }
+            let hash = Result { () throws(StoreError) in try hashThrottled(view, at: revision) }
             state.withLock { state in
                 state.waiting -= 1
                 guard case .success(let hash?) = hash else { return }
@@ -67,7 +67,7 @@ final class HashStore: Sendable {
     }
 
     /// Pauses now and then unless other work waits for the thread; nil if the member stops meanwhile.
-    private func hashAtLeisure(_ view: StoreView, at revision: Int64) throws(StoreError) -> RevisionHash? {
+    private func hashThrottled(_ view: StoreView, at revision: Int64) throws(StoreError) -> RevisionHash? {
         var pace = HashPace(startingAt: Clock.nanoseconds)
         return try view.hashByRevision(revision) {
             let (isStopped, isAlone) = state.withLock { ($0.isStopped, $0.waiting + $0.requested == 1) }

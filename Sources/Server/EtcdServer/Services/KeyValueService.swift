@@ -141,7 +141,7 @@ final class KeyValueService: Sendable {
         _ request: RangeRequest, on view: StoreView, _ header: ResponseHeader, _ arrival: Int64
     ) throws(EtcdError) -> [UInt8]? {
         try reads.range(request, arrival: arrival) { () throws(EtcdError) in
-            try RangeQuery.run(request, on: view, header: header, upTo: LargeReads.pieceBytes)
+            try RangeQuery.run(request, on: view, header: header, upTo: LargeReads.chunkBytes)
         }
     }
 

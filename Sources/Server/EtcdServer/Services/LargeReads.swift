@@ -16,9 +16,9 @@ final class LargeReads: Sendable {
     /// index.
     private static let limit = 512
     /// The size of a chunk of a response. A response that is not larger is sent as a whole.
-    static let pieceBytes = 512 << 10
+    static let chunkBytes = 512 << 10
     /// The timeouts for a client to read one chunk, and the whole response.
-    static let patience = ReplyPatience.Limits(piece: .seconds(60), whole: .minutes(10))
+    static let timeouts = ReplyPatience.Limits(piece: .seconds(60), whole: .minutes(10))
 
     let memory: ResponseMemory
     let readers: NIOThreadPool
@@ -36,8 +36,8 @@ final class LargeReads: Sendable {
         observing observe: @escaping @Sendable (Outcome) -> Void,
         _ make: @escaping @Sendable () throws(EtcdError) -> ReadAnswer
     ) {
-        guard let place = Place(self, bytes: Self.pieceBytes) else { return call.fail(Status(.tooManyRequests)) }
-        UnaryRead(call, place, confirm, observe, make).begin()
+        guard let slot = Slot(self, bytes: Self.chunkBytes) else { return call.fail(Status(.tooManyRequests)) }
+        UnaryRead(call, slot, confirm, observe, make).begin()
     }
 
     /// The result of preparing a read, reported when the length of its response is known.
@@ -48,11 +48,11 @@ final class LargeReads: Sendable {
     }
 
     /// Takes a slot among the reads in progress; nil if no slot or no memory is free.
-    func takePlace() -> Place? { Place(self, bytes: Self.pieceBytes) }
+    func takeSlot() -> Slot? { Slot(self, bytes: Self.chunkBytes) }
 
     /// A slot among the reads in progress, with its share of the memory. Both are returned when it is released. Used by
     /// one thread at a time.
-    final class Place: @unchecked Sendable {
+    final class Slot: @unchecked Sendable {
         let reads: LargeReads
         private var bytes: Int
 
@@ -98,7 +98,7 @@ final class LargeReads: Sendable {
 /// everything else happens on the call's event loop.
 private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private let call: UnaryCall
-    private let place: LargeReads.Place
+    private let slot: LargeReads.Slot
     private let confirm: @Sendable () throws(EtcdError) -> Void
     private let observe: @Sendable (LargeReads.Outcome) -> Void
     private let make: @Sendable () throws(EtcdError) -> ReadAnswer
@@ -109,12 +109,12 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private var isReading = false
 
     init(
-        _ call: UnaryCall, _ place: LargeReads.Place, _ confirm: @escaping @Sendable () throws(EtcdError) -> Void,
+        _ call: UnaryCall, _ slot: LargeReads.Slot, _ confirm: @escaping @Sendable () throws(EtcdError) -> Void,
         _ observe: @escaping @Sendable (LargeReads.Outcome) -> Void,
         _ make: @escaping @Sendable () throws(EtcdError) -> ReadAnswer
     ) {
         self.call = call
-        self.place = place
+        self.slot = slot
         self.confirm = confirm
         self.observe = observe
         self.make = make
@@ -126,7 +126,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     }
 
     private func prepare() {
-        place.reads.readers.submit { [self] _ in
+        slot.reads.readers.submit { [self] _ in
             // The call is over, so the response is not needed any more.
             if isOver.load(ordering: .relaxed) { return }
             do throws(EtcdError) {
@@ -135,7 +135,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
                     return prepare()
                 }
                 observe(LargeReads.Outcome(start: started, answer: .success(answer)))
-                let first = try answer.nextPiece(LargeReads.pieceBytes)
+                let first = try answer.nextChunk(LargeReads.chunkBytes)
                 call.eventLoop.execute { [self] in send(first: first, of: answer) }
             } catch {
                 if answer?.length ?? 0 == 0 { observe(LargeReads.Outcome(start: started, answer: .failure(error))) }
@@ -150,43 +150,43 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         if let begun = self.answer { answer = begun } else { answer = try make() }
         self.answer = answer
         let isPrepared = try answer.prepare()
-        try place.hold(answer.heldBytes)
+        try slot.hold(answer.heldBytes)
         return isPrepared ? answer : nil
     }
 
-    private func send(first piece: [UInt8], of answer: ReadAnswer) {
+    private func send(first chunk: [UInt8], of answer: ReadAnswer) {
         do throws(EtcdError) { try confirm() } catch { return call.fail(Status(error)) }
         guard answer.unwritten > 0 else {
             // The call releases this read when it is answered, so there is nothing else to end.
             self.answer = nil
-            return call.respond(piece)
+            return call.respond(chunk)
         }
         guard !isOver.load(ordering: .relaxed) else { return }
         // Queued chunks are counted separately.
-        place.shrink(to: LargeReads.pieceBytes / 2 + answer.heldBytes)
-        progress = ReplyPatience(call.eventLoop, LargeReads.patience) { [weak self] in self?.giveUp() }
+        slot.shrink(to: LargeReads.chunkBytes / 2 + answer.heldBytes)
+        progress = ReplyPatience(call.eventLoop, LargeReads.timeouts) { [weak self] in self?.giveUp() }
         call.beginReply(length: answer.length, source: self)
-        call.continueReply(piece)
+        call.continueReply(chunk)
         readNext()
     }
 
     private func readNext() {
         guard !isReading, !isOver.load(ordering: .relaxed), call.isWritable, let answer else { return }
         isReading = true
-        place.reads.readers.submit { [self] _ in
-            let piece = Result { try answer.nextPiece(LargeReads.pieceBytes) }
-            call.eventLoop.execute { [self] in take(piece, of: answer) }
+        slot.reads.readers.submit { [self] _ in
+            let chunk = Result { try answer.nextChunk(LargeReads.chunkBytes) }
+            call.eventLoop.execute { [self] in take(chunk, of: answer) }
         }
     }
 
-    private func take(_ piece: Result<[UInt8], any Error>, of answer: ReadAnswer) {
+    private func take(_ chunk: Result<[UInt8], any Error>, of answer: ReadAnswer) {
         isReading = false
         guard !isOver.load(ordering: .relaxed) else { return }
         do {
-            let piece = try piece.get()
+            let chunk = try chunk.get()
             if answer.unwritten == 0 { end() }
             progress?.note()
-            call.continueReply(piece)
+            call.continueReply(chunk)
             readNext()
         } catch {
             end()

@@ -13,16 +13,16 @@ import NIOPosix
 /// has a chunk without pairs, because the API server of Kubernetes continues from each chunk's last key.
 final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     /// The approximate size of a chunk.
-    private static let bytesPerPiece = 512 << 10
+    private static let bytesPerChunk = 512 << 10
 
     private let call: StreamCall
     private let service: KeyValueService
     private let publisher: StorePublisher
     private var hasRequest = false
-    private var place: LargeReads.Place?
+    private var slot: LargeReads.Slot?
     private var progress: ReplyPatience?
     private var source: (request: RangeRequest, view: StoreView)?
-    private var range: PiecewiseRange?
+    private var range: ChunkedRange?
     /// The auth revision at which the caller was permitted to read; nil while permissions are not checked.
     private var checked: UInt64?
     private var isReading = false
@@ -74,10 +74,10 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         } catch {
             return finish(Status(error))
         }
-        guard let place = service.large.takePlace() else { return finish(Status(.tooManyRequests)) }
-        self.place = place
+        guard let slot = service.large.takeSlot() else { return finish(Status(.tooManyRequests)) }
+        self.slot = slot
         source = (request, view)
-        progress = ReplyPatience(call.eventLoop, LargeReads.patience) { [weak self] in
+        progress = ReplyPatience(call.eventLoop, LargeReads.timeouts) { [weak self] in
             self?.end()
             self?.call.finish(LargeReads.tooSlow)
         }
@@ -85,55 +85,55 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     }
 
     private func readNext() {
-        guard !isReading, !isOver, call.isWritable, let source, let place else { return }
+        guard !isReading, !isOver, call.isWritable, let source, let slot else { return }
         isReading = true
         let known = range
         var header = service.header
         header.revision = source.view.currentRevision
         service.large.readers.submit { [self, header] _ in
             let result = Result {
-                let range = try known ?? PiecewiseRange(source.request, on: source.view)
-                return (range, try Self.piece(of: range, header, place))
+                let range = try known ?? ChunkedRange(source.request, on: source.view)
+                return (range, try Self.chunk(of: range, header, slot))
             }
             call.eventLoop.execute { [self] in take(result) }
         }
     }
 
-    private struct Piece {
+    private struct Chunk {
         /// A `RangeStreamResponse`, in parts.
         var message: [[UInt8]]
         var isLast: Bool
     }
 
     /// The next chunk, or nil after a step that only prepared for it.
-    private static func piece(
-        of range: PiecewiseRange, _ header: ResponseHeader, _ place: LargeReads.Place
-    ) throws(EtcdError) -> Piece? {
+    private static func chunk(
+        of range: ChunkedRange, _ header: ResponseHeader, _ slot: LargeReads.Slot
+    ) throws(EtcdError) -> Chunk? {
         let isPrepared = try range.prepare()
-        try place.hold(range.heldBytes)
+        try slot.hold(range.heldBytes)
         if !isPrepared { return nil }
-        var writer = WireWriter(capacity: min(bytesPerPiece, range.length))
-        let hasMore = try range.write(to: &writer, until: bytesPerPiece)
+        var writer = WireWriter(capacity: min(bytesPerChunk, range.length))
+        let hasMore = try range.write(to: &writer, until: bytesPerChunk)
         let pairs = writer.bytes
         if hasMore {
-            return Piece(message: [KeyValueResponse.streamPieceHead(length: pairs.count), pairs], isLast: false)
+            return Chunk(message: [KeyValueResponse.streamPieceHead(length: pairs.count), pairs], isLast: false)
         }
         let end = RangeResponseWriter(header: nil).finish(more: range.more, count: range.count).bytes
         let head = KeyValueResponse.streamPieceHead(length: pairs.count + end.count, header: header)
-        return Piece(message: [head, pairs, end], isLast: true)
+        return Chunk(message: [head, pairs, end], isLast: true)
     }
 
-    private func take(_ result: Result<(PiecewiseRange, Piece?), any Error>) {
+    private func take(_ result: Result<(ChunkedRange, Chunk?), any Error>) {
         isReading = false
         guard !isOver else { return }
         do {
-            let piece: Piece?
-            (range, piece) = try result.get()
+            let chunk: Chunk?
+            (range, chunk) = try result.get()
             try service.batchers.authority.confirm(checked)
-            guard let piece else { return readNext() }
+            guard let chunk else { return readNext() }
             progress?.note()
-            call.send(parts: piece.message)
-            if piece.isLast { finish(.ok) } else { readNext() }
+            call.send(parts: chunk.message)
+            if chunk.isLast { finish(.ok) } else { readNext() }
         } catch let error as EtcdError {
             finish(Status(error))
         } catch {
@@ -153,7 +153,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         progress = nil
         range = nil
         source = nil
-        place = nil
+        slot = nil
     }
 }
 

@@ -13,14 +13,14 @@ import SwiftProtobuf
 /// `Maintenance.Snapshot`: the whole backend file, then its SHA-256.
 final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     /// Bytes of the file in one message, as etcd sends them.
-    private static let pieceBytes = 32 * 1024
+    private static let chunkBytes = 32 * 1024
 
     /// Snapshots that may be sent at once; each pins the file's pages of its moment and has a thread.
     private static let runningLimit = 8
 
     /// The timeout for a client to read the chunks already sent. Meanwhile none of the file's pages can be reused, so
     /// the file grows with each write. Even a client that writes to a very slow disk reads a few chunks a second.
-    private static let patience = ReplyPatience.Limits(piece: .minutes(10))
+    private static let timeouts = ReplyPatience.Limits(piece: .minutes(10))
 
     private let call: StreamCall
     private let member: MemberThread
@@ -32,7 +32,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     private var hasBegun = false
     private var isOver = false
     /// Lets the reading thread send one more chunk, or end when the stream is gone.
-    private let permits = PiecePermits()
+    private let permits = ChunkPermits()
     private var waiting: ReplyPatience?
 
     init(
@@ -57,7 +57,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
         } catch {
             return end(Status(error))
         }
-        let place = Place(running)
+        let slot = Slot(running)
         guard running.value.load(ordering: .relaxed) <= Self.runningLimit else {
             end(Status(.resourceExhausted, EtcdError.tooManyRequests.message))
             return
@@ -66,7 +66,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
             .database { [self] copy in
                 let (snapshot, version) = (copy.snapshot, copy.storageVersion?.description ?? "")
                 // A slow client would hold one of the readers for long, so each snapshot has a thread of its own.
-                if !ServiceThread.detach("etcd-snapshot", { [self] in run(snapshot, version, place) }) {
+                if !ServiceThread.detach("etcd-snapshot", { [self] in run(snapshot, version, slot) }) {
                     end(Status(.resourceExhausted, "etcdserver: cannot start a thread for the snapshot"))
                 }
             })
@@ -85,7 +85,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     func writable() { permits.open() }
 
     /// Counts as one running snapshot until it is released.
-    private final class Place: Sendable {
+    private final class Slot: Sendable {
         private let running: SharedCount
 
         init(_ running: SharedCount) {
@@ -96,7 +96,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
         deinit { running.value.subtract(1, ordering: .relaxed) }
     }
 
-    private func run(_ snapshot: Result<BackendSnapshot, any Error>, _ version: String, _ place: Place) {
+    private func run(_ snapshot: Result<BackendSnapshot, any Error>, _ version: String, _ slot: Slot) {
         do {
             let start = Clock.nanoseconds
             let snapshot = try snapshot.get()
@@ -105,27 +105,27 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
             try snapshot.write { bytes in
                 var rest = bytes
                 while !rest.isEmpty {
-                    let piece = UnsafeRawBufferPointer(rebasing: rest.prefix(Self.pieceBytes))
-                    rest = UnsafeRawBufferPointer(rebasing: rest.dropFirst(piece.count))
-                    digest.update(bufferPointer: piece)
-                    remaining -= min(remaining, UInt64(piece.count))
-                    try send([UInt8](piece), remaining: remaining, version)
+                    let chunk = UnsafeRawBufferPointer(rebasing: rest.prefix(Self.chunkBytes))
+                    rest = UnsafeRawBufferPointer(rebasing: rest.dropFirst(chunk.count))
+                    digest.update(bufferPointer: chunk)
+                    remaining -= min(remaining, UInt64(chunk.count))
+                    try send([UInt8](chunk), remaining: remaining, version)
                 }
             }
             try send(Array(digest.finalize()), remaining: 0, version)
             durations.observe(nanoseconds: Clock.nanoseconds - start)
             end(.ok)
-        } catch is PiecePermits.Closed {
+        } catch is ChunkPermits.Closed {
             return
         } catch {
             end(Status(.unknown, "\(error)"))
         }
     }
 
-    private func send(_ piece: [UInt8], remaining: UInt64, _ version: String) throws {
+    private func send(_ chunk: [UInt8], remaining: UInt64, _ version: String) throws {
         try permits.wait()
         var response = Etcdserverpb_SnapshotResponse()
-        response.blob = Data(piece)
+        response.blob = Data(chunk)
         response.remainingBytes = remaining
         response.version = version
         let message: [UInt8] = try response.serializedBytes()
@@ -155,7 +155,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     }
 
     private func watch() {
-        waiting = ReplyPatience(call.eventLoop, Self.patience) { [weak self] in
+        waiting = ReplyPatience(call.eventLoop, Self.timeouts) { [weak self] in
             self?.permits.close()
             self?.end(LargeReads.tooSlow)
         }

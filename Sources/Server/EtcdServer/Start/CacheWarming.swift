@@ -8,7 +8,7 @@ import Synchronization
 /// time, which takes several times as long.
 final class CacheWarming: Sendable {
     /// One read; a stop waits for no more than that.
-    private static let piece = 256 << 10
+    private static let chunkSize = 256 << 10
     /// Half of the machine's memory. More would push out of the cache what was read first.
     private static var limit: Int { sysconf(Int32(_SC_PHYS_PAGES)) / 2 * sysconf(Int32(_SC_PAGESIZE)) }
 
@@ -28,9 +28,9 @@ final class CacheWarming: Sendable {
 
     private func read(_ path: String) throws(DiskError) {
         let file = try POSIXDisk().open(path, .read)
-        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: Self.piece, alignment: 1)
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: Self.chunkSize, alignment: 1)
         defer { buffer.deallocate() }
-        for offset in stride(from: 0, to: min(try file.size(), Self.limit), by: Self.piece) {
+        for offset in stride(from: 0, to: min(try file.size(), Self.limit), by: Self.chunkSize) {
             if isStopped.load(ordering: .relaxed) { return }
             _ = try file.read(into: buffer, at: offset)
         }

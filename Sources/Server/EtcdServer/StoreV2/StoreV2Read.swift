@@ -23,11 +23,11 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
     private let service: StoreV2Service
     private let isHead: Bool
     private var text: EventText?
-    private var piece: [UInt8] = []
+    private var chunk: [UInt8] = []
     private var headers: [(name: String, value: String)] = []
     /// Bytes of a response to HEAD, which are counted and not sent.
     private var length = 0
-    private var place: LargeReads.Place?
+    private var slot: LargeReads.Slot?
     private var progress: ReplyPatience?
     private var isWriting = false
     private var hasBegun = false
@@ -43,24 +43,24 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
     func received(_ bytes: [UInt8]) {}
 
     func ended() {
-        service.outcome(of: parsed, method: call.request.method) { [self] result, place in
-            call.eventLoop.execute { [self] in answer(result, place) }
+        service.outcome(of: parsed, method: call.request.method) { [self] result, slot in
+            call.eventLoop.execute { [self] in answer(result, slot) }
         }
     }
 
     func writable() { writeNext() }
     func cancelled() { end() }
 
-    private func answer(_ result: Result<StoreV2Event, StoreV2Error>, _ place: LogPosition) {
+    private func answer(_ result: Result<StoreV2Event, StoreV2Error>, _ slot: LogPosition) {
         guard !isOver else { return }
         switch result {
         case .success(let event):
-            headers = place.headers(storeIndex: event.storeIndex, clusterID: service.status.clusterID)
+            headers = slot.headers(storeIndex: event.storeIndex, clusterID: service.status.clusterID)
             var text = EventText(event, trimming: KeyTree.keysPath, now: Clock.unixNanoseconds)
-            piece = text.next(bytes: Self.shortBytes, nodes: Self.shortNodes)
+            chunk = text.next(bytes: Self.shortBytes, nodes: Self.shortNodes)
             if text.isOver { return respond() }
-            guard let place = service.large.takePlace() else { return refuse(StoreV2Error(EtcdError.tooManyRequests)) }
-            self.place = place
+            guard let slot = service.large.takeSlot() else { return refuse(StoreV2Error(EtcdError.tooManyRequests)) }
+            self.slot = slot
             self.text = text
             writeNext()
         case .failure(let error): refuse(error)
@@ -74,7 +74,7 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
 
     private func respond() {
         end()
-        call.respond(HTTPResponse(status: 200, headers: headers, body: piece))
+        call.respond(HTTPResponse(status: 200, headers: headers, body: chunk))
     }
 
     /// Has a reader's thread write until a chunk is full or the step ends.
@@ -82,8 +82,8 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
         guard !isOver, !isWriting, !hasBegun || call.isWritable, text != nil else { return }
         isWriting = true
         service.large.readers.submit { [self] _ in
-            let missing = LargeReads.pieceBytes - piece.count
-            piece += text?.next(bytes: max(0, missing), nodes: Self.nodesOfStep) ?? []
+            let missing = LargeReads.chunkBytes - chunk.count
+            chunk += text?.next(bytes: max(0, missing), nodes: Self.nodesOfStep) ?? []
             call.eventLoop.execute { [self] in
                 isWriting = false
                 take()
@@ -94,21 +94,21 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
     private func take() {
         guard !isOver, let text else { return }
         if isHead {
-            length += piece.count
-            piece = []
+            length += chunk.count
+            chunk = []
             return text.isOver ? finishHead() : writeNext()
         }
         if text.isOver && !hasBegun { return respond() }
-        guard text.isOver || piece.count >= LargeReads.pieceBytes else { return writeNext() }
+        guard text.isOver || chunk.count >= LargeReads.chunkBytes else { return writeNext() }
         if !hasBegun {
             hasBegun = true
             call.begin(status: 200, headers: headers)
-            progress = ReplyPatience(call.eventLoop, LargeReads.patience) { [weak self] in self?.giveUp() }
+            progress = ReplyPatience(call.eventLoop, LargeReads.timeouts) { [weak self] in self?.giveUp() }
         }
         progress?.note()
         // A connection that accepts everything at once asks for the next chunk reentrantly.
-        let ready = piece
-        piece = []
+        let ready = chunk
+        chunk = []
         if text.isOver { end() }
         call.write(ready)
         if text.isOver { call.end() } else { writeNext() }
@@ -130,7 +130,7 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
         isOver = true
         progress?.end()
         progress = nil
-        place = nil
+        slot = nil
         if !isWriting { text = nil }
     }
 }

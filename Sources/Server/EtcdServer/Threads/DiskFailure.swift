@@ -12,13 +12,13 @@ final class DiskFailure: Sendable {
     private let logger: Logger
     private let end: MemberEnd
     /// The timeout for the leadership transfer: the member's thread may be blocked on the same disk.
-    private let patience: Int64
+    private let transferTimeout: Int64
 
     init(member: MemberThread, electionMilliseconds: Int64, end: MemberEnd, logger: Logger) {
         self.end = end
         self.member = member
         self.logger = logger
-        patience = electionMilliseconds
+        transferTimeout = electionMilliseconds
     }
 
     /// Ends the member with `error` as the reason, and with `what` unless the error says itself what has failed.
@@ -33,7 +33,7 @@ final class DiskFailure: Sendable {
         let done = Mailbox<Void>()
         member.ask(.diskFailed { done.send($0) })
         var taken: [Void] = []
-        done.receive(into: &taken, until: Clock.milliseconds + patience)
+        done.receive(into: &taken, until: Clock.milliseconds + transferTimeout)
         end.report(what, error)
     }
 }

@@ -8,7 +8,7 @@ import EtcdWireFormat
 ///
 /// For a range in key order it holds the next key, and 8 bytes for each leased pair when values are not wanted. For a
 /// sorted or filtered range it holds 48 bytes for each pair. Used by one thread at a time.
-package final class PiecewiseRange: @unchecked Sendable {
+package final class ChunkedRange: @unchecked Sendable {
     /// How many pairs one step looks at: a few milliseconds of work at most, so that other calls get their turn.
     static let pairsPerStep = 8_192
 
@@ -125,15 +125,15 @@ package final class PiecewiseRange: @unchecked Sendable {
             prefix: prefix)
     }
 
-    /// Appends pairs to `piece` as long as it stays within `limit` bytes; an empty chunk gets at least one. Returns
+    /// Appends pairs to `chunk` as long as it stays within `limit` bytes; an empty chunk gets at least one. Returns
     /// false when there are no more. Call it only after ``prepare()`` has returned true.
-    package func write(to piece: inout WireWriter, until limit: Int) throws(EtcdError) -> Bool {
+    package func write(to chunk: inout WireWriter, until limit: Int) throws(EtcdError) -> Bool {
         if let candidates {
             while nextCandidate < candidates.count {
                 let candidate = candidates[nextCandidate]
-                guard piece.bytes.isEmpty || piece.bytes.count + candidate.size <= limit else { return true }
+                guard chunk.bytes.isEmpty || chunk.bytes.count + candidate.size <= limit else { return true }
                 nextCandidate += 1
-                try withKeyValue(candidate.revision, near: &place) { append($0, to: &piece) }
+                try withKeyValue(candidate.revision, near: &place) { append($0, to: &chunk) }
             }
             return false
         }
@@ -144,24 +144,24 @@ package final class PiecewiseRange: @unchecked Sendable {
                 if key.hasLease && nextLease == leases.count { throw Self.changed }
                 let pair = Self.withoutValue(key, lease: key.hasLease ? leases[nextLease] : 0)
                 let length = pair.encodedSizeWithoutValue
-                guard take(WireSize.alwaysBytes(2, length), piece.bytes.count, limit) else {
+                guard take(WireSize.alwaysBytes(2, length), chunk.bytes.count, limit) else {
                     next = [UInt8](key.key)
                     return false
                 }
                 if key.hasLease { nextLease += 1 }
-                piece.delimiter(2, length: length)
-                pair.encodeWithoutValue(into: &piece)
+                chunk.delimiter(2, length: length)
+                pair.encodeWithoutValue(into: &chunk)
                 return unwritten > 0
             }
         } else {
             do throws(StoreError) {
                 try view.scan(from: writtenTo, to: end, revision: request.revision) { pair in
                     let size = WireSize.alwaysBytes(2, pair.encoded.count)
-                    guard take(size, piece.bytes.count, limit) else {
+                    guard take(size, chunk.bytes.count, limit) else {
                         next = [UInt8](pair.key)
                         return false
                     }
-                    piece.alwaysBytes(2, pair.encoded)
+                    chunk.alwaysBytes(2, pair.encoded)
                     return unwritten > 0
                 }
             } catch {
@@ -184,12 +184,12 @@ package final class PiecewiseRange: @unchecked Sendable {
 
     // MARK: Pairs
 
-    private func append(_ stored: UnsafeRawBufferPointer, to piece: inout WireWriter) {
+    private func append(_ stored: UnsafeRawBufferPointer, to chunk: inout WireWriter) {
         if request.keysOnly, let pair = try? KeyValueView(stored) {
-            piece.delimiter(2, length: pair.encodedSizeWithoutValue)
-            pair.encodeWithoutValue(into: &piece)
+            chunk.delimiter(2, length: pair.encodedSizeWithoutValue)
+            pair.encodeWithoutValue(into: &chunk)
         } else {
-            piece.alwaysBytes(2, stored)
+            chunk.alwaysBytes(2, stored)
         }
     }
 

@@ -1,7 +1,7 @@
 import Glibc
 
 /// Holds a producing thread back until the consumer has room.
-final class PiecePermits: @unchecked Sendable {
+final class ChunkPermits: @unchecked Sendable {
     /// The consumer is gone.
     struct Closed: Error {}
 

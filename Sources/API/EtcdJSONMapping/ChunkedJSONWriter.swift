@@ -3,7 +3,7 @@ import EtcdWireFormat
 /// Writes a message as JSON while its bytes arrive, so that neither has to be in memory as a whole. The fields must
 /// come in the order of their definition, as this server's long responses have them; only nested messages that are
 /// short enough to wait for may have another order.
-package struct JSONPieces {
+package struct ChunkedJSONWriter {
     /// Nested messages up to this size are written as a whole. It is more than a key-value pair usually has, and little
     /// enough to wait for.
     private let wholeBytes: Int
@@ -33,8 +33,8 @@ package struct JSONPieces {
 
     /// Takes the next bytes of the message and returns the JSON that is certain by now.
     /// - Throws: ``JSONMappingError`` when the bytes are not a message of the type, or its fields are not in order.
-    package mutating func append(_ piece: [UInt8]) throws(JSONMappingError) -> [UInt8] {
-        let bytes = pending.isEmpty ? piece : pending + piece
+    package mutating func append(_ chunk: [UInt8]) throws(JSONMappingError) -> [UInt8] {
+        let bytes = pending.isEmpty ? chunk : pending + chunk
         var used = 0
         let failure = bytes.withUnsafeBytes { bytes -> JSONMappingError? in
             do throws(JSONMappingError) {
@@ -145,7 +145,7 @@ package struct JSONPieces {
             writer.append("{")
             open.append(Open(type: type, rest: count))
         } else if !isSkipped {
-            if field.isRepeated, field.kind.isPacked { throw Self.failure("a list of numbers in pieces") }
+            if field.isRepeated, field.kind.isPacked { throw Self.failure("a list of numbers in chunks") }
             try writer.writeValue(value, field.kind, open.count)
         }
     }

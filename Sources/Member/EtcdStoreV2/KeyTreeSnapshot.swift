@@ -1,6 +1,6 @@
 /// A snapshot of the store. It never changes, so its image, which is slow to encode if there are many keys, can be
 /// encoded on another thread than the store's.
-package struct KeyTreeMoment: Sendable {
+package struct KeyTreeSnapshot: Sendable {
     let root: Node
     let history: EventHistory
     let index: UInt64
@@ -12,8 +12,8 @@ package struct KeyTreeMoment: Sendable {
 
 extension KeyTree {
     /// The store as it is now.
-    package var moment: KeyTreeMoment {
-        KeyTreeMoment(
+    package var snapshot: KeyTreeSnapshot {
+        KeyTreeSnapshot(
             root: root, history: history, index: index, statistics: statistics, watchers: watcherCount, image: image)
     }
 

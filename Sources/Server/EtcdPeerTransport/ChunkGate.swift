@@ -2,7 +2,7 @@ import Dispatch
 import Synchronization
 
 /// Backpressure: blocks a reading thread until the network has sent some of what it read.
-final class PieceGate: Sendable {
+final class ChunkGate: Sendable {
     /// The network accepts nothing any more.
     struct Closed: Error {}
 
