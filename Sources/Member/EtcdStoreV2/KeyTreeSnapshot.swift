@@ -19,7 +19,7 @@ extension KeyTree {
 
     /// The store's image. It is made again only if the store has changed.
     package func encoded() -> [UInt8] {
-        let made = moment.encoded()
+        let made = snapshot.encoded()
         image = made
         return made
     }

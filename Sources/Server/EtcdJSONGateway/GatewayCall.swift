@@ -24,7 +24,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
     private var isOver = false
     private var hasBegun = false
     private var reply: [UInt8] = []
-    /// Turns a reply that comes in chunks into JSON.
+    /// Turns a response that comes in chunks into JSON.
     private var chunks: ChunkedJSONWriter?
     private var headers = Metadata()
 

@@ -8,7 +8,7 @@ final class Pipeline {
     /// How many posts may be in progress, and how many messages may wait for their turn, as in etcd.
     private static let connectionCount = 4
     private static let waitingLimit = 64
-    /// The longest answer to a post, in bytes. Responses are empty or one line.
+    /// The longest response to a post, in bytes. Responses are empty or one line.
     private static let answerLimit = 64 << 10
 
     private let id: UInt64

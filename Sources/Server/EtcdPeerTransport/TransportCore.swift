@@ -25,7 +25,7 @@ final class TransportCore: @unchecked Sendable {
     /// The maximum bytes of snapshots' messages that are being gathered: one of the longest. They are short unless
     /// there is a large v2 store.
     private static let snapshotMessageBudget = PeerLimit.message + (1 << 20)
-    /// The longest answer to a request other than Raft's traffic: the keys of a large lease, for example.
+    /// The longest response to a request other than Raft's traffic: the keys of a large lease, for example.
     static let answerLimit = 64 << 20
 
     let loop: any EventLoop
