@@ -5,10 +5,11 @@ import EtcdRaftMessages
 import EtcdStoreV2
 import EtcdWriteAheadLog
 
-/// A snapshot that a start makes of the database, when no snapshot file and log lead to the database's state. Afterwards the
-/// directory is an ordinary one, which every version of etcd reads.
+/// A snapshot that startup creates from the database, if no snapshot file and log lead to the database's state.
+/// Afterwards the directory is an ordinary one, which every version of etcd reads.
 extension RestoredLog {
-    /// Makes a snapshot if the newest one does not list the members, or has no file: etcd 3.8 sends and leaves such ones.
+    /// Makes a snapshot if the newest one does not list the members, or has no file: etcd 3.8 sends and leaves such
+    /// snapshots.
     mutating func replaceMissingSnapshot(
         _ backend: Backend, in snapshots: SnapshotDirectory, servesStoreV2: Bool
     ) throws(StartError) {
@@ -22,9 +23,9 @@ extension RestoredLog {
                 // this server refuses, so the database is preferred.
                 guard mayBeMissing, applied >= record.index else { return }
             } else if !mayBeMissing || servesStoreV2 {
-                let otherwise = mayBeMissing ? ", or start without --enable-v2 if no version-2 keys were kept" : ""
+                let otherwise = mayBeMissing ? ", or start without --enable-v2 if no v2 keys were kept" : ""
                 throw StartError(
-                    "\(snapshots.path) has no good file of the snapshot at index \(record.index), and the write-ahead log "
+                    "\(snapshots.path) has no valid file for the snapshot at index \(record.index), and the write-ahead log "
                         + "\(log.path) lacks entries before it; \(Self.replacement)\(otherwise)")
             }
         } else if snapshot.isEmpty || !snapshot.data.isEmpty {
@@ -34,12 +35,13 @@ extension RestoredLog {
         let cluster = try explaining("cannot read \(backend.path)") { try Cluster(id: clusterID, storedIn: backend) }
         try beginAtDatabase(backend, with: cluster, term: knownTerm ?? backend.term, snapshots)
         notes.append(
-            "no snapshot file lists the members, as after etcd 3.8: made one of the database, at index \(applied)")
+            "no snapshot file lists the members, as after etcd 3.8: created one from the database at index \(applied)")
     }
 
     /// Saves a snapshot at the last entry that the database has applied, which has `term`, and lets the log begin there.
     ///
-    /// The snapshot counts only once the hard state says that its index is committed, so after a crash this is done again.
+    /// The snapshot takes effect only once the hard state says that its index is committed, so after a crash this is
+    /// done again.
     mutating func beginAtDatabase(
         _ backend: Backend, with cluster: Cluster, term: UInt64, _ snapshots: SnapshotDirectory
     ) throws(StartError) {
@@ -47,7 +49,7 @@ extension RestoredLog {
         try checkDistance(to: index)
         let made = try explaining("cannot make a snapshot of the database \(backend.path)") {
             if let refusal = StartError(unlessServed: cluster.version) { throw refusal }
-            guard !cluster.confState.voters.isEmpty else { throw StartError("it lists no member that votes") }
+            guard !cluster.confState.voters.isEmpty else { throw StartError("it lists no voting member") }
             let place = SnapshotMetadata(confState: cluster.confState, index: index, term: term)
             let made = Snapshot(data: try keyTree(upTo: index, cluster).encoded(), metadata: place)
             try snapshots.save(made)
@@ -64,7 +66,7 @@ extension RestoredLog {
         try explaining("cannot continue the write-ahead log") { try append([]) }
     }
 
-    /// The version-2 store with `cluster` in it. Its keys are not in the database, so it has those that snapshot and log still
+    /// The v2 store with `cluster` in it. Its keys are not in the database, so it has those that snapshot and log still
     /// know of.
     private func keyTree(upTo index: UInt64, _ cluster: Cluster) throws -> KeyTree {
         let tree = snapshot.data.isEmpty ? KeyTree() : try KeyTree(decoding: snapshot.data)

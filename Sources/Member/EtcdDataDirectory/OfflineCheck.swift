@@ -6,9 +6,10 @@ import EtcdMVCC
 import EtcdMembership
 import EtcdStoreV2
 
-/// The check of a whole store for a member that does not run: what its next start would believe, held against its database.
+/// The consistency check for a stopped member: compares the saved state that its next start would trust with its
+/// database.
 package enum OfflineCheck {
-    /// What is wrong, in words. `backend` is open for reading, and no file is changed.
+    /// Describes what is wrong. `backend` is open for reading, and no file is changed.
     package static func findings(in backend: Backend, saved: SavedState) -> [String] {
         do {
             let leftovers = try saved.index.leftovers(in: backend)?.count ?? 0
@@ -24,7 +25,7 @@ package enum OfflineCheck {
                 cluster: Cluster(id: 0), keyTree: KeyTree(), memberID: 0)
             var findings = applier.findings(appliedIndex: nil)
             if !freeListAgrees {
-                findings.append("member/free lists other pages than are free; remove that file")
+                findings.append("member/free does not match the database's free pages; remove that file")
             }
             return findings
         } catch {

@@ -1,14 +1,15 @@
 /// Linearizable reads that wait: first for the leader to confirm an index, then for the entries up to it to be applied
 /// (Raft thesis, section 6.4).
 ///
-/// All reads that arrive before a round is asked for share that round. A round without an answer is asked for again
-/// under another context, so that a late answer to the first attempt cannot release reads that came after it. If the
+/// All reads that arrive before a round is asked for share that round. A round without a response is asked for again
+/// under another context, so that a late response to the first attempt cannot release reads that came after it. If the
 /// leader is lost, its rounds fail at once, and their clients can try again, here or at another member.
 struct ReadQueue {
     /// An unanswered round is repeated after this many milliseconds, as etcd does.
     private static let retryInterval: Int64 = 500
-    /// New reads wait for the answer to a round that is younger than so many milliseconds. An older one may be lost.
-    private static let sharingPatience: Int64 = 10
+    /// New reads wait for the response to a round that is younger than this many milliseconds. An older one may be
+    /// lost.
+    private static let sharingWindow: Int64 = 10
 
     /// Reads that share one confirmation, by the owner's tokens.
     private struct Round {
@@ -48,7 +49,8 @@ struct ReadQueue {
     }
 
     /// The contexts to ask the leader about now: one for the reads that came since the last call, and one for each
-    /// round that was left without an answer. With `oneAtATime`, reads that come during a round share the one after it.
+    /// round that was left without a response. With `oneAtATime`, reads that come during a round share the one after
+    /// it.
     mutating func contextsToAsk(now: Int64, oneAtATime: Bool = false) -> [UInt64] {
         var contexts: [UInt64] = []
         for index in rounds.indices where now >= rounds[index].askAgainAt {
@@ -57,7 +59,7 @@ struct ReadQueue {
             rounds[index].askAgainAt = now + Self.retryInterval
             contexts.append(lastContext)
         }
-        let isAsking = rounds.last.map { now + Self.retryInterval - Self.sharingPatience < $0.askAgainAt } ?? false
+        let isAsking = rounds.last.map { now + Self.retryInterval - Self.sharingWindow < $0.askAgainAt } ?? false
         if !unasked.isEmpty, !(oneAtATime && isAsking) {
             lastContext &+= 1
             rounds.append(
@@ -71,7 +73,7 @@ struct ReadQueue {
         return contexts
     }
 
-    /// The leader confirmed `index` for the round of `context`; an answer to an earlier attempt is ignored.
+    /// The leader confirmed `index` for the round of `context`; a response to an earlier attempt is ignored.
     mutating func confirm(_ context: UInt64, index: UInt64) {
         guard let position = rounds.firstIndex(where: { $0.context == context }) else {
             slowRounds += 1

@@ -8,7 +8,7 @@ import EtcdRaftMessages
 extension MemberCore {
     /// Replaces the state machine by the one that came with `snapshot`, which the log has already recorded.
     ///
-    /// Requests that wait for an entry which the snapshot covers get no answer, because their results are not known
+    /// Requests that wait for an entry which the snapshot covers get no response, because their results are not known
     /// here.
     func install(_ snapshot: Snapshot, _ restored: RestoredState?) throws(SnapshotInstallationError) {
         invariant(!applier.backend.isCommitting, "a snapshot is installed between two commits of the backend")
@@ -16,8 +16,8 @@ extension MemberCore {
         guard place.confState.isWhole else {
             throw SnapshotInstallationError(
                 description:
-                    "the leader's snapshot at index \(place.index) is in the middle of a change of several members,"
-                    + " which no etcd makes: \(place.confState)")
+                    "the leader's snapshot at index \(place.index) has a joint configuration,"
+                    + " which etcd never creates: \(place.confState)")
         }
         invariant(place.index > appliedIndex, "Raft restores only snapshots ahead of what is applied")
         let state =

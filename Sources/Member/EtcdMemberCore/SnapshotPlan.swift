@@ -3,11 +3,11 @@ import EtcdRaft
 import EtcdRaftMessages
 import EtcdStoreV2
 
-/// A snapshot of the log that is still to be encoded and saved. Its data, an image of the version-2 store, takes long
-/// to encode if that store is large.
+/// A snapshot of the log that is still to be encoded and saved. Its data, an image of the v2 store, takes long to
+/// encode if that store is large.
 package struct SnapshotPlan: Sendable {
     let metadata: SnapshotMetadata
-    let store: KeyTreeMoment
+    let store: KeyTreeSnapshot
 
     /// Encodes the snapshot. Call this once, on a thread that nothing waits for.
     package func snapshot() -> Snapshot { Snapshot(data: store.encoded(), metadata: metadata) }
@@ -26,7 +26,7 @@ extension MemberCore {
     package func planSnapshot() -> SnapshotPlan {
         bytesSinceSnapshot = 0
         snapshotIndex = appliedIndex
-        return SnapshotPlan(metadata: presentMetadata, store: applier.keyTree.moment)
+        return SnapshotPlan(metadata: presentMetadata, store: applier.keyTree.snapshot)
     }
 
     /// Whether another snapshot is due: more than `count` entries or ``snapshotBytes`` were applied since the last one,

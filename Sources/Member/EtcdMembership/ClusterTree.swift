@@ -1,8 +1,8 @@
 import EtcdStoreV2
 import FoundationEssentials
 
-/// The cluster as the version-2 store has it. Members up to 3.5 are restored from there, so this server must be able to
-/// read it, and must write it as they do, with the same number of changes.
+/// The cluster as the v2 store has it. Members up to 3.5 are restored from there, so this server must be able to read
+/// it, and must write it as they do, with the same number of changes.
 extension Cluster {
     /// What is wrong with a store.
     package struct MalformedTree: Error, CustomStringConvertible {
@@ -19,7 +19,7 @@ extension Cluster {
         for name in tree.names(in: Self.membersPath) {
             guard let memberID = UInt64(name, radix: 16) else {
                 throw MalformedTree(
-                    description: "the snapshot has a member with the id \"\(name)\", which is no hexadecimal number")
+                    description: "the snapshot has a member with the id \"\(name)\", which is not a hexadecimal number")
             }
             let path = "\(Self.membersPath)/\(name)"
             guard let text = tree.value(at: "\(path)/raftAttributes"),
@@ -37,7 +37,7 @@ extension Cluster {
             let text = String(decoding: text, as: UTF8.self)
             version = ClusterVersion(text)
             guard version != nil else {
-                throw MalformedTree(description: "the snapshot's cluster version \"\(text)\" is none")
+                throw MalformedTree(description: "the snapshot has an invalid cluster version \"\(text)\"")
             }
         }
         self.init(id: id, members: members, removed: Set(removed), version: version)
@@ -46,7 +46,7 @@ extension Cluster {
     /// Records in `tree` what a change did to the list of members.
     package static func record(_ effect: Effect, in tree: KeyTree) {
         // The tree says the same as the list, in which the change was possible. If it does not, because another version
-        // wrote it, the list counts, so errors are ignored.
+        // wrote it, the list is authoritative, so errors are ignored.
         switch effect {
         case .added(let member):
             _ = try? tree.create(raftAttributesPath(member.id), value: raftAttributes(member))

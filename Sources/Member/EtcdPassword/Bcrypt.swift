@@ -27,7 +27,7 @@ package enum Bcrypt {
             switch self {
             case .tooLong: "bcrypt: password length exceeds \(Bcrypt.passwordLimit) bytes"
             case .containsZero: "bcrypt: password contains a zero byte"
-            case .refusedByLibrary: "bcrypt: the system's crypt library does not hash"
+            case .refusedByLibrary: "bcrypt: the system's crypt library failed to compute a hash"
             }
         }
     }
@@ -75,7 +75,7 @@ package enum Bcrypt {
         // A new crypt_data is to be all zeros.
         explicit_bzero(scratch, size)
         defer {
-            // The password must not stay in memory that is given back.
+            // The password must not stay in freed memory.
             explicit_bzero(scratch, size)
             scratch.deallocate()
         }

@@ -1,4 +1,4 @@
-/// A request to the keys of the version-2 API, as it came over HTTP.
+/// A request to the keys of the v2 API, as it came over HTTP.
 package struct KeysRequest: Equatable, Sendable {
     package enum Kind: Equatable, Sendable {
         /// It goes through the log.
@@ -12,11 +12,11 @@ package struct KeysRequest: Equatable, Sendable {
     package var kind: Kind
     /// What is to be done; for reads and watches, only the path and the options count.
     package var request: StoreV2Request
-    /// Whether the answer to a write has only its action.
+    /// Whether the response to a write has only its action.
     package var hidesNodes: Bool
 
-    /// The most names in a key. Directories are created on the way to a key, and each costs far more memory than its
-    /// name takes in the client's request.
+    /// The maximum number of path components in a key. Directories are created on the way to a key, and each costs far
+    /// more memory than its name takes in the client's request.
     static let depthLimit = 1_000
 
     /// Reads a request as etcd does.
@@ -28,7 +28,7 @@ package struct KeysRequest: Equatable, Sendable {
     package init(method: String, path: [UInt8], form: Form, now: Int64) throws(StoreV2Error) {
         let path = KeyPath.clean(KeyTree.keysPath + [KeyPath.slash] + path)
         guard KeyPath.names(path).count <= Self.depthLimit else {
-            throw StoreV2Error(.invalidField, "the key has more than \(Self.depthLimit) names")
+            throw StoreV2Error(.invalidField, "the key has more than \(Self.depthLimit) path components")
         }
         let previousIndex = try Self.index(form, "prevIndex")
         let since = try Self.index(form, "waitIndex")

@@ -8,7 +8,7 @@ enum CrashGrace {
         (SIGILL, "SIGILL"), (SIGTRAP, "SIGTRAP"), (SIGABRT, "SIGABRT"), (SIGBUS, "SIGBUS"), (SIGFPE, "SIGFPE"),
         (SIGSEGV, "SIGSEGV"),
     ]
-    /// Long enough to write what waits, too short for anyone to notice.
+    /// Long enough to write the queued lines, too short for anyone to notice.
     fileprivate static let nanoseconds = 50_000_000
     /// The previous action of each signal, by its number; made once and never freed.
     fileprivate nonisolated(unsafe) static let earlier = UnsafeMutablePointer<sigaction>.allocate(capacity: 65)
@@ -24,7 +24,7 @@ enum CrashGrace {
     static func install() {
         for (number, name) in signals {
             words[Int(number)] = strdup(
-                "etcd: ended by \(name), a fault of this program unless the lines before name another reason\n")
+                "etcd: terminated by \(name); this is a bug unless the lines above give another cause\n")
             var action = sigaction()
             action.__sigaction_handler.sa_handler = waitAndPassOn
             sigaction(number, &action, earlier + Int(number))

@@ -3,7 +3,7 @@ import EtcdRaftMessages
 import NIOCore
 import NIOHTTP1
 
-/// An incoming connection on this member's peer port. Belongs to the event loop.
+/// An incoming connection on this member's peer port. Confined to the event loop.
 final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
@@ -16,15 +16,15 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     private enum State {
         /// Between two requests.
         case idle
-        /// The request's body is coming.
+        /// The request's body is arriving.
         case gathering(limit: Int)
-        /// A snapshot is coming, or is being kept.
+        /// A snapshot is arriving, or is being stored.
         case receiving(SnapshotReceiver)
-        /// The request is refused, and the rest of it thrown away.
+        /// The request is refused, and the rest of it is discarded.
         case refusing(PeerResponse, discarded: Int)
-        /// The answer is being made.
+        /// The response is being made.
         case answering
-        /// The answer is a stream that does not end.
+        /// The response is a stream that does not end.
         case streaming(StreamWriter?)
         case closed
     }
@@ -35,10 +35,10 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     private var head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/")
     private var body = ByteBuffer()
     private var reserved = 0
-    /// Counts requests, so that an answer goes only to its own request.
+    /// Counts requests, so that a response goes only to its own request.
     private var request = 0
     private(set) var lastRead = NIODeadline.now()
-    /// Whether the request has come in full.
+    /// Whether the request has arrived completely.
     private var isRequestComplete = false
     private var isPaused = false
     /// Where the bytes of a stream enter the connection: below the handlers for HTTP, which would do a lot for each message.
@@ -94,7 +94,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
             request += 1
             isRequestComplete = false
             begin()
-        case .body(let piece): gather(piece)
+        case .body(let part): gather(part)
         case .end(let trailers):
             isRequestComplete = true
             endRequest(trailers)
@@ -122,20 +122,20 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         }
     }
 
-    private func gather(_ piece: ByteBuffer) {
+    private func gather(_ part: ByteBuffer) {
         switch state {
         case .gathering(let limit):
-            guard body.readableBytes + piece.readableBytes <= limit, core.gather(piece.readableBytes) else {
+            guard body.readableBytes + part.readableBytes <= limit, core.gather(part.readableBytes) else {
                 releaseBody()
                 return refuse(response(.unreadable))
             }
-            reserved += piece.readableBytes
-            body.writeImmutableBuffer(piece)
+            reserved += part.readableBytes
+            body.writeImmutableBuffer(part)
         case .receiving(let receiver):
-            receiver.feed(piece)
+            receiver.feed(part)
             setPaused(!receiver.hasRoom)
         case .refusing(let response, let discarded):
-            let total = discarded + piece.readableBytes
+            let total = discarded + part.readableBytes
             guard total <= Self.discardLimit else { return answer(response, thenClose: true) }
             state = .refusing(response, discarded: total)
         default: break
@@ -261,7 +261,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
             }
             guard headers.raftTo == core.identity.memberText else { return answerStream(.receiverMismatch, headers) }
             beginStream()
-            // The peer may be gone by now, which shows when the answer's head is written.
+            // The peer may be gone by now, which shows when the response's head is written.
             if case .streaming = state { peer.attach(self, kind, version: headers.serverVersion) }
         }
     }
@@ -289,7 +289,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         if case .streaming = state { state = .streaming(writer) }
     }
 
-    /// Writes a chunk of the stream, with its length in front and its end behind.
+    /// Writes a chunk of the stream, preceded by its length and followed by its terminator.
     func stream(_ chunk: ByteBuffer) -> EventLoopFuture<Void> {
         guard case .streaming = state, let streamContext else {
             return core.loop.makeFailedFuture(TransportError.closed)
@@ -327,7 +327,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
 
     // MARK: Answers
 
-    /// Answers with `response` once the request has come in full, or too much of it has come.
+    /// Answers with `response` once the request has arrived completely, or too much of it has.
     func refuse(_ response: PeerResponse) {
         if case .closed = state { return }
         setPaused(false)
@@ -362,7 +362,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         }
     }
 
-    /// Whether nothing is lost when the connection ends: there is no stream, no snapshot and no answer on it.
+    /// Whether nothing is lost when the connection ends: there is no stream, no snapshot and no response on it.
     var mayGo: Bool {
         switch state {
         case .idle, .gathering, .refusing: true

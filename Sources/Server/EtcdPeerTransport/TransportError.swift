@@ -4,15 +4,15 @@ import NIOHTTP1
 
 /// Why a request to a member, or a stream from it, failed.
 package enum TransportError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// The URL is malformed, or its scheme is not served.
+    /// The URL is malformed, or its scheme is not supported.
     case url(String)
     /// The connection could not be made.
     case connect(String)
-    /// Nothing came in time.
+    /// The request timed out.
     case timedOut
-    /// The connection ended before the answer.
+    /// The connection ended before the response.
     case closed
-    /// The answer is longer than the limit.
+    /// The response is longer than the limit.
     case tooLong
     /// The member refused.
     case status(Int, String)
@@ -29,7 +29,7 @@ package enum TransportError: Error, Equatable, Sendable, CustomStringConvertible
         case .connect(let reason): return reason
         case .timedOut: return "timed out"
         case .closed: return "connection closed by the peer"
-        case .tooLong: return "the answer is too long"
+        case .tooLong: return "the response is too long"
         case .status(let status, let text):
             let reason = text.split(separator: "\n").first.map(String.init) ?? ""
             return reason.isEmpty ? "unexpected http status \(status)" : "\(reason) (http status \(status))"
@@ -41,7 +41,7 @@ package enum TransportError: Error, Equatable, Sendable, CustomStringConvertible
 }
 
 extension TransportError {
-    /// The connection to `url` could not be made. The words are Go's.
+    /// The connection to `url` could not be made. The message is Go's.
     init(dialling url: ServiceURL, _ error: any Error) {
         let network = url.scheme == .unix || url.scheme == .unixs ? "unix" : "tcp"
         self = error as? Self ?? .connect("dial \(network) \(url.authority): \(ConnectionFailure.text(error))")

@@ -30,7 +30,7 @@ public final class Store {
     /// Whether the index came from a ``SavedIndex``.
     package let hasSavedIndex: Bool
     /// The records that were removed as the store was opened; see `Leftovers.swift`. Nil if there may be some that
-    /// cannot be told.
+    /// cannot be identified.
     package let removedLeftovers: Int?
     package var dropQueueLimit = Store.usualDropQueueLimit
 
@@ -97,7 +97,7 @@ public final class Store {
     /// Its writes go to the backend one by one: until it ends no commit may begin, see ``Backend/isWithinEntry``.
     ///
     /// - Parameter changes: About how many changes there will be. Without room for them, the growing list would be
-    ///   copied again and again.
+    ///   copied repeatedly.
     public func beginLong(changes: Int = 0) {
         before = index.snapshot()
         begin()

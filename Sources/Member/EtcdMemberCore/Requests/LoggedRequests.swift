@@ -10,7 +10,7 @@ struct LoggedRequests {
 }
 
 extension MemberLoop {
-    /// Proposes `entry`, and calls `then` when it is applied or its time is up.
+    /// Proposes `entry`, and calls `then` when it is applied or times out.
     func propose(_ entry: [UInt8], id: UInt64, then: @escaping (Applier.Reply) -> Void) {
         if errands.isClosed { return then(.failure(.stopped)) }
         logged.waiting[id] = (now, then)
@@ -43,5 +43,5 @@ extension MemberLoop {
 
 extension EtcdError {
     /// An entry with the id of a request was of another kind than the request.
-    static let answerOfAnotherKind = EtcdError(.internal, "etcdserver: an answer of another kind")
+    static let answerOfAnotherKind = EtcdError(.internal, "etcdserver: unexpected response type")
 }

@@ -2,8 +2,9 @@ import EtcdAPI
 import EtcdMemberCore
 import EtcdWireFormat
 
-/// The messages by which members ask the leader about leases. A renewal is the client's own message. A question for the time
-/// that is left and its answer (`leasepb.LeaseInternalRequest` and `LeaseInternalResponse`) contain the client's in field 1.
+/// The messages by which members ask the leader about leases. A renewal is the client's own message. A time-to-live
+/// request and its response (`leasepb.LeaseInternalRequest` and `LeaseInternalResponse`) contain the client's in field
+/// 1.
 enum LeaseInternal {
     static let renewalPath = "/leases"
     static let questionPath = "/leases/internal"
@@ -14,7 +15,7 @@ enum LeaseInternal {
         return writer.bytes
     }
 
-    /// The TTL in the answer to a renewal, in seconds; nil if `body` is not an answer to the renewal of `lease`.
+    /// The TTL in the response to a renewal, in seconds; nil if `body` is not a response to the renewal of `lease`.
     static func renewedTTL(in body: [UInt8], of lease: Int64) -> Int64? {
         body.withUnsafeBytes { bytes in
             var reader = WireReader(bytes)

@@ -1,6 +1,6 @@
-/// A store as it was at one moment. It never changes, so its image, which takes long to make if there are many keys,
-/// can be made on another thread than the store's.
-package struct KeyTreeMoment: Sendable {
+/// A snapshot of the store. It never changes, so its image, which is slow to encode if there are many keys, can be
+/// encoded on another thread than the store's.
+package struct KeyTreeSnapshot: Sendable {
     let root: Node
     let history: EventHistory
     let index: UInt64
@@ -12,14 +12,14 @@ package struct KeyTreeMoment: Sendable {
 
 extension KeyTree {
     /// The store as it is now.
-    package var moment: KeyTreeMoment {
-        KeyTreeMoment(
+    package var snapshot: KeyTreeSnapshot {
+        KeyTreeSnapshot(
             root: root, history: history, index: index, statistics: statistics, watchers: watcherCount, image: image)
     }
 
     /// The store's image. It is made again only if the store has changed.
     package func encoded() -> [UInt8] {
-        let made = moment.encoded()
+        let made = snapshot.encoded()
         image = made
         return made
     }
