@@ -1,12 +1,12 @@
 import CEtcdShims
 import Glibc
 
-/// A client's connection and the one to the endpoint that serves it. Each end is told of the other's end by itself, so that a client
-/// that has said all it wants to say still hears the answer.
+/// A client connection and its connection to an endpoint. Each direction closes separately, so a client that has
+/// half-closed still receives the response.
 final class CarriedConnection {
-    /// What is carried at once. At most as much waits for a receiver that does not read; until it does, the sender is not read.
+    /// The chunk size. At most one chunk is buffered for a blocked receiver; meanwhile the sender is not read.
     static let piece = 64 << 10
-    /// Pieces that one connection moves before others have their turn.
+    /// How many chunks one connection relays before yielding to others.
     private static let turn = 16
 
     /// One of the two sockets.
@@ -14,13 +14,13 @@ final class CarriedConnection {
         var descriptor: Int32
         var canRead = false
         var canWrite = true
-        /// Whether the system has told of the end or of an error, which the next reading finds.
+        /// Whether epoll has reported a hang-up or an error, which the next read will find.
         var isEnding = false
-        /// Whether it has sent all that it will.
+        /// Whether it has reached EOF.
         var hasEnded = false
-        /// What came from the other socket and could not be written yet.
+        /// Bytes from the other socket that could not be written yet.
         var waiting: ArraySlice<UInt8> = []
-        /// Whether it was told that the other socket has ended.
+        /// Whether its write side was shut down, after EOF on the other socket.
         var isToldTheEnd = false
 
         mutating func note(_ events: UInt32) {
@@ -31,7 +31,7 @@ final class CarriedConnection {
         }
     }
 
-    /// The search for an endpoint that answers.
+    /// The attempt to connect to an endpoint.
     struct Attempt {
         var endpoint: Int
         var tried: [Int]
@@ -45,12 +45,12 @@ final class CarriedConnection {
 
     var client: Socket
     var server = Socket(descriptor: -1)
-    /// Nil once an endpoint has answered.
+    /// Nil once connected to an endpoint.
     var attempt: Attempt?
 
     init(client descriptor: Int32) { client = Socket(descriptor: descriptor) }
 
-    /// Moves what can be moved.
+    /// Relays as much as possible without blocking.
     func move(_ buffer: UnsafeMutableRawBufferPointer) -> Progress {
         let there = Self.move(from: &client, to: &server, buffer)
         let back = Self.move(from: &server, to: &client, buffer)
@@ -81,7 +81,7 @@ final class CarriedConnection {
             guard sender.canRead else { return .waits }
             let count = recv(sender.descriptor, buffer.baseAddress, buffer.count, 0)
             if count > 0 {
-                // Less than was asked for is all there is, unless the end follows.
+                // A short read has drained the socket, unless EOF follows.
                 if count < buffer.count, !sender.isEnding { sender.canRead = false }
                 let piece = UnsafeRawBufferPointer(rebasing: buffer[..<count])
                 guard let sent = send(receiver.descriptor, piece) else { return .isOver }
@@ -100,7 +100,7 @@ final class CarriedConnection {
         return .goesOn
     }
 
-    /// The number of bytes that the socket has taken; nil if it takes none any more.
+    /// The number of bytes sent; nil if the socket has failed.
     private static func send(_ descriptor: Int32, _ bytes: UnsafeRawBufferPointer) -> Int? {
         while true {
             let sent = Glibc.send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))

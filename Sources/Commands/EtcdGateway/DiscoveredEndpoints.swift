@@ -5,12 +5,12 @@ import NIOPosix
 import NIOSSL
 import NIOTLS
 
-/// The endpoints that the DNS names for a domain.
+/// Endpoint discovery through DNS SRV records.
 enum DiscoveredEndpoints {
     private static let patience = TimeAmount.seconds(5)
 
-    /// Those of `_etcd-client-ssl._tcp` and `_etcd-client._tcp`. Unless `isTrusting`, only those stay that show a certificate for the
-    /// domain.
+    /// The endpoints of `_etcd-client-ssl._tcp` and `_etcd-client._tcp`. Unless `isTrusting`, only those that present a
+    /// certificate for the domain are kept.
     static func find(
         _ domain: String, service: String, authorities: String, isTrusting: Bool, _ logger: Logger
     ) async throws -> [GatewayEndpoint] {
@@ -44,7 +44,7 @@ enum DiscoveredEndpoints {
         return kept
     }
 
-    /// Fails unless the endpoint shows a certificate for the domain that goes back to an authority.
+    /// Fails unless the endpoint presents a certificate for the domain that chains to a trusted CA.
     private static func check(_ endpoint: GatewayEndpoint, _ domain: String, _ authorities: String) async throws {
         var configuration = TLSConfiguration.makeClientConfiguration()
         if !authorities.isEmpty { configuration.trustRoots = .file(authorities) }
@@ -70,7 +70,7 @@ enum DiscoveredEndpoints {
     }
 }
 
-/// Tells how a TLS handshake ended.
+/// Reports the outcome of a TLS handshake.
 private final class HandshakeObserver: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     private let outcome: EventLoopPromise<Void>

@@ -6,7 +6,7 @@ struct GatewayAddress: Equatable, Sendable {
     /// A `sockaddr` of any family.
     let bytes: [UInt8]
 
-    /// The addresses of a host, at a port. Waits for the system.
+    /// Resolves a host and port. Blocks.
     static func find(_ host: String, _ port: String) -> [GatewayAddress] {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
@@ -25,7 +25,7 @@ struct GatewayAddress: Equatable, Sendable {
 
     var family: Int32 { bytes.withUnsafeBytes { Int32($0.loadUnaligned(as: sa_family_t.self)) } }
 
-    /// The address as it is written, such as `10.0.0.1:2379`.
+    /// The address as text, such as `10.0.0.1:2379`.
     var text: String {
         var host = [CChar](repeating: 0, count: Int(NI_MAXHOST))
         var port = [CChar](repeating: 0, count: Int(NI_MAXSERV))
@@ -35,7 +35,7 @@ struct GatewayAddress: Equatable, Sendable {
         return name.contains(":") ? "[\(name)]:\(number)" : "\(name):\(number)"
     }
 
-    /// The port, if the address stands for all that the machine has.
+    /// The port, if this is a wildcard address.
     var portIfEverywhere: Int? {
         let text = text
         return ["0.0.0.0:", "[::]:"].first { text.hasPrefix($0) }.flatMap { Int(text.dropFirst($0.count)) }
@@ -45,18 +45,18 @@ struct GatewayAddress: Equatable, Sendable {
         String(decoding: characters.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
-    /// Calls a function of the system that takes an address and its length.
+    /// Calls a system function that takes an address and its length.
     func call(_ function: (UnsafePointer<sockaddr>?, socklen_t) -> Int32) -> Int32 {
         bytes.withUnsafeBytes { function($0.baseAddress?.assumingMemoryBound(to: sockaddr.self), socklen_t($0.count)) }
     }
 }
 
-/// One member that the gateway leads to.
+/// A member that the gateway forwards to.
 struct GatewayEndpoint: Sendable {
     var host: String
     var port: String
     var place = EndpointChoice.Place()
-    /// Where it is reached, found anew from time to time.
+    /// Its addresses, resolved again periodically.
     var addresses: [GatewayAddress] = []
 
     var text: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }

@@ -1,7 +1,7 @@
-/// Which endpoint the next connection goes to: by the priorities and weights of the DNS's records, else in turn. Those that did not
-/// answer are left out until they do, or until there is no other.
+/// Picks the endpoint for the next connection: by SRV priority and weight, else round-robin. Failed endpoints are
+/// skipped until they recover, or until no other is left.
 struct EndpointChoice {
-    /// One endpoint, as a record of the DNS describes it.
+    /// An endpoint's SRV priority and weight.
     struct Place: Equatable {
         var priority = 0
         var weight = 0
@@ -18,17 +18,17 @@ struct EndpointChoice {
 
     mutating func setActive(_ endpoint: Int, _ value: Bool) { isActive[endpoint] = value }
 
-    /// The endpoint to try next for a connection that `tried` have refused; nil when there is no other.
-    /// - Parameter random: a number below the one it is given.
+    /// The next endpoint to try after those in `tried` failed; nil if none is left.
+    /// - Parameter random: returns a random number below its argument.
     mutating func next(after tried: [Int], random: (Int) -> Int) -> Int? {
         let left = places.indices.filter { !tried.contains($0) }
         let active = left.filter { isActive[$0] }
-        // One that was away may be back: it is asked before the client is turned away.
+        // An inactive endpoint may have recovered: try it before rejecting the client.
         let candidates = active.isEmpty ? left : active
         guard let best = candidates.map({ places[$0].priority }).min() else { return nil }
         let equals = candidates.filter { places[$0].priority == best }
         let total = equals.reduce(0) { $0 + places[$1].weight }
-        // Beside endpoints with a weight, those without have a very small share (RFC 2782).
+        // Next to weighted endpoints, those of weight 0 get a very small share (RFC 2782).
         if total > 0, random(100) > 0 || !equals.contains(where: { places[$0].weight == 0 }) {
             var left = random(total)
             for endpoint in equals {

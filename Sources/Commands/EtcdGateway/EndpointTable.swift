@@ -3,14 +3,14 @@ import Glibc
 import Logging
 import Synchronization
 
-/// The endpoints of a gateway with what is known of them, for all its threads.
+/// The gateway's endpoints and their state, shared by all its threads.
 final class EndpointTable: Sendable {
     private struct State {
         var endpoints: [GatewayEndpoint]
         var choice: EndpointChoice
     }
 
-    /// How long an endpoint may take to accept a connection. Then it counts as one that does not answer.
+    /// The connect timeout, after which an endpoint counts as failed.
     static let patienceMilliseconds: Int64 = 5_000
 
     private let state: Mutex<State>
@@ -23,7 +23,7 @@ final class EndpointTable: Sendable {
         self.logger = logger
     }
 
-    /// An endpoint for a connection that others have refused, with its addresses.
+    /// The next endpoint to try after `tried`, with its addresses.
     func next(after tried: [Int]) -> (index: Int, addresses: [GatewayAddress])? {
         state.withLock { state in
             state.choice.next(after: tried) { Int.random(in: 0..<$0) }.map { ($0, state.endpoints[$0].addresses) }
@@ -53,7 +53,7 @@ final class EndpointTable: Sendable {
         if let text { logger.info("activated", metadata: ["address": .string(text)]) }
     }
 
-    /// Looks again, for ever, after endpoints that did not answer, and after the addresses of names.
+    /// Periodically probes inactive endpoints and resolves host names again. Never returns.
     func watch() -> Never {
         let pause = UInt32(clamping: max(1, interval.components.seconds))
         while true {
@@ -76,12 +76,12 @@ final class EndpointTable: Sendable {
         }
     }
 
-    /// Whether somebody accepts connections at an address. Waits for it.
+    /// Whether an address accepts connections. Blocks.
     private static func answers(_ address: GatewayAddress) -> Bool {
         let descriptor = socket(address.family, Int32(SOCK_STREAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)
         guard descriptor >= 0 else { return false }
         defer { close(descriptor) }
-        // Connecting takes as long as sending may.
+        // The send timeout also bounds `connect`.
         var patience = timeval(tv_sec: Int(patienceMilliseconds / 1_000), tv_usec: 0)
         setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
         return address.call { connect(descriptor, $0, $1) } == 0

@@ -9,33 +9,34 @@ struct GatewayFailure: Error, CustomStringConvertible {
     init(_ description: String) { self.description = description }
 }
 
-/// `etcd gateway start`: hands connections on to the members of a cluster, byte for byte. Programs on a machine then need one address
-/// that never changes.
+/// `etcd gateway start`: forwards TCP connections to the members of a cluster, so that local programs need only one
+/// address, which never changes.
 package enum GatewayCommand {
     private static let listenAddress = Flag("listen-addr", nil, "127.0.0.1:23790", "listen address")
-    private static let domain = Flag("discovery-srv", nil, "", "DNS domain whose SRV records name the endpoints")
-    private static let service = Flag("discovery-srv-name", nil, "", "name that tells the domain's clusters apart")
+    private static let domain = Flag("discovery-srv", nil, "", "DNS domain whose SRV records list the endpoints")
+    private static let service = Flag(
+        "discovery-srv-name", nil, "", "suffix of the SRV service name, to select a cluster")
     private static let isTrusting = Flag(
-        "insecure-discovery", nil, false, "take endpoints from the DNS without looking at their certificates")
+        "insecure-discovery", nil, false, "accept discovered endpoints without verifying their certificates")
     private static let authorities = Flag(
-        "trusted-ca-file", nil, "", "file with the certificates that those of discovered endpoints must go back to")
-    private static let endpoints = Flag("endpoints", nil, ["127.0.0.1:2379"], "endpoints, separated by commas")
+        "trusted-ca-file", nil, "", "CA file for verifying discovered endpoints")
+    private static let endpoints = Flag("endpoints", nil, ["127.0.0.1:2379"], "comma-separated member endpoints")
     private static let retryDelay = Flag(
         "retry-delay", nil, Duration.seconds(60),
-        "how long to wait before an endpoint that did not answer is tried again")
+        "delay before a failed endpoint is retried")
 
-    /// Connections that wait until they are accepted.
+    /// The listen backlog.
     private static let backlog: Int32 = 4_096
 
     /// The command.
     /// - Parameters:
-    ///   - makeLogger: the log.
-    ///   - tellReady: is called when clients can connect.
+    ///   - makeLogger: creates the logger.
+    ///   - tellReady: called when clients can connect.
     package static func command(
         _ makeLogger: @escaping @Sendable () -> Logger, tellReady: @escaping @Sendable (Logger) -> Void
     ) -> Command {
         let start = Command(
-            "start", "", "Starts the gateway",
+            "start", "", "Runs the gateway",
             flags: [
                 domain.definition, service.definition, endpoints.definition, isTrusting.definition,
                 listenAddress.definition, retryDelay.definition, authorities.definition,
@@ -47,12 +48,12 @@ package enum GatewayCommand {
                 tellReady(logger)
                 try serve(listener, table)
             } catch let failure as GatewayFailure {
-                // As etcd's, which says why on the standard output.
+                // Like etcd's gateway, print the reason to standard output.
                 StandardOutput.write(failure.description + "\n")
                 throw CommandFailure(exitCode: 1)
             }
         }
-        return Command("gateway", "Hands connections on to the members of a cluster", commands: [start])
+        return Command("gateway", "Forwards TCP connections to the members of a cluster", commands: [start])
     }
 
     private static func prepare(_ invocation: Invocation, _ logger: Logger) async throws -> (Int32, EndpointTable) {
@@ -101,7 +102,7 @@ package enum GatewayCommand {
     }
 
     private static func endpoint(_ text: String) throws(GatewayFailure) -> GatewayEndpoint {
-        // What is carried is not looked at, so the scheme does not matter.
+        // The gateway does not inspect traffic, so the scheme does not matter.
         let parts = text.split(separator: "://", maxSplits: 1, omittingEmptySubsequences: false)
         let address = parts.count == 2 ? parts[1].prefix { $0 != "/" } : Substring(text)
         guard let (host, port) = split(String(address)) else {
@@ -133,17 +134,17 @@ package enum GatewayCommand {
         return address.call { bind(descriptor, $0, $1) } == 0 ? descriptor : nil
     }
 
-    /// Carries connections, on a thread for each processor, for ever.
+    /// Relays connections on one thread per processor. Never returns.
     private static func serve(_ listener: Int32, _ table: EndpointTable) throws -> Never {
         for _ in 0..<max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) {
             let isRunning = DetachedThread.run {
                 guard let relay = Relay(listener, table) else {
-                    complain("the system has no descriptor for the gateway")
+                    complain("cannot create an epoll instance for the gateway")
                     exit(1)
                 }
                 relay.run()
             }
-            guard isRunning else { throw GatewayFailure("the system gives no thread") }
+            guard isRunning else { throw GatewayFailure("cannot create a thread for the gateway") }
         }
         table.watch()
     }

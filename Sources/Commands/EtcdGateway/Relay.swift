@@ -1,29 +1,28 @@
 import CEtcdShims
 import Glibc
 
-/// A thread that carries bytes between clients and endpoints, with the connections that it has accepted. What it does is done when the
-/// system says that a socket can be read or written again.
+/// An epoll loop on one thread, which relays bytes between endpoints and the clients that it has accepted.
 final class Relay {
     private let listener: Int32
     private let endpoints: EndpointTable
     private let events: Int32
     private var connections: [CarriedConnection?] = []
-    /// Places in `connections` that are free, and those that become free once all events at hand are done with.
+    /// Free slots in `connections`, and slots that become free after the current batch of events.
     private var free: [Int] = []
     private var released: [Int] = []
-    /// Connections that had their turn and could go on.
+    /// Connections that yielded with work left.
     private var unfinished: Set<Int> = []
-    /// Connections that no endpoint has answered yet.
+    /// Connections that are still connecting to an endpoint.
     private var connecting: Set<Int> = []
-    /// Until when no connections are accepted, because the process has no descriptor left.
+    /// When accepting resumes, after the process ran out of descriptors.
     private var pausedUntil: Int64?
     private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: CarriedConnection.piece, alignment: 64)
 
-    /// Events carry this for the listener, else the place of a connection and one bit for the socket.
+    /// The listener's epoll data. Other events carry a connection's slot and one bit for the socket.
     private static let listenerMark = UInt64.max
     private static let pauseMilliseconds: Int64 = 100
 
-    /// - Returns: nil if the system has no descriptor for it.
+    /// - Returns: nil if no epoll instance can be created.
     init?(_ listener: Int32, _ endpoints: EndpointTable) {
         self.listener = listener
         self.endpoints = endpoints
@@ -93,7 +92,7 @@ final class Relay {
     private func accept() {
         let descriptor = accept_connection(listener)
         guard descriptor >= 0 else {
-            // The system would tell of the waiting client again and again.
+            // Otherwise epoll would keep reporting the pending connection.
             if errno == EMFILE || errno == ENFILE || errno == ENOMEM || errno == ENOBUFS {
                 epoll_ctl(events, EPOLL_CTL_DEL, listener, nil)
                 pausedUntil = Self.now() + Self.pauseMilliseconds
@@ -113,7 +112,7 @@ final class Relay {
         tryNextEndpoint(index, connection, after: [])
     }
 
-    /// Small messages are sent at once, and a host that has vanished is noticed.
+    /// Disables Nagle's algorithm, and enables TCP keepalive to detect dead hosts.
     private static func prepare(_ descriptor: Int32) {
         var on: Int32 = 1
         setsockopt(descriptor, Int32(IPPROTO_TCP), TCP_NODELAY, &on, socklen_t(MemoryLayout<Int32>.size))
@@ -128,17 +127,17 @@ final class Relay {
         guard let (endpoint, addresses) = endpoints.next(after: tried) else { return end(index, connection) }
         connection.attempt = .init(
             endpoint: endpoint, tried: tried + [endpoint], addresses: addresses[...], deadline: 0)
-        tryNextAddress(index, connection, "the name has no address")
+        tryNextAddress(index, connection, "the host name resolves to no address")
     }
 
-    /// - Parameter reason: why the one before failed.
+    /// - Parameter reason: why the previous address failed.
     private func tryNextAddress(_ index: Int, _ connection: CarriedConnection, _ reason: String) {
         guard var attempt = connection.attempt else { return }
         var reason = reason
         while let address = attempt.addresses.popFirst() {
             let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
             let descriptor = socket(address.family, kind, 0)
-            // Without a descriptor the endpoint is not to blame.
+            // Running out of descriptors is not the endpoint's fault.
             guard descriptor >= 0 else { return end(index, connection) }
             Self.prepare(descriptor)
             if address.call({ connect(descriptor, $0, $1) }) == 0 || errno == EINPROGRESS {
@@ -156,7 +155,7 @@ final class Relay {
         tryNextEndpoint(index, connection, after: attempt.tried)
     }
 
-    /// Told once for each change, so that a socket need not be asked for again and again.
+    /// Edge-triggered, so that a socket is registered only once.
     private static let kinds = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLRDHUP.rawValue | EPOLLET.rawValue
 
     private func finishAttempt(_ index: Int, _ connection: CarriedConnection) {

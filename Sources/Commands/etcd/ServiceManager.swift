@@ -2,10 +2,10 @@ import EtcdLogOutput
 import Glibc
 import Logging
 
-/// systemd, which waits to be told that a `Type=notify` service is ready.
+/// Notifies systemd that a `Type=notify` service is ready.
 enum ServiceManager {
-    /// Sends `state` to the socket that `NOTIFY_SOCKET` names, in the file system or in the abstract space; does nothing
-    /// when nobody waits.
+    /// Sends `state` to the socket that `NOTIFY_SOCKET` names, in the file system or the abstract namespace; does
+    /// nothing if that is unset.
     static func tell(_ state: String, _ logger: Logger) {
         guard let path = getenv("NOTIFY_SOCKET").map({ String(cString: $0) }), !path.isEmpty else { return }
         let descriptor = socket(AF_UNIX, Int32(SOCK_DGRAM.rawValue) | Int32(SOCK_CLOEXEC.rawValue), 0)

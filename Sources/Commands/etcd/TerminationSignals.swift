@@ -1,29 +1,29 @@
 import Glibc
 import Synchronization
 
-/// SIGTERM and SIGINT, taken by a thread that waits for them, so that nothing runs inside a signal handler.
+/// Receives SIGTERM and SIGINT on a waiting thread, so that nothing runs inside a signal handler.
 ///
-/// Made before any other thread. A signal that comes before ``arm()``, or a second one, ends the process at once.
+/// Create it before any other thread. A signal before ``arm()``, or a second one, terminates the process at once.
 final class TerminationSignals: Sendable {
     private enum State {
-        /// A signal ends the process: the member does not serve yet, or it is told a second time.
+        /// A signal terminates the process: the member is not serving yet, or this is the second signal.
         case deadly
-        /// A signal is kept until somebody asks for it.
+        /// A signal is kept for ``next()``.
         case armed
         case arrived(Signal)
         case waiting(CheckedContinuation<Signal?, Never>)
-        /// Nobody is to wait for signals any more.
+        /// The wait for signals was interrupted.
         case interrupted
     }
 
-    /// A signal that has come.
+    /// A received signal.
     struct Signal {
         let number: Int32
 
         var name: String { number == SIGTERM ? "terminated" : "interrupt" }
 
-        /// Ends the process by the signal itself, as etcd does, so that whoever started it sees which; the first process
-        /// of a machine or container cannot, and its end is an ordinary one.
+        /// Terminates the process by the signal itself, as etcd does, so that the parent sees which one. PID 1 cannot
+        /// do that, and exits normally.
         func end() {
             guard getpid() != 1 else { return }
             signal(number, SIG_DFL)
@@ -35,7 +35,7 @@ final class TerminationSignals: Sendable {
 
     private let state = Mutex(State.deadly)
 
-    /// Blocks the signals on this thread and those that it makes.
+    /// Blocks the signals on this thread and the threads it creates.
     init() {
         signal(SIGPIPE, SIG_IGN)
         var set = Self.set
@@ -50,7 +50,7 @@ final class TerminationSignals: Sendable {
         return set
     }
 
-    /// Waits for signals on the calling thread and hands them on, for ever.
+    /// Waits for signals on the calling thread and delivers them. Never returns.
     func deliver() -> Never {
         var set = Self.set
         while true {

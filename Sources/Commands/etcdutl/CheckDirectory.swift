@@ -8,10 +8,10 @@ import EtcdJSONMapping
 import EtcdMembership
 import EtcdWriteAheadLog
 
-/// `etcdutl check`: whether a data directory is whole, what it holds, and which versions of etcd can use it.
+/// `etcdutl check`: whether a data directory is intact, what it contains, and which etcd versions can use it.
 enum CheckDirectory {
     static let command = Command(
-        "check", "<data-dir>", "Says whether a data directory is whole, what it holds and who can use it"
+        "check", "<data-dir>", "Verifies a data directory and reports its contents and which etcd versions can use it"
     ) { invocation in
         let report = try DirectoryReport(invocation.arguments[0], invocation)
         if invocation[Utility.form] == "json" {
@@ -28,15 +28,15 @@ enum CheckDirectory {
     }.with {
         $0.argumentCount = 1
         $0.details = """
-            Reads the data directory of a member of any version from 3.4 on, and changes nothing. Says whether log, snapshot and
-            database are whole and belong together, whether the key index, the free pages and the leases that a start would
-            use agree with every record, what the directory holds, and which versions of etcd can use it. Ends with 1 if
-            something is damaged.
+            Verifies the data directory of etcd 3.4 or later, without changing it. Reports whether the WAL, the snapshot and the
+            database are intact and consistent with each other; whether the key index, free pages and leases that the member would
+            load at startup match every record; what the directory contains; and which etcd versions can use it. Exits with 1 if
+            anything is damaged.
             """
     }
 }
 
-/// What there is to say of a data directory.
+/// The findings about a data directory.
 struct DirectoryReport {
     private(set) var lines: [(name: String, text: String)] = []
     private(set) var isWhole = true
@@ -80,11 +80,11 @@ struct DirectoryReport {
             } else if found.recordWithoutFile?.index == start.index {
                 isWhole = false
                 lines.append(
-                    ("snapshot", "damaged: it has no good file, and the log does not lead on from an older one"))
+                    ("snapshot", "damaged: it has no valid file, and the log does not continue from an older snapshot"))
             } else {
                 lines.append(("snapshot", start.index > 0 ? "whole, at index \(start.index)" : "none yet"))
             }
-            let tail = contents.tornTail == nil ? "" : ", and an unfinished record, which the next start removes"
+            let tail = contents.tornTail == nil ? "" : ", and an incomplete record, which the next start removes"
             lines.append(
                 (
                     "log",
@@ -93,7 +93,7 @@ struct DirectoryReport {
                 ))
             if contents.hardState.commit > lastIndex {
                 isWhole = false
-                lines.append(("log", "damaged: it ends before what is committed"))
+                lines.append(("log", "damaged: it ends before the commit index"))
             }
         } catch {
             isWhole = false
@@ -171,11 +171,11 @@ struct DirectoryReport {
             return "no: the cluster has version \(cluster.series); \(way)"
         }
         if let needed = demands?.minimum, version < needed {
-            return "no: the log has entries that only \(needed.series) and later know, until the next snapshot"
+            return "no: until the next snapshot, the log has entries that need \(needed.series) or later"
         }
         if version < format {
             return version < .lowest
-                ? "no: nothing brings its database back to that"
+                ? "no: the database cannot be migrated to that version"
                 : "after `etcdutl migrate --target-version \(version.series)`"
         }
         return "yes"

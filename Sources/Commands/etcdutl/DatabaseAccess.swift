@@ -9,9 +9,9 @@ import EtcdDisk
     import Musl
 #endif
 
-/// Databases as the commands open them: with a limit to the time that another process may keep them.
+/// Opens databases with a timeout for another process's lock.
 enum DatabaseAccess {
-    /// Throws as etcd's tool does if there is no file.
+    /// Throws the error of etcd's tool if the file does not exist.
     static func checkExists(_ path: String) throws(CommandFailure) {
         guard access(path, F_OK) != 0 else { return }
         throw CommandFailure(.error, "stat \(path): \(String(cString: strerror(errno)).lowercased())")
@@ -45,7 +45,7 @@ enum DatabaseAccess {
         var patience: Task<Void, Never>?
         defer { patience?.cancel() }
         return try open {
-            complain("waiting for \(path), which another process uses")
+            complain("waiting for \(path), which another process has locked")
             guard limit > .zero else { return }
             patience = Task.detached {
                 guard (try? await Task.sleep(for: limit)) != nil else { return }

@@ -4,10 +4,10 @@ import EtcdDisk
 
 /// `etcdutl defrag`.
 enum Defragment {
-    static let directory = Flag("data-dir", nil, "", "the data directory, which no member may use")
+    static let directory = Flag("data-dir", nil, "", "data directory of a stopped member")
 
     static let command = Command(
-        "defrag", "", "Gives free space in a member's database back to the system",
+        "defrag", "", "Defragments a stopped member's database, returning free space to the file system",
         flags: [directory.definition.required]
     ) { invocation in
         let directory = invocation[directory]

@@ -5,10 +5,10 @@ import EtcdMVCC
 
 /// `etcdutl hashkv`.
 enum HashHistory {
-    private static let revision = Flag("rev", nil, 0, "the newest revision to include; 0 means the newest there is")
+    private static let revision = Flag("rev", nil, 0, "highest revision to hash; 0 means the latest")
 
     static let command = Command(
-        "hashkv", "<filename>", "Shows a checksum over all keys of a database and their history",
+        "hashkv", "<filename>", "Shows the hash of all keys and their history in a database file",
         flags: [revision.definition]
     ) { invocation in
         let path = invocation.arguments[0]

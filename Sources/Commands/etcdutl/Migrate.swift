@@ -9,12 +9,12 @@ import EtcdWriteAheadLog
 /// `etcdutl migrate`.
 enum Migrate {
     private static let target = Flag(
-        "target-version", nil, "", "the version of etcd that is to use the data, such as 3.6; 3.5 at least")
+        "target-version", nil, "", "etcd version to migrate to, such as 3.6; at least 3.5")
     private static let force = Flag(
-        "force", nil, false, "write the version even if the data may not fit it; not recommended")
+        "force", nil, false, "set the storage version even if the data may be incompatible; not recommended")
 
     static let command = Command(
-        "migrate", "", "Makes a data directory fit another version of etcd",
+        "migrate", "", "Migrates a data directory to another etcd version's storage format",
         flags: [Defragment.directory.definition.required, target.definition.required, force.definition]
     ) { invocation in
         let text = invocation[target]
@@ -37,7 +37,7 @@ enum Migrate {
         guard let present = format.version else {
             throw CommandFailure(
                 .error, "missing term information",
-                hint: "The data is that of etcd 3.4 or older. A member of 3.5 brings it up to date.")
+                hint: "The data was written by etcd 3.4 or older. Start a 3.5 member on it first.")
         }
         guard present != version else {
             return complain("storage version up-to-date\(field(present))")
@@ -48,7 +48,7 @@ enum Migrate {
             guard invocation[force] else { throw failure }
             complain("forcefully set storage version\(field(version)), although \(failure.description)")
         }
-        // The version is written since 3.6; an older server would not know it.
+        // The storage version is recorded since 3.6; an older server does not know the key.
         if version < ClusterVersion(3, 6) {
             backend.delete(.meta, MetaKey.storageVersion)
         } else {
@@ -83,13 +83,13 @@ enum Migrate {
 }
 
 extension ClusterVersion {
-    /// The oldest version whose data can be changed.
+    /// The oldest version whose data can be migrated.
     static let lowest = ClusterVersion(3, 5)
 }
 
-/// What a log asks of those who read it.
+/// The etcd version needed to read a WAL.
 struct LogDemands {
-    /// The oldest version that knows all entries after the newest snapshot.
+    /// The oldest version that understands all entries after the newest snapshot.
     private(set) var minimum = ClusterVersion.minimum
 
     init(_ directory: String) throws {
@@ -101,7 +101,7 @@ struct LogDemands {
 
     init(_ entries: [Entry]) {
         for entry in entries where entry.type == .normal && !entry.data.isEmpty {
-            // What is no request of version 3 is one of version 2, which every etcd knows as far as it is in use.
+            // Anything but a v3 request is a v2 request, and every etcd understands those still in use.
             let request = entry.data.withUnsafeBytes { bytes in (try? RaftRequestView(bytes)).map(Self.version) }
             minimum = max(minimum, request ?? .minimum)
         }
@@ -117,9 +117,9 @@ struct LogDemands {
     }
 }
 
-/// Which version's format a database has.
+/// A database's storage version.
 struct StorageFormat {
-    /// nil for what etcd 3.4 and older have written.
+    /// Nil for data written by etcd 3.4 or older.
     let version: ClusterVersion?
 
     init(_ backend: Backend) throws {

@@ -12,14 +12,14 @@ import EtcdSockets
 /// `etcdutl snapshot`. etcd's `etcdctl` has had the same commands until 3.5.
 package enum SnapshotFile {
     static let command = Command(
-        "snapshot", "Reads saved snapshots, and makes data directories of them", commands: commands)
+        "snapshot", "Inspects and restores snapshot files", commands: commands)
 
     package static let commands = [restore, status, HashHistory.command.with { $0.isAddition = true }]
 
     // MARK: Status
 
     private static let status = Command(
-        "status", "<filename>", "Checks a snapshot and says what it holds"
+        "status", "<filename>", "Verifies a snapshot and shows a summary"
     ) { invocation in
         guard invocation.arguments.count == 1 else {
             throw CommandFailure(.badArguments, "snapshot status requires exactly one argument")
@@ -46,20 +46,20 @@ package enum SnapshotFile {
         ]).show(invocation)
     }.with {
         $0.details = """
-            Checks a snapshot and says what it holds. In the form simple, a line: hash, revision, number of keys, size, version
-            of the data's format.
+            Verifies a snapshot and shows a summary. The simple format is one line: hash, revision, number of keys, size,
+            storage version.
             """
     }
 
-    /// What a database holds.
+    /// A summary of a database.
     struct Contents {
         /// A checksum over everything in it.
         private(set) var hash: UInt32 = 0
         private(set) var revision: Int64 = 0
-        /// The keys that exist.
+        /// The number of live keys.
         private(set) var keys = 0
         private(set) var size = 0
-        /// The version of the data's format, from etcd 3.6 on.
+        /// The storage version, from etcd 3.6 on.
         private(set) var version = ""
 
         init(_ database: Database) throws {
@@ -106,25 +106,25 @@ package enum SnapshotFile {
 
     // MARK: Restore
 
-    private static let directory = Flag("data-dir", nil, "", "the data directory to make")
-    private static let walDirectory = Flag("wal-dir", nil, "", "the directory of the log, if it is elsewhere")
+    private static let directory = Flag("data-dir", nil, "", "data directory to create")
+    private static let walDirectory = Flag("wal-dir", nil, "", "WAL directory, if not inside the data directory")
     private static let cluster = Flag(
-        "initial-cluster", nil, "default=http://localhost:2380", "all members of the new cluster, with their peer URLs")
+        "initial-cluster", nil, "default=http://localhost:2380", "all members of the new cluster, as name=peer URL")
     private static let token = Flag(
-        "initial-cluster-token", nil, "etcd-cluster", "a name that tells the new cluster from all others")
+        "initial-cluster-token", nil, "etcd-cluster", "token that distinguishes the new cluster from others")
     private static let peerURLs = Flag(
-        "initial-advertise-peer-urls", nil, "http://localhost:2380", "where this member is reached by the others")
-    private static let name = Flag("name", nil, "default", "the name of this member")
+        "initial-advertise-peer-urls", nil, "http://localhost:2380", "this member's peer URLs, comma-separated")
+    private static let name = Flag("name", nil, "default", "this member's name")
     private static let skipsCheck = Flag(
-        "skip-hash-check", nil, false, "take a database without a checksum, such as one copied from a data directory")
+        "skip-hash-check", nil, false, "accept a file without a hash, such as a database copied from a data directory")
     private static let mapSize = Flag(
-        "initial-memory-map-size", nil, UInt(0), "has no effect: the database is mapped as it grows")
-    private static let bump = Flag("bump-revision", nil, UInt(0), "how far to raise the store's revision")
+        "initial-memory-map-size", nil, UInt(0), "no effect: the database is mapped as it grows")
+    private static let bump = Flag("bump-revision", nil, UInt(0), "amount to add to the latest revision")
     private static let marksCompacted = Flag(
-        "mark-compacted", nil, false, "count what is older as compacted; needed with --bump-revision")
+        "mark-compacted", nil, false, "mark all earlier revisions as compacted; required with --bump-revision")
 
     private static let restore = Command(
-        "restore", "<filename> --data-dir {output dir} [options]", "Makes a data directory of a snapshot",
+        "restore", "<filename> --data-dir {output dir} [options]", "Restores a snapshot to a new data directory",
         flags: [
             directory.definition, walDirectory.definition, cluster.definition, token.definition, peerURLs.definition,
             name.definition, skipsCheck.definition, mapSize.definition, bump.definition, marksCompacted.definition,
@@ -156,14 +156,14 @@ package enum SnapshotFile {
         complain("restored \(invocation.arguments[0]) to \(directory)")
     }.with {
         $0.details = """
-            Makes a data directory of a snapshot, for a member of a new cluster. Each member gets its own from the same file, with
-            its name and its URLs:
+            Restores a snapshot to a new data directory, for a member of a new cluster. Restore the same file once for each member,
+            with that member's name and URLs:
 
               etcdutl snapshot restore backup.db --name one --data-dir one.etcd \\
                 --initial-cluster one=http://10.0.0.1:2380,two=http://10.0.0.2:2380 \\
                 --initial-advertise-peer-urls http://10.0.0.1:2380
 
-            The members are then started with the same --name, URLs and --data-dir.
+            Then start each member with the same --name, URLs and --data-dir.
             """
     }
 
@@ -177,7 +177,7 @@ package enum SnapshotFile {
         if !invocation[walDirectory].isEmpty { arguments.append("--wal-dir=\(invocation[walDirectory])") }
         guard case .run(let configuration) = try MemberConfiguration.parse(arguments: arguments, environment: [:])
         else {
-            throw CommandFailure(.badArguments, "these are no settings of a member")
+            throw CommandFailure(.badArguments, "invalid member configuration")
         }
         return configuration
     }

@@ -1,4 +1,4 @@
-/// A command of a tool, with its flags and the commands below it. The tool itself is one, too.
+/// A command with its flags and subcommands. The tool itself is the root command.
 package struct Command: Sendable {
     package typealias Action = @Sendable (Invocation) async throws -> Void
 
@@ -7,27 +7,27 @@ package struct Command: Sendable {
     package let parameters: String
     /// What the command does, in one line.
     package let summary: String
-    /// More about it; empty if the summary says it all.
+    /// The long description; empty if the summary is enough.
     package var details = ""
-    /// Lines that can be typed, and what they do.
+    /// Example command lines, with explanations.
     package var examples = ""
     /// The heading under which help lists it.
     package var group = ""
     package var flags: [AnyFlag] = []
-    /// Flags that the commands below have, too.
+    /// Flags that subcommands inherit.
     package var sharedFlags: [AnyFlag] = []
     package var commands: [Command] = []
-    /// Whether help lists the shared flags. Those of a tool may be many, and have a command that lists them.
+    /// Whether help lists the shared flags. A tool with many lists them in a separate command.
     package var listsSharedFlags = true
-    /// Whether its flags are another program's affair: all words are handed on as they are.
+    /// Whether flag parsing is skipped, so that all words pass unchanged to another program.
     package var takesAnyFlag = false
-    /// How many arguments it takes, if that is checked before it begins.
+    /// The required number of arguments, if it is checked before the command runs.
     package var argumentCount: Int?
-    /// Whether etcd's tool lacks it. The beginning of a name means such a command only if it means no other.
+    /// Whether etcd's tool lacks this command. An abbreviation selects it only if it matches no other.
     package var isAddition = false
     let action: Action?
 
-    /// A command that does `action`.
+    /// A command that runs `action`.
     package init(
         _ name: String, _ parameters: String = "", _ summary: String, flags: [AnyFlag] = [], action: @escaping Action
     ) {
@@ -38,7 +38,7 @@ package struct Command: Sendable {
         self.action = action
     }
 
-    /// A name for the commands below it.
+    /// A command that only groups subcommands.
     package init(_ name: String, _ summary: String, commands: [Command]) {
         self.name = name
         parameters = ""
@@ -47,14 +47,14 @@ package struct Command: Sendable {
         action = nil
     }
 
-    /// The command, changed by `change`.
+    /// A copy of the command, modified by `change`.
     package func with(_ change: (inout Command) -> Void) -> Command {
         var copy = self
         change(&copy)
         return copy
     }
 
-    /// The command below this one that `word` means: by its name, or by the beginning of it if no other begins so.
+    /// The subcommand that `word` names, in full or by an unambiguous prefix.
     func command(_ word: String) -> Command? {
         if let exact = commands.first(where: { $0.name == word }) { return exact }
         guard !word.isEmpty else { return nil }
@@ -65,17 +65,17 @@ package struct Command: Sendable {
     }
 }
 
-/// A command that was called, with everything that was given to it.
+/// An invoked command with its arguments and flags.
 package struct Invocation: Sendable {
-    /// The command and those above it, the tool first.
+    /// The command and its parents, starting with the tool.
     package let path: [Command]
-    /// What was given besides flags.
+    /// The positional arguments.
     package let arguments: [String]
-    /// All that was given, as it was typed, after the command's name.
+    /// The raw words after the command's name.
     package let words: [String]
-    /// The texts given for each flag.
+    /// The raw values of each flag.
     var given: [String: [String]]
-    /// The flags that were given on the command line and not by a variable.
+    /// The flags set on the command line rather than by an environment variable.
     var typed: Set<String>
 
     package var command: Command { path[path.count - 1] }
@@ -88,20 +88,20 @@ package struct Invocation: Sendable {
         given[flag.name].flatMap { Value.join($0) } ?? flag.fallback
     }
 
-    /// Whether the flag was given, on the command line or by a variable.
+    /// Whether the flag is set, on the command line or by an environment variable.
     package func has<Value>(_ flag: Flag<Value>) -> Bool { given[flag.name] != nil }
     /// Whether the flag was given on the command line.
     package func isTyped<Value>(_ flag: Flag<Value>) -> Bool { typed.contains(flag.name) }
 }
 
-/// Why a command ends, and with which code.
+/// A command's error message and exit code.
 package struct CommandFailure: Error, CustomStringConvertible {
-    /// The codes that etcd's tools end with.
+    /// The exit codes of etcd's tools.
     package enum Code: Int32, Sendable {
         case error = 1
         case badConnection = 2
         case invalidInput = 3
-        /// A flag has a value that is not served.
+        /// A flag has an unsupported value.
         case badFeature = 4
         case interrupted = 5
         case io = 6
@@ -109,11 +109,11 @@ package struct CommandFailure: Error, CustomStringConvertible {
     }
 
     package let code: Int32
-    /// What is printed after `Error: `; nothing is if it is empty.
+    /// Printed after `Error: `; if empty, nothing is printed.
     package let description: String
-    /// What a person can do about it, for those who sit at a terminal.
+    /// Advice for the user, shown only on a terminal.
     package var hint: String?
-    /// A line for standard error where that is no terminal: the cause, if ``description`` has only etcd's general words.
+    /// Printed when standard error is not a terminal: the cause, if ``description`` has only etcd's generic message.
     package var logLine: String?
 
     package init(_ code: Code, _ description: String, hint: String? = nil) {
@@ -126,14 +126,14 @@ package struct CommandFailure: Error, CustomStringConvertible {
         self.hint = hint
     }
 
-    /// The failure with another code and text, and the same cause.
+    /// The same failure with another exit code and message.
     package func reworded(exitCode: Int32, _ description: String) -> CommandFailure {
         var failure = CommandFailure(exitCode: exitCode, description, hint: hint)
         failure.logLine = logLine
         return failure
     }
 
-    /// Says what went wrong on standard error: in `text`, or as `Error: …`.
+    /// Prints the failure to standard error, as `text` or as `Error: …`.
     package func report(as text: String? = nil) {
         if let logLine, !isStandardErrorTerminal { complain(logLine) }
         if let text = text ?? (description.isEmpty ? nil : "Error: \(description)") { complain(text) }
@@ -142,16 +142,16 @@ package struct CommandFailure: Error, CustomStringConvertible {
 }
 
 extension Invocation {
-    /// Goes on as if `texts` had been typed for the flag.
+    /// Sets the flag as if `texts` had been given on the command line.
     package mutating func set(_ flag: AnyFlag, to texts: [String]) {
         given[flag.name] = texts
         typed.insert(flag.name)
     }
 
-    /// The texts that were given for a flag; nil if there were none.
+    /// The raw values of a flag; nil if it is not set.
     package func texts(of flag: AnyFlag) -> [String]? { given[flag.name] }
 
-    /// The value of a flag as a text.
+    /// The value of a flag as a string.
     package func text(of flag: AnyFlag) -> String {
         given[flag.name]?.joined(separator: ",") ?? flag.fallback?.filter { $0 != "\"" } ?? ""
     }

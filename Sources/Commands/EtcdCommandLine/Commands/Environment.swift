@@ -6,7 +6,7 @@
     import Darwin
 #endif
 
-/// The variables that this process was given.
+/// The environment of this process.
 package enum ProcessEnvironment {
     /// The value of a variable; nil if it is not set or empty.
     package static func value(_ name: String) -> String? {
@@ -14,7 +14,7 @@ package enum ProcessEnvironment {
         return RawText.decode(cString: text)
     }
 
-    /// The directory that this program was started from, if the system tells it.
+    /// The directory of this executable, if the system reports it.
     package static var directoryOfProgram: String? {
         var path = [CChar](repeating: 0, count: Int(PATH_MAX))
         let length = readlink("/proc/self/exe", &path, path.count)
@@ -37,9 +37,9 @@ package enum ProcessEnvironment {
 }
 
 extension Invocation {
-    /// The invocation, with the values of variables for flags that were not typed. `variable` says which one sets a flag.
-    /// - Throws: if a variable and the command line both set a flag: one of them would silently lose. With
-    ///   `prefersTyped`, the variable does.
+    /// The invocation with unset flags filled in from the environment. `variable` maps a flag's name to its variable.
+    /// - Throws: if both a variable and the command line set a flag, since one would be silently ignored. With
+    ///   `prefersTyped`, the command line wins instead.
     package func reading(
         _ flags: [AnyFlag], prefersTyped: Bool = false, from variable: (String) -> String
     ) throws(CommandFailure) -> Invocation {

@@ -1,14 +1,13 @@
 import EtcdFlags
 
-/// A flag of a command, with the type of its value. Reading it takes the definition, so that neither name nor type can be
-/// mistaken.
+/// A typed flag definition. Values are looked up by definition, so neither name nor type can be mistaken.
 package struct Flag<Value: FlagValue>: Sendable {
     package let name: String
-    /// The letter that also stands for it, as in `-w`.
+    /// The short form, as in `-w`.
     package let letter: Character?
     package let fallback: Value
     package let help: String
-    /// The values to suggest for it.
+    /// The values that completion suggests.
     package let choices: [String]
 
     package init(
@@ -21,7 +20,7 @@ package struct Flag<Value: FlagValue>: Sendable {
         self.choices = choices
     }
 
-    /// The definition without its type, as commands list it.
+    /// The type-erased definition, as commands list it.
     package var definition: AnyFlag {
         AnyFlag(
             name: name, letter: letter, help: help, choices: choices, typeName: Value.typeName,
@@ -33,35 +32,35 @@ package struct Flag<Value: FlagValue>: Sendable {
     }
 }
 
-/// A flag of any type.
+/// A type-erased flag.
 package struct AnyFlag: Sendable {
     package let name: String
     package let letter: Character?
     package let help: String
     package let choices: [String]
-    /// What help calls the value: `string`, `int`; empty for a switch.
+    /// The type name in help: `string`, `int`; empty for a switch.
     package let typeName: String
-    /// Whether the name alone is a value.
+    /// Whether the flag takes no value.
     package let isSwitch: Bool
-    /// The default as help shows it; nil for zero, false and nothing.
+    /// The default as help shows it; nil for zero, false and empty.
     package let fallback: String?
-    /// Why a text cannot be a value; nil if it can.
+    /// Validates a value: returns the error, or nil if it is valid.
     package let refusal: @Sendable (String) -> String?
-    /// Whether a command cannot do without it.
+    /// Whether the flag must be given.
     package var isRequired = false
 
-    /// The flag, which must be given.
+    /// A copy that must be given.
     package var required: AnyFlag {
         var copy = self
         copy.isRequired = true
         return copy
     }
 
-    /// How messages call the flag: `--limit`, or `-w, --write-out`.
+    /// The flag's name in messages: `--limit`, or `-w, --write-out`.
     var label: String { letter.map { "-\($0), --\(name)" } ?? "--\(name)" }
 }
 
-/// Why a text is no value of a flag, in Go's words.
+/// Why a flag's value is invalid, in Go's wording.
 package struct FlagRefusal: Error {
     package let reason: String
 
@@ -72,18 +71,18 @@ package struct FlagRefusal: Error {
 
 /// The type of a flag's value.
 package protocol FlagValue: Sendable {
-    /// What help calls it.
+    /// The type name in help.
     static var typeName: String { get }
-    /// The value that a text stands for.
+    /// Parses a value.
     static func read(_ text: String) -> Result<Self, FlagRefusal>
-    /// The value after `text` was given in addition.
+    /// The combined value of a flag that was given once for each of `texts`.
     static func join(_ texts: [String]) -> Self?
-    /// How help shows the value as a default; nil for one that goes without saying.
+    /// The value as help shows a default; nil to omit it.
     var defaultText: String? { get }
 }
 
 extension FlagValue {
-    /// Of a flag that is given several times, the last value counts.
+    /// If a flag is repeated, the last value wins.
     package static func join(_ texts: [String]) -> Self? { texts.last.flatMap { try? read($0).get() } }
 }
 
@@ -127,7 +126,7 @@ extension Duration: FlagValue {
     package var defaultText: String? { self == .zero ? nil : GoDurationText.of(self) }
 }
 
-/// A list whose parts are separated by commas, or given one by one.
+/// A list, given comma-separated or by repeating the flag.
 extension [String]: FlagValue {
     package static var typeName: String { "strings" }
     package static func read(_ text: String) -> Result<[String], FlagRefusal> {

@@ -1,21 +1,21 @@
-/// What a command line asks for. The rules are those of the Go packages `cobra` and `pflag`, on which scripts for etcd's tools
+/// A parsed command line. The rules are those of the Go packages `cobra` and `pflag`, on which scripts for etcd's tools
 /// rely.
 enum ParsedLine {
     case run(Invocation)
-    /// Help for a command was asked for, by a flag or because it only has commands below it.
+    /// Help was requested, by a flag or by naming a command that only has subcommands.
     case help([Command])
 }
 
-/// A command line that cannot be understood.
+/// An invalid command line.
 struct UsageFailure: Error {
     var description: String
-    /// The command whose usage is to be shown; without one, only where to find help is said.
+    /// The command whose usage to show; if nil, only a pointer to `--help` is printed.
     var usage: [Command]?
     var path: [Command]
 }
 
 extension Command {
-    /// Reads the words after the tool's name.
+    /// Parses the words after the tool's name.
     func parse(_ words: [String]) throws(UsageFailure) -> ParsedLine {
         let (path, rest) = find(words)
         let positional = Self.withoutFlags(rest, path)
@@ -49,7 +49,7 @@ extension Command {
         }
     }
 
-    /// The command that `words` name, and the words without those names.
+    /// The command that `words` name, and the remaining words.
     private func find(_ words: [String]) -> (path: [Command], rest: [String]) {
         var path = [self]
         var rest = words
@@ -98,7 +98,7 @@ extension Command {
         return "unknown command \"\(word)\" for \"\(name)\"\(suggestions)"
     }
 
-    /// How many letters must be changed, added or left out to make one word of the other.
+    /// The edit distance between two words.
     private static func distance(_ one: String, _ other: String) -> Int {
         let letters = Array(other)
         var row = Array(0...letters.count)
@@ -126,7 +126,7 @@ package struct FlagReader {
         flags = path.dropLast().flatMap(\.sharedFlags) + (path.last.map { $0.flags + $0.sharedFlags } ?? [])
     }
 
-    /// Reads the flags of one command alone, as in a line that a command takes from its standard input.
+    /// Parses only the given flags, as for a line that a command reads from standard input.
     package init(flags: [AnyFlag]) {
         self.flags = flags
     }
@@ -197,7 +197,7 @@ package struct FlagReader {
 }
 
 extension FlagReader {
-    /// The flags and arguments of a command that was called.
+    /// The flags and arguments of an invocation.
     package init(_ invocation: Invocation) {
         flags = invocation.flags
         given = invocation.given

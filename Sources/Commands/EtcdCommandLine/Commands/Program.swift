@@ -10,12 +10,12 @@ import Dispatch
 
 /// Runs other programs, which share this one's output.
 package enum Program {
-    /// How a program ended.
+    /// How a program exited.
     package enum Status: Equatable, Sendable, CustomStringConvertible {
         case exited(Int32)
         case signalled(Int32)
 
-        /// In Go's words.
+        /// In Go's wording.
         package var description: String {
             switch self {
             case .exited(let code): "exit status \(code)"
@@ -24,8 +24,8 @@ package enum Program {
         }
     }
 
-    /// Runs the program that `words` name, and waits until it has ended. `variables` are added to its environment. It
-    /// gets no input: that belongs to the loop or the script that has started this process.
+    /// Runs the program that `words` name and waits for it to exit. `variables` are added to its environment. It gets
+    /// no standard input, which belongs to the loop or script that started this process.
     package static func run(
         _ words: [String], variables: [(String, String)]
     ) async throws(CommandFailure) -> Status {
@@ -46,7 +46,7 @@ package enum Program {
             if !names.contains(String(variable.prefix { $0 != "=" })) { environment.append(RawText.bytes(variable)) }
         }
         var process = pid_t()
-        // Signals that this process handles are the program's own affair. What `nohup` has had ignored stays so.
+        // Reset the signals that this process handles. Signals that `nohup` ignores stay ignored.
         var attributes = posix_spawnattr_t()
         posix_spawnattr_init(&attributes)
         defer { posix_spawnattr_destroy(&attributes) }
@@ -75,7 +75,7 @@ package enum Program {
         }
         let child = process
         let status = await withUnsafeContinuation { continuation in
-            // A thread of its own, because it does nothing but wait.
+            // A dedicated thread, because `waitpid` blocks.
             DispatchQueue(label: "program").async {
                 var status: Int32 = 0
                 while waitpid(child, &status, 0) < 0, errno == EINTR {}
@@ -88,7 +88,7 @@ package enum Program {
     /// The sockets and event queues of this process, which SwiftNIO leaves open across `exec`. Files and pipes are the caller's,
     /// as after `3>log`, and are passed on.
     private static func clientDescriptors() -> [Int32] {
-        // The lowest free number is always given out, so there is none of ours behind a long gap.
+        // Descriptors are allocated lowest first, so none of ours follows a long gap.
         let longestGap: Int32 = 64
         var found: [Int32] = []
         var (descriptor, lastOpen) = (STDERR_FILENO, STDERR_FILENO)
@@ -102,7 +102,7 @@ package enum Program {
         return found
     }
 
-    /// Lets the first of `programs` that there is take the place of this one. Returns only if there is none, with that as the reason.
+    /// Replaces this process with the first of `programs` that exists. Returns a failure only if none does.
     package static func replace(_ programs: [String], _ words: [String]) -> CommandFailure {
         StandardOutput.flush()
         for program in programs {
@@ -110,10 +110,10 @@ package enum Program {
                 arguments[0].map { execvp($0, arguments) }
             }
         }
-        return CommandFailure(.error, "\(programs.last ?? "") is not installed, and only it can do this")
+        return CommandFailure(.error, "\(programs.last ?? "") is not installed; this command needs it")
     }
 
-    /// The texts as C has them: each ended by a zero, and the list by a null pointer.
+    /// The strings as a null-terminated array of C strings.
     private static func withPointers<Result>(
         _ texts: [[UInt8]], _ body: ([UnsafeMutablePointer<CChar>?]) -> Result
     ) -> Result {

@@ -9,13 +9,13 @@ import Synchronization
     import Darwin
 #endif
 
-/// SIGINT and SIGTERM, for commands that clean up. Before and after, they end the process as usual, which they would not do
-/// after a signal source of Dispatch.
+/// Traps SIGINT and SIGTERM for commands that clean up. Outside a trap they terminate the process as usual, which they
+/// would not do after a Dispatch signal source.
 package enum Signals {
-    /// Those of the scopes that have begun, the innermost last.
+    /// The listeners of the active scopes, innermost last.
     private static let listeners = Mutex<[@Sendable () -> Void]>([])
 
-    /// A handler may do next to nothing, so it writes to this pipe, and a thread tells the listeners.
+    /// Little is safe in a signal handler, so it writes to this pipe and a thread calls the listeners.
     private static let wakeUp: Int32 = {
         var ends: [Int32] = [-1, -1]
         guard pipe(&ends) == 0 else { return -1 }
@@ -33,10 +33,10 @@ package enum Signals {
         return ends[1]
     }()
 
-    /// Whether a signal would be told to a listener, and not end the process.
+    /// Whether a signal would reach a listener instead of terminating the process.
     package static var areTrapped: Bool { listeners.withLock { !$0.isEmpty } }
 
-    /// Does `body`, and calls `listener` for each signal meanwhile. Scopes may nest, but not overlap.
+    /// Runs `body`, calling `listener` for each signal meanwhile. Scopes may nest, but not overlap.
     package static func trapping<Result>(
         _ listener: @escaping @Sendable () -> Void, during body: () async throws -> Result
     ) async rethrows -> Result {

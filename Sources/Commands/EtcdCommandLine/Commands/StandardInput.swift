@@ -10,14 +10,14 @@ import Synchronization
 
 /// The process's standard input.
 package enum StandardInput {
-    /// The most bytes that are held at once, so that endless input is refused. It has room for a value of the 10 MiB that etcd
-    /// recommends at most, with every byte escaped.
+    /// The most bytes buffered at once, so that endless input is rejected. It fits a value of 10 MiB, etcd's
+    /// recommended maximum, with every byte escaped.
     package static let limit = 128 << 20
 
     private static let pending = Mutex<(bytes: [UInt8], start: Int)>(([], 0))
     private static let hasGivenText = Atomic(false)
 
-    /// The next line, without its LF or CRLF; nil if there is none. A last line without an end counts.
+    /// The next line without its LF or CRLF; nil at the end of input. An unterminated last line counts.
     package static func line() throws(CommandFailure) -> String? {
         var (line, isEnded) = try rawLine()
         if line.isEmpty, !isEnded { return nil }
@@ -25,7 +25,7 @@ package enum StandardInput {
         return RawText.decode(line)
     }
 
-    /// The next line of a file that an editor may have begun with a byte order mark, and whether a line feed ended it.
+    /// The next line, without a leading byte order mark, and whether a line feed ended it.
     package static func textLine() throws(CommandFailure) -> (line: [UInt8], isEnded: Bool) {
         let (line, isEnded) = try rawLine()
         guard !hasGivenText.exchange(true, ordering: .relaxed) else { return (line, isEnded) }
@@ -63,7 +63,7 @@ package enum StandardInput {
         }
     }
 
-    /// Everything that is left.
+    /// The remaining input.
     package static func rest() throws(CommandFailure) -> [UInt8] {
         try pending.withLock { (pending) throws(CommandFailure) -> [UInt8] in
             defer { pending = ([], 0) }
@@ -72,9 +72,9 @@ package enum StandardInput {
         }
     }
 
-    /// The refusal of more than ``limit``.
+    /// The error for input longer than ``limit``.
     package static var tooLong: CommandFailure {
-        CommandFailure(.invalidInput, "standard input has more than \(limit >> 20) MiB for one request")
+        CommandFailure(.invalidInput, "standard input exceeds the limit of \(limit >> 20) MiB for one request")
     }
 
     private static func readMore(_ bytes: inout [UInt8]) throws(CommandFailure) -> Bool {
@@ -86,7 +86,7 @@ package enum StandardInput {
             if result < 0 { failure = errno }
             count = max(0, result)
         }
-        // Taken for the end, an error would have a part of a value written.
+        // Treating an error as the end of input would store a truncated value.
         guard failure == 0 else {
             throw CommandFailure(.badArguments, "read /dev/stdin: \(String(cString: strerror(failure)).lowercased())")
         }

@@ -8,12 +8,12 @@ import Synchronization
     import Darwin
 #endif
 
-/// The process's standard output. What is written appears at the next ``flush()``, or when much has come together.
+/// The process's standard output. It is buffered until ``flush()`` or until the buffer fills.
 ///
 /// A terminal gets control characters as escapes (``TerminalText``); a pipe or a file gets every byte as it is.
 package enum StandardOutput {
     private static let pending = Mutex<[UInt8]>([])
-    /// Enough for one call of the system to cost little.
+    /// Large enough to amortize a system call.
     private static let enough = 64 << 10
 
     package static let isTerminal = isatty(STDOUT_FILENO) != 0
@@ -24,7 +24,7 @@ package enum StandardOutput {
         if isTerminal { append(TerminalText.escaped(bytes)) } else { append(bytes) }
     }
 
-    /// Writes a binary format, which a terminal gets nearly as it is.
+    /// Writes binary data, with minimal escaping on a terminal.
     package static func writeBinary(_ bytes: [UInt8]) {
         append(isTerminal ? TerminalText.withoutCommands(bytes) : bytes)
     }
@@ -61,7 +61,7 @@ package enum StandardOutput {
         pending.removeAll(keepingCapacity: true)
     }
 
-    /// Nobody takes the output any more: as of any other tool, that is the end.
+    /// Output can no longer be written: exit, as other tools do.
     private static func end(_ reason: Int32) {
         if reason == EPIPE {
             signal(SIGPIPE, SIG_DFL)

@@ -6,15 +6,15 @@
     import Darwin
 #endif
 
-/// Runs the command that a command line names, and ends the process as etcd's tools do.
+/// Runs the command that a command line names, and exits as etcd's tools do.
 package struct Tool: Sendable {
     let command: Command
-    /// What is said below all help.
+    /// The footer of every help page.
     let remark: String
     /// Completes the last word, an argument of the last command of the path.
     let completeArgument: @Sendable ([Command], [String]) async -> [Completion.Candidate]
 
-    /// A tool whose commands are those of `command`. `help`, `completion` and what shells ask for are added to them.
+    /// A tool with the subcommands of `command`, plus `help`, `completion` and the hidden command that shells call.
     package init(
         _ command: Command, remark: String = "", group: String = "",
         completeArgument: @escaping @Sendable ([Command], [String]) async -> [Completion.Candidate] = { _, _ in [] }
@@ -24,7 +24,7 @@ package struct Tool: Sendable {
         let name = command.name
         let completion = Command(
             "completion", "[\(CompletionScripts.shells.joined(separator: "|"))]",
-            "Writes the script by which a shell completes \(name)'s commands"
+            "Prints a shell completion script for \(name)"
         ) { invocation in
             guard let script = CompletionScripts.script(for: invocation.arguments[0], tool: name) else {
                 throw CommandFailure(
@@ -33,13 +33,13 @@ package struct Tool: Sendable {
             StandardOutput.write(script)
         }.with {
             $0.details = """
-                Writes the script by which a shell completes \(name)'s commands, flags and keys.
+                Prints a shell completion script for \(name)'s commands, flags and keys.
 
                   bash:  source <(\(name) completion bash)
                   zsh:   source <(\(name) completion zsh)
                   fish:  \(name) completion fish | source
 
-                To have it in every session, save the script where the shell looks for completions, for bash that is
+                To load it in every session, save the script in the shell's completion directory; for bash, as
                 /etc/bash_completion.d/\(name).
                 """
             $0.argumentCount = 1
@@ -49,12 +49,12 @@ package struct Tool: Sendable {
         self.command = command.with { $0.commands += [completion, help] }
     }
 
-    /// Does what the arguments of this process say, and ends it.
+    /// Runs the command line of this process and exits.
     ///
-    /// The main thread only waits. An asynchronous `main` would end it, for which the unwinder sorts its tables: that alone takes
-    /// longer than most commands.
+    /// The main thread only waits. An asynchronous `main` would end that thread, which makes the unwinder sort its
+    /// tables: that alone takes longer than most commands.
     package func run(_ words: [String] = RawText.arguments) -> Never {
-        // The number of a closed stream would go to the first socket, and output with it.
+        // The first socket would reuse a closed stream's descriptor and receive its output.
         for stream in [STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO] where fcntl(stream, F_GETFD) < 0 {
             _ = open("/dev/null", O_RDWR)
         }
@@ -62,13 +62,13 @@ package struct Tool: Sendable {
         while true { pause() }
     }
 
-    /// Ends the process, after all its output.
+    /// Flushes the output and exits.
     package static func end(_ code: Int32) -> Never {
         StandardOutput.flush()
         exit(code)
     }
 
-    /// Does what `words` say. Returns the code to end with. `amend` may add flags to those of the words.
+    /// Runs the command that `words` name and returns its exit code. `amend` may add flags.
     package func perform(_ words: [String], amend: (inout Invocation) -> Void = { _ in }) async -> Int32 {
         if words.first == CompletionScripts.command {
             await complete(Array(words.dropFirst()))
@@ -127,20 +127,20 @@ package struct Tool: Sendable {
         return 0
     }
 
-    /// What `words` can go on with.
+    /// The completions for `words`.
     package func candidates(_ words: [String]) async -> [Completion.Candidate] {
         let (found, path) = Completion.candidates(words, for: command)
         guard let path else { return found }
         return await completeArgument(path, words)
     }
 
-    /// The invocation that `words` stand for; nil if they ask for help.
+    /// Parses `words`; nil if they ask for help.
     package func parse(_ words: [String]) throws -> Invocation? {
         if case .run(let invocation) = try command.parse(words) { invocation } else { nil }
     }
 
     private func complete(_ words: [String]) async {
-        // Shells read a candidate a line, and some show it as it is.
+        // Shells read one candidate per line, and some display it unescaped.
         for candidate in await candidates(words) where TerminalText.isPlain(candidate.word) {
             StandardOutput.write("\(candidate.word)\(candidate.meaning.isEmpty ? "" : "\t\(candidate.meaning)")\n")
         }
@@ -149,7 +149,7 @@ package struct Tool: Sendable {
 
 let isStandardErrorTerminal = isatty(STDERR_FILENO) != 0
 
-/// Writes a line for the person at the terminal.
+/// Writes a line to standard error.
 package func complain(_ line: String) {
     StandardOutput.flush()
     var bytes = RawText.bytes(line) + [UInt8(ascii: "\n")]

@@ -1,4 +1,4 @@
-/// Scripts by which a shell completes a tool's commands. All of them ask the tool itself, so they are never out of date.
+/// Shell completion scripts. All of them query the tool itself, so they are never out of date.
 package enum CompletionScripts {
     /// The name of the hidden command that the scripts call with the words typed so far.
     package static let command = "__complete"
@@ -67,9 +67,9 @@ package enum CompletionScripts {
     }
 }
 
-/// What a command line can go on with.
+/// Completion of a partial command line.
 package enum Completion {
-    /// A word, and what it stands for.
+    /// A completion and its description.
     package struct Candidate: Equatable, Sendable {
         package var word: String
         package var meaning: String
@@ -80,7 +80,7 @@ package enum Completion {
         }
     }
 
-    /// What may take the place of the last of `words`, and the command whose argument it would be, if it is one.
+    /// The completions for the last of `words`, and, if that word is an argument, the command it belongs to.
     package static func candidates(_ words: [String], for tool: Command) -> (words: [Candidate], argumentOf: [Command]?)
     {
         guard let last = words.last else { return ([], nil) }

@@ -1,13 +1,13 @@
-/// What a tool says of its commands and flags, in the form that Go's tools have.
+/// Help pages, in the format of Go's tools.
 package enum HelpText {
-    /// All there is to say of a command: what it does, and how it is called.
+    /// A command's full help: description and usage.
     static func of(_ path: [Command]) -> String {
         let command = path[path.count - 1]
         let text = command.details.isEmpty ? command.summary : command.details
         return "\(text)\n\n\(usage(path))"
     }
 
-    /// How a command is called.
+    /// A command's usage.
     static func usage(_ path: [Command]) -> String {
         let command = path[path.count - 1]
         let name = path.map(\.name).joined(separator: " ")
@@ -46,7 +46,7 @@ package enum HelpText {
         }
     }
 
-    /// Flags with their defaults, a line each.
+    /// Flags with their defaults, one per line.
     package static func list(_ flags: [AnyFlag]) -> String {
         let flags = flags.sorted { $0.name < $1.name }
         let names = flags.map { flag in

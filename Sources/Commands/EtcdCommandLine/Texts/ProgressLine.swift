@@ -6,25 +6,25 @@
     import Darwin
 #endif
 
-/// A line at a terminal that says how far something long has come, and when it will be done. Scripts never see it: it goes to
-/// standard error, and only if that is a terminal.
+/// A progress line with the estimated time left. Scripts never see it: it goes to standard error, and only if that is a
+/// terminal.
 package struct ProgressLine {
     /// How often it is redrawn.
     private static let interval = Duration.milliseconds(100)
 
-    /// What ends sooner shows nothing, so that a script with a terminal captures the result alone.
+    /// Shorter operations show nothing, so that a script with a terminal captures only the result.
     private static let delay = Duration.seconds(1)
 
     private let began = ContinuousClock.now
     private var drawn: ContinuousClock.Instant?
     private let describe: (Int) -> String
 
-    /// `describe` says how a number of steps is written.
+    /// `describe` formats a number of steps.
     package init(_ describe: @escaping (Int) -> String = { "\($0)" }) {
         self.describe = describe
     }
 
-    /// So many steps are done. Without `total`, it is not known how many there will be.
+    /// Reports `done` steps. `total` is nil if it is unknown.
     package mutating func update(_ done: Int, of total: Int?) {
         guard isStandardErrorTerminal else { return }
         let now = ContinuousClock.now
@@ -34,7 +34,7 @@ package struct ProgressLine {
         show(Self.text(done, of: total, after: now - began, describe))
     }
 
-    /// Takes the line away.
+    /// Erases the line.
     package mutating func finish() {
         if drawn != nil { show("") }
         drawn = nil
@@ -49,13 +49,13 @@ package struct ProgressLine {
     }
 
     private func show(_ text: String) {
-        // Back to the beginning of the line, which is cleared first.
+        // Return to the start of the line and clear it.
         let bytes = Array("\r\u{1B}[K".utf8) + TerminalText.escaped(text.utf8)
         _ = bytes.withUnsafeBytes { write(STDERR_FILENO, $0.baseAddress, $0.count) }
     }
 }
 
-/// Says at a terminal for how long something has been going on whose end cannot be foreseen.
+/// Shows the elapsed time of an operation of unknown length on a terminal.
 package final class ProgressClock: Sendable {
     private let ticks: Task<Void, Never>
 
@@ -72,7 +72,7 @@ package final class ProgressClock: Sendable {
 
     deinit { ticks.cancel() }
 
-    /// Takes the line away.
+    /// Erases the line.
     package func stop() async {
         ticks.cancel()
         await ticks.value

@@ -1,9 +1,9 @@
 import CEtcdShims
 
-/// Bytes of any kind in a `String`, and back: keys and values that are given as arguments need not be UTF-8.
+/// Round-trips arbitrary bytes through a `String`: keys and values given as arguments need not be UTF-8.
 ///
-/// A byte that is no UTF-8 becomes a character of its own from the end of the last private plane. Should a text have such a
-/// character, its bytes are kept in the same way, so every text comes back as it was.
+/// Each invalid byte maps to a character at the end of the last private-use plane. If the input contains such a
+/// character, its bytes are mapped in the same way, so the round trip is lossless.
 package enum RawText {
     /// The characters for the bytes from 0x80 to 0xFF begin 0x80 after this one.
     private static let base: UInt32 = 0x10FE00
@@ -45,7 +45,8 @@ package enum RawText {
         (base + 0x80...base + 0xFF).contains(scalar.value)
     }
 
-    /// What is before and after the first `separator`, which is ASCII. Unlike `split`, it finds one that a combining mark follows.
+    /// The parts before and after the first `separator`, which is ASCII. Unlike `split`, it also finds a separator
+    /// followed by a combining mark.
     package static func cut(_ text: String, at separator: Unicode.Scalar) -> (before: String, after: String?) {
         let scalars = text.unicodeScalars
         guard let place = scalars.firstIndex(of: separator) else { return (text, nil) }

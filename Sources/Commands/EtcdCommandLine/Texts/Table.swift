@@ -1,4 +1,4 @@
-/// A table in a frame, with centred headings and everything else at the right.
+/// A framed table with centred headings and right-aligned cells.
 package struct Table {
     let headings: [String]
     let rows: [[String]]
@@ -8,10 +8,10 @@ package struct Table {
         self.rows = rows
     }
 
-    /// A row as a line, its cells separated by commas.
+    /// One line per row, with comma-separated cells.
     package var lines: [String] { rows.map { $0.joined(separator: ", ") } }
 
-    /// The table as it is drawn.
+    /// The rendered table.
     package var drawn: String {
         let headings = headings.map { $0.uppercased().replacing("_", with: " ") }
         let widths = headings.indices.map { column in

@@ -1,6 +1,6 @@
 /// Keeps keys, values and names from controlling the terminal that shows them.
 package enum TerminalText {
-    /// The bytes with an escape for each control character and for what is not UTF-8. Tabs and line ends stay.
+    /// The bytes with control characters and invalid UTF-8 escaped. Tabs and line ends are kept.
     package static func escaped(_ text: some Collection<UInt8>) -> [UInt8] {
         let bytes = Array(text)
         var result: [UInt8] = []
@@ -15,7 +15,7 @@ package enum TerminalText {
                 result.append(byte)
                 place += 1
             } else if byte >= 0x20, let scalar = String(validating: piece, as: UTF8.self)?.unicodeScalars.first {
-                // JSON may hold these controls as they are, and stays JSON with this form of escape.
+                // JSON may contain these controls unescaped, and stays valid with this form of escape.
                 result += isControl(scalar) ? Array("\\u\(NumberText.hex(scalar.value, padded: 4))".utf8)[...] : piece
                 place += length
             } else {
@@ -26,7 +26,7 @@ package enum TerminalText {
         return result
     }
 
-    /// Binary data that was asked for as such, with an escape only for what begins a command to a terminal: ESC and C1 controls.
+    /// Binary output, escaping only what starts a terminal command: ESC and C1 controls.
     package static func withoutCommands(_ bytes: [UInt8]) -> [UInt8] {
         bytes.indices.flatMap { place in
             let isC1 = bytes[place] == 0xC2 && (0x80...0x9F).contains(bytes[(place + 1)...].first ?? 0x80)

@@ -1,16 +1,16 @@
 import EtcdRPC
 
-/// As whom a client calls: what its call carries and the member must see.
+/// The metadata of a client's call that the member must see.
 struct Caller: Hashable {
-    /// The longest token that is handed on. etcd's JSON Web Tokens have less than 1 KB. nginx closes the connection at a field of
-    /// 8 KB, which Huffman coding cannot make of this.
+    /// The longest token that is forwarded. etcd's JSON Web Tokens are under 1 KB. nginx closes the connection on a
+    /// header of 8 KB, which this cannot reach even after Huffman coding.
     static let tokenLimit = 4_096
-    /// Goes in the place of what cannot be a token. A member refuses it, or ignores it while users are off, as it would the original.
+    /// Replaces a malformed token. A member rejects it, or ignores it while auth is disabled, as it would the original.
     static let invalidToken = "invalid"
 
-    /// The token of a client that has logged in.
+    /// The token of an authenticated client.
     var token: String?
-    /// Whether it wants to hear when the member has lost its leader.
+    /// Whether the client set require-leader.
     var needsLeader = false
 
     init() {}
@@ -21,7 +21,8 @@ struct Caller: Hashable {
         needsLeader = metadata.withFirst("hasleader") { $0?.elementsEqual("true".utf8) ?? false }
     }
 
-    /// What is handed on for the token `bytes`: nothing for which a server could close the connection that all clients share.
+    /// The token to forward for `bytes`: never anything that could make a server close the connection that all clients
+    /// share.
     static func token(_ bytes: UnsafeRawBufferPointer) -> String {
         let space = UInt8(ascii: " ")
         let isToken =
@@ -38,7 +39,7 @@ struct Caller: Hashable {
         }
     }
 
-    /// The fields by which the member knows.
+    /// The metadata to forward.
     var fields: [(String, String)] {
         var fields: [(String, String)] = []
         if let token { fields.append(("token", token)) }

@@ -2,11 +2,11 @@ import EtcdClient
 import EtcdMessages
 import EtcdRPC
 
-/// `etcdserverpb.Cluster` and what must go to a certain member.
+/// `etcdserverpb.Cluster`, and calls that must reach a specific member.
 final class ClusterCalls: @unchecked Sendable {
     private let calls: PassedCalls
     private let registration: Registration
-    /// Whether clients see proxies in the place of members.
+    /// Whether member lists show proxies instead of members.
     private let isHidden: Bool
 
     init(_ calls: PassedCalls, _ registration: Registration, isHidden: Bool) {
@@ -26,7 +26,7 @@ final class ClusterCalls: @unchecked Sendable {
         ]
     }
 
-    /// Asks one member after the other until it is the leader.
+    /// Tries one member after another until it reaches the leader.
     private func askLeader(_ method: EtcdMethod, _ call: UnaryCall, _ message: [UInt8], triesLeft: Int) {
         let upstream = calls.upstream
         let asked = upstream.call(

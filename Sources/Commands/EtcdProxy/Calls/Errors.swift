@@ -3,7 +3,7 @@ import EtcdMessages
 import EtcdRPC
 
 extension Status {
-    /// What a client hears of an error that came from the cluster.
+    /// The status that a client gets for an upstream error.
     init(_ error: any Error) {
         switch error {
         case let status as Status: self = status
@@ -17,16 +17,16 @@ extension Status {
     static let tooManyRequests = Status(.resourceExhausted, EtcdMessages.EtcdError.tooManyRequests.message)
     static let permissionDenied = Status(.permissionDenied, EtcdMessages.EtcdError.permissionDenied.message)
 
-    /// Whether a member has refused for want of a good token or of a permission.
+    /// Whether a member rejected the call for a missing or invalid token, or denied permission.
     var refusesAccess: Bool {
         message == Self.permissionDenied.message || EtcdMessages.EtcdError(.unknown, message).isAboutToken
     }
 
-    /// As the reason of a watch's end is written.
+    /// The status formatted as a watch's cancel reason.
     var reason: String { "rpc error: code = \(code.name) desc = \(message)" }
 }
 
 extension EtcdClient.EtcdError {
-    /// Whether a member answers every call of the same caller so.
+    /// Whether a member would reject every call from the same caller with this error.
     var refusesCaller: Bool { EtcdMessages.EtcdError(.unknown, message).isAboutToken }
 }

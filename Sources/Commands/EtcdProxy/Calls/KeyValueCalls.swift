@@ -4,22 +4,23 @@ import EtcdRPC
 import EtcdWireFormat
 import NIOCore
 
-/// `etcdserverpb.KV`, and the other calls that speak of keys or decide who may read them.
+/// `etcdserverpb.KV`, and the other calls that contain keys or change who may read them.
 final class KeyValueCalls: @unchecked Sendable {
     private let calls: PassedCalls
     private let keyspace: Keyspace?
     private let reads: CachedReads
-    /// Nil if nothing is possessed.
+    /// Nil unless leasing is enabled.
     private var leased: LeasedKeys?
-    /// Whether users were on when a member was last asked.
+    /// Whether auth was enabled at the last check.
     private var needsLogin = false
-    /// Until every proxy knows that users are off, writes with a token go past the possessions. Each asks once a second.
+    /// Until every proxy knows that auth is disabled, writes with a token bypass key ownership. Each checks once a
+    /// second.
     private static let possessionDelay = TimeAmount.seconds(10)
     private var possessesFrom = NIODeadline.distantPast
-    /// What serializable reads must not be behind; nil if that is not asked for.
+    /// The lowest revision that a serializable read may return; nil unless ordering is enabled.
     private var floor: Int?
 
-    /// - Parameter isOrdered: whether no read may show an older store than one before it.
+    /// - Parameter isOrdered: whether a read must never return an older revision than an earlier read.
     init(
         _ calls: PassedCalls, _ keyspace: Keyspace?, _ leased: LeasedKeys?, _ metrics: ProxyMetrics, isOrdered: Bool
     ) {
@@ -28,12 +29,12 @@ final class KeyValueCalls: @unchecked Sendable {
         self.keyspace = keyspace
         reads = CachedReads(calls.upstream, metrics)
         floor = isOrdered ? 0 : nil
-        // No watch tells that users were turned on.
+        // No watch reports that auth was enabled.
         calls.upstream.monitor.isNeeded = { [reads] in leased != nil || reads.cache.isFollowing }
         calls.upstream.monitor.answered = { [weak self] in self?.note(needsLogin: $0) }
     }
 
-    /// What was read without a token is shown to nobody once users are on.
+    /// Once auth is enabled, nothing that was read without a token may be served.
     private func note(needsLogin: Bool) {
         if self.needsLogin { possessesFrom = .now() + Self.possessionDelay }
         if needsLogin { possessesFrom = .distantFuture }
@@ -95,7 +96,7 @@ final class KeyValueCalls: @unchecked Sendable {
         }
     }
 
-    /// Asks one member after the other until one has an answer that is new enough.
+    /// Tries one member after another until a response is recent enough.
     private func ask(
         _ call: UnaryCall, _ caller: Caller, _ message: [UInt8], triesLeft: Int,
         _ check: @escaping ([UInt8]) throws -> (answer: [UInt8], isNew: Bool)
@@ -114,7 +115,7 @@ final class KeyValueCalls: @unchecked Sendable {
         }
     }
 
-    /// Whether an answer is not older than those before it.
+    /// Whether a response is at least as recent as all earlier ones.
     private func isInOrder(_ revision: Int) -> Bool {
         guard let floor else { return true }
         self.floor = max(floor, revision)
@@ -167,7 +168,7 @@ final class KeyValueCalls: @unchecked Sendable {
     ) {
         let caller = Caller(call.metadata)
         let operation = keyspace?.full(operation) ?? operation
-        // While users are off, a token means nothing, and must not get a write past those who possess its keys.
+        // While auth is disabled, a token means nothing and must not let a write bypass the owners of its keys.
         guard let leased, caller.token == nil || !needsLogin, !keys.isEmpty, keys.allSatisfy({ !$0.key.isEmpty }) else {
             return send(method, call, caller, operation, keys, shape)
         }
@@ -176,7 +177,7 @@ final class KeyValueCalls: @unchecked Sendable {
             return try stripped(reply, shape)
         } failed: { [self] status in
             guard caller.token != nil, status.refusesAccess, !call.isCancelled else { return call.fail(status) }
-            // Users are on after all, and nothing was written.
+            // Auth is enabled after all, and nothing was written.
             send(method, call, caller, operation, keys, shape)
             calls.upstream.flush()
         }
@@ -201,7 +202,7 @@ final class KeyValueCalls: @unchecked Sendable {
         }
     }
 
-    /// Whoever wrote reads that afterwards.
+    /// Ensures that a client reads its own writes.
     private func note(_ keys: [WatchedKeys], at revision: Int) {
         _ = isInOrder(revision)
         reads.cache.note(revision: Int64(revision))
@@ -237,7 +238,7 @@ final class KeyValueCalls: @unchecked Sendable {
 }
 
 extension TxnRequest {
-    /// The keys that the transaction may write, whatever holds.
+    /// The keys that either branch of the transaction may write.
     fileprivate var writtenKeys: [WatchedKeys] {
         (success + failure).flatMap { operation -> [WatchedKeys] in
             switch operation {

@@ -2,26 +2,26 @@ import EtcdClient
 import EtcdMessages
 import EtcdWireFormat
 
-/// The part of etcd's keys that clients of the proxy see, without the prefix that all of them have.
+/// The namespace: the keys under a prefix, which the proxy's clients see without that prefix.
 struct Keyspace {
     let prefix: [UInt8]
-    /// The first key after all with the prefix.
+    /// The range end of the prefix.
     private let end: [UInt8]
 
-    /// The keys below `prefix`; nil if that is empty.
+    /// The keys under `prefix`; nil if that is empty.
     init?(_ prefix: String) {
         guard !prefix.isEmpty else { return nil }
         self.prefix = Array(prefix.utf8)
         end = Etcd.KeyRange.prefix(prefix).end.array
     }
 
-    /// The cluster's key for a client's. An empty one stays empty, so that the member refuses it.
+    /// The cluster's key for a client's key. An empty key stays empty, so that the member rejects it.
     func full(_ key: [UInt8]) -> [UInt8] { key.isEmpty ? [] : prefix + key }
 
     private func fullEnd(_ rangeEnd: [UInt8], from key: [UInt8]) -> [UInt8] {
         // A range from the empty key would begin before the prefix.
         guard !key.isEmpty, !rangeEnd.isEmpty else { return [] }
-        // All keys from one on are all that have the prefix.
+        // An open-ended range stops at the end of the prefix.
         return rangeEnd == [0] ? end : prefix + rangeEnd
     }
 
@@ -72,9 +72,9 @@ struct Keyspace {
         }
     }
 
-    // MARK: Replies
+    // MARK: Responses
 
-    /// Where a message has keys.
+    /// Where a message contains keys.
     indirect enum Shape {
         case key
         /// The fields that hold keys, or messages with keys.
@@ -98,7 +98,7 @@ struct Keyspace {
         static let rangePiece = Shape.message([1: range])
     }
 
-    /// The reply with all its keys as the client knows them, and without those outside the namespace.
+    /// The response with the prefix stripped from its keys, and without keys outside the namespace.
     func stripped(_ message: [UInt8], _ shape: Shape) throws -> [UInt8] {
         var writer = WireWriter(capacity: message.count)
         try message.withUnsafeBytes { try strip($0, shape, into: &writer) }
@@ -120,7 +120,7 @@ struct Keyspace {
             let value = try reader.bytes(tag)
             start = reader.offset
             if case .key = shape {
-                // A lease may have keys anywhere.
+                // A lease may have keys outside the namespace.
                 guard value.starts(with: prefix) else { continue }
                 writer.alwaysBytes(tag.field, UnsafeRawBufferPointer(rebasing: value.dropFirst(prefix.count)))
             } else {

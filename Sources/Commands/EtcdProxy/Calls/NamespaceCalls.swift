@@ -2,9 +2,9 @@ import EtcdAPI
 import EtcdMessages
 import EtcdRPC
 
-/// Keeps clients of a namespace from the calls that show or change what is outside of it.
+/// Blocks calls that would reveal or change keys outside the namespace.
 final class NamespaceCalls: @unchecked Sendable {
-    /// What reads all keys. Administration is handed on as by etcd's proxy: members guard it by users.
+    /// Calls that read all keys. Administrative calls are forwarded, as by etcd's proxy: members guard them with auth.
     private static let closed: [EtcdMethod] = [.snapshot, .hash, .hashKV]
 
     private let calls: PassedCalls

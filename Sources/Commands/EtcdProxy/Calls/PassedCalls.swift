@@ -3,15 +3,15 @@ import EtcdMessages
 import EtcdRPC
 import NIOCore
 
-/// Hands calls on to a member with the credentials that they came with, and the answers back.
+/// Forwards calls to a member with the client's credentials, and returns the responses.
 final class PassedCalls: @unchecked Sendable {
-    /// The largest messages that go to members and come from them.
+    /// The size limits of messages to and from members.
     struct Limits: Sendable {
         var sent = 1_536 * 1_024
         var received = Int(Int32.max)
     }
 
-    /// Methods that change nothing: another member is asked when one fails.
+    /// Methods that change nothing, so they are retried on another member.
     private static let repeatable: Set<EtcdMethod> = [
         .range, .leaseTimeToLive, .leaseLeases, .memberList, .status, .hash, .hashKV, .authStatus, .authenticate,
         .userGet,
@@ -26,7 +26,7 @@ final class PassedCalls: @unchecked Sendable {
         self.limits = limits
     }
 
-    /// Those of these methods that are handed on as they are.
+    /// Handlers that forward these methods unchanged.
     func methods(_ methods: [EtcdMethod]) -> [String: Method] {
         var table: [String: Method] = [:]
         for method in methods {
@@ -38,12 +38,12 @@ final class PassedCalls: @unchecked Sendable {
         return table
     }
 
-    /// Hands `message` on and answers the call.
+    /// Forwards `message` and responds to the call.
     func pass(_ method: EtcdMethod, _ call: UnaryCall, _ message: [UInt8]) {
         ask(method, call, Caller(call.metadata), message) { call.respond($0) }
     }
 
-    /// Hands `message` on for `call`. `answer` gets the reply; with an error, the call fails at once.
+    /// Forwards `message` for `call`. `answer` gets the response; an error fails the call at once.
     func ask(
         _ method: EtcdMethod, _ call: UnaryCall, _ caller: Caller, _ message: [UInt8],
         _ answer: @escaping ([UInt8]) throws -> Void
@@ -75,9 +75,9 @@ final class PassedCalls: @unchecked Sendable {
     }
 }
 
-/// A call that is answered by a stream.
+/// A forwarded server-streaming call.
 final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
-    /// As how many of a client's streams it counts: for a slow reader, it keeps some megabytes.
+    /// How many streams it counts as against the client's limit: it buffers several megabytes for a slow reader.
     private static let cost = 8
 
     private let method: EtcdMethod
@@ -89,7 +89,7 @@ final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
     private var release: (() -> Void)?
     private var isOver = false
 
-    /// Hands a call on. `ask` changes the request, `answer` each reply.
+    /// Forwards a call. `ask` transforms the request, `answer` each response.
     init(
         _ method: EtcdMethod, _ call: StreamCall, over calls: PassedCalls,
         ask: @escaping ([UInt8]) throws -> [UInt8] = { $0 }, answer: @escaping ([UInt8]) throws -> [UInt8] = { $0 }

@@ -1,28 +1,29 @@
 import EtcdWatch
 
-/// Answers to serializable reads that are asked again and again. Decides only; its owner asks the cluster.
+/// Caches the responses to repeated serializable reads. It does no I/O; its owner queries the cluster.
 ///
-/// Keys that are read twice are *followed*: a watch of the cluster tells when one of them changes, and then the answers about them
-/// are forgotten. An answer that is older than a change that was seen is never kept, whichever member it comes from.
+/// Keys that are read twice are *followed*: an upstream watch reports their changes, which invalidate the cached
+/// responses. A response older than a known change is never cached, whichever member sent it.
 final class AnswerCache {
-    /// The sizes of a cache.
+    /// The cache's limits.
     enum Limit {
-        /// The answers that are kept, as in etcd's proxy.
+        /// The number of cached responses, as in etcd's proxy.
         static let answers = 2_048
-        /// The bytes that they take together.
+        /// Their total size in bytes.
         static let bytes = 64 << 20
-        /// The largest answer that is kept.
+        /// The largest response that is cached.
         static let answer = 4 << 20
-        /// The largest request whose answer is kept. Its keys are kept, too, and go on the stream that follows those of all clients.
+        /// The largest request whose response is cached. Its keys are stored too, and sent on the watch stream that all
+        /// clients share.
         static let request = 4 << 10
-        /// How long an answer is given, in milliseconds. It bounds how old one gets while no member can be reached.
+        /// How long a response is served, in milliseconds. This bounds staleness while no member is reachable.
         static let age: Int64 = 60_000
     }
 
-    /// What an answer is worth.
+    /// Whether a response is fresh enough.
     enum Verdict {
         case good
-        /// The member that gave it lags behind what clients of the proxy may have seen. Another one should be asked.
+        /// The member lags behind what the proxy's clients may have seen. Try another one.
         case outdated
     }
 
@@ -36,39 +37,39 @@ final class AnswerCache {
     /// Keys that are watched.
     private struct Followed {
         var number: Int32
-        /// An answer must be at least that new.
+        /// The lowest revision that a response may have.
         var floor: Int64
-        /// Whether a watch tells of every change from now on.
+        /// Whether the watch is established, so that every later change is reported.
         var isWatched = false
         var requests: Set<[UInt8]> = []
     }
 
-    /// The answers that were asked for lately, and those before them. When there are too many of the first, the second are forgotten.
+    /// Two generations of responses. When the young one fills up, the old one is evicted.
     private var young: [[UInt8]: Answer] = [:]
     private var old: [[UInt8]: Answer] = [:]
     private var youngBytes = 0
-    /// Keys that were read once lately.
+    /// Keys that were recently read once.
     private var readOnce: Set<WatchedKeys> = []
     private var followed: [WatchedKeys: Followed] = [:]
     private var ranges = IntervalTree()
-    /// The ranges in the tree by their numbers there.
+    /// The ranges in the tree, by their values there.
     private var rangesByNumber: [Int32: WatchedKeys] = [:]
     private var nextNumber: Int32 = 0
 
-    /// The newest revision that a client has heard of. Keys that are followed from now on must not be older.
+    /// The highest revision that any client has seen: the floor for newly followed keys.
     private var newest: Int64 = 0
 
-    /// Begins to watch some keys.
+    /// Starts watching keys.
     var follow: (WatchedKeys) -> Void = { _ in }
-    /// Ends that.
+    /// Stops watching them.
     var unfollow: (WatchedKeys) -> Void = { _ in }
 
-    /// How many answers there are.
+    /// The number of cached responses.
     var count: Int { young.count + old.count }
     /// Whether writes need to be reported.
     var isFollowing: Bool { !followed.isEmpty }
 
-    /// The answer to a read; nil if the cluster has to be asked.
+    /// The cached response to a read; nil on a miss.
     func answer(to request: [UInt8], now: Int64) -> [UInt8]? {
         if let answer = young[request] { return now - answer.time < Limit.age ? answer.bytes : nil }
         guard let answer = old.removeValue(forKey: request) else { return nil }
@@ -76,12 +77,12 @@ final class AnswerCache {
         return now - answer.time < Limit.age ? answer.bytes : nil
     }
 
-    /// A member has answered a read of `keys` at `revision`.
+    /// Records a member's response to a read of `keys` at `revision`.
     func note(
         _ bytes: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64, now: Int64
     ) -> Verdict {
         note(revision: revision)
-        // No member would watch these.
+        // An empty range cannot be watched.
         guard !keys.isEmpty else { return .good }
         guard let known = followed[keys] else {
             if readOnce.remove(keys) == nil {
@@ -106,7 +107,7 @@ final class AnswerCache {
         youngBytes += answer.bytes.count
     }
 
-    /// Forgets the older answers, and no longer follows keys that have none.
+    /// Evicts the old generation, and stops following keys that have no response left.
     private func grow() {
         for (request, answer) in old { followed[answer.keys]?.requests.remove(request) }
         let unused = followed.filter { $0.value.requests.isEmpty && $0.value.isWatched }.keys
@@ -149,16 +150,16 @@ final class AnswerCache {
         rangesByNumber[one.number] = nil
     }
 
-    /// The watch of `keys` tells of every change after `revision`.
+    /// The watch of `keys` reports every change after `revision`.
     func isWatching(_ keys: WatchedKeys, after revision: Int64) {
         guard var one = followed[keys] else { return }
         one.isWatched = true
-        // What changed before would not be told.
+        // Earlier changes would not be reported.
         one.floor = max(one.floor, revision)
         followed[keys] = one
     }
 
-    /// The watch of `keys` is over.
+    /// The watch of `keys` has ended.
     func isLost(_ keys: WatchedKeys) { remove(keys) }
 
     /// Some of `keys` have changed at `revision`.
@@ -171,10 +172,10 @@ final class AnswerCache {
         }
     }
 
-    /// A client has heard of `revision`.
+    /// A client has seen `revision`.
     func note(revision: Int64) { newest = max(newest, revision) }
 
-    /// A client has written these keys: from now on it must see that.
+    /// A client has written these keys, and its later reads must see that.
     func wrote(_ keys: WatchedKeys, at revision: Int64) {
         note(revision: revision)
         guard keys.rangeEnd.isEmpty else {
@@ -188,7 +189,7 @@ final class AnswerCache {
         for number in numbers { if let range = rangesByNumber[number] { changed(range, at: revision) } }
     }
 
-    /// Forgets everything.
+    /// Empties the cache.
     func clear() {
         for keys in followed.keys { end(keys) }
         readOnce = []

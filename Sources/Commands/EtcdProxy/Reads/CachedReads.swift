@@ -2,7 +2,7 @@ import EtcdClient
 import EtcdRPC
 import NIOCore
 
-/// Serializable reads of clients without a token, answered from memory where that is as good as what a member says.
+/// Serves serializable reads without a token from the cache, where that is as good as a member's response.
 final class CachedReads {
     let cache = AnswerCache()
     private let metrics: ProxyMetrics
@@ -24,7 +24,7 @@ final class CachedReads {
         }
     }
 
-    /// The stream that follows keys. It keeps its place for as long as the proxy runs.
+    /// The watch stream for followed keys. It holds its slot for as long as the proxy runs.
     private func openedWatches() -> ForwardedWatches? {
         if watches == nil, let place = try? upstream.place(for: nil) {
             watches = ForwardedWatches(
@@ -34,7 +34,7 @@ final class CachedReads {
         return watches
     }
 
-    /// Forgets everything.
+    /// Empties the cache.
     func clear() {
         cache.clear()
         metrics.cachedAnswers.set(cache.count)
@@ -48,7 +48,7 @@ final class CachedReads {
         return answer
     }
 
-    /// A read that the cache could have answered goes to a member.
+    /// Counts a cacheable read that goes to a member.
     func noteMiss() { metrics.cacheMisses.add(1) }
 
     func note(_ reply: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64) -> AnswerCache.Verdict {

@@ -3,24 +3,25 @@ import EtcdMessages
 import EtcdRPC
 import EtcdWireFormat
 
-/// Linearizable reads of single keys from memory: the proxy possesses what it has read, and every write through such a proxy asks
-/// for it back first. Only for clients without a token, since a proxy has no user to possess keys as.
+/// Serves linearizable reads of single keys from memory: the proxy owns the keys it has read, and every write through a
+/// leasing proxy first revokes that ownership. Only for clients without a token, since the proxy has no user to own
+/// keys as.
 final class LeasedKeys: Sendable {
     private let etcd: Etcd
     private let prefix: String
     private let cache: Etcd.LeasingCache
 
-    /// Notes below `prefix` who possesses what.
+    /// Records ownership under `prefix`.
     init(_ etcd: Etcd, prefix: String) {
         self.etcd = etcd
         self.prefix = prefix
         cache = etcd.leasingCache(prefix)
     }
 
-    /// One to take the place of this, which has nothing in memory.
+    /// An empty replacement, which owns no keys.
     func withoutPossessions() -> LeasedKeys { LeasedKeys(etcd, prefix: prefix) }
 
-    /// Answers `call`, if the request is for one key as it is now.
+    /// Responds to `call` if the request is for the current value of a single key.
     func answer(_ call: UnaryCall, _ request: RangeRequest) -> Bool {
         var plain = RangeRequest(key: request.key)
         plain.sortOrder = request.sortOrder
@@ -43,8 +44,8 @@ final class LeasedKeys: Sendable {
         return true
     }
 
-    /// Writes, and answers `call` with what `finish` makes of the reply and its revision, or calls `failed`. Both run on the call's
-    /// event loop.
+    /// Writes, then responds to `call` with `finish` applied to the response and its revision, or calls `failed`. Both
+    /// run on the call's event loop.
     func write(
         _ call: UnaryCall, _ operation: RequestOp, _ keys: [WatchedKeys],
         finish: @escaping @Sendable (_ reply: [UInt8], _ revision: Int) throws -> [UInt8],

@@ -1,12 +1,12 @@
-/// Which renewals of leases are under way for which clients. Decides only.
+/// Coalesces the clients' lease renewals. It does no I/O.
 ///
-/// A lease is renewed once at a time. Who asks meanwhile shares the next renewal, which begins after the question: so nobody is told
-/// of more time than the lease has.
+/// Each lease has at most one renewal in flight. Clients that ask meanwhile share the next one, which starts after
+/// their requests, so no client gets a TTL longer than the lease has left.
 struct JoinedRenewals<Client> {
     private struct Lease {
-        /// Those who get the answer that is under way.
+        /// The clients that get the response in flight.
         var asked: [Client]
-        /// Those who came since.
+        /// The clients that asked since.
         var waiting: [Client] = []
     }
 
@@ -16,7 +16,7 @@ struct JoinedRenewals<Client> {
     var underWay: [Int64] { leases.keys.sorted() }
     var isEmpty: Bool { leases.isEmpty }
 
-    /// A client wants a lease renewed. Returns whether to ask the cluster now.
+    /// Adds a client's renewal. Returns whether to send a request now.
     mutating func renew(_ lease: Int64, for client: Client) -> Bool {
         guard leases[lease] != nil else {
             leases[lease] = Lease(asked: [client])
@@ -26,7 +26,7 @@ struct JoinedRenewals<Client> {
         return false
     }
 
-    /// The cluster has answered for a lease. Returns whom to tell, and whether to ask for it again.
+    /// Handles the cluster's response for a lease. Returns the clients to notify, and whether to renew it again.
     mutating func answered(_ lease: Int64) -> (clients: [Client], asksAgain: Bool) {
         guard let answered = leases.removeValue(forKey: lease) else { return ([], false) }
         if !answered.waiting.isEmpty { leases[lease] = Lease(asked: answered.waiting) }

@@ -3,7 +3,7 @@ import EtcdMessages
 import EtcdRPC
 import EtcdWireFormat
 
-/// The renewals of all clients without a token, or those of one client with a token, on one stream.
+/// One upstream keepalive stream, for all clients without a token or for one client with a token.
 final class RenewalLane: ForwardedExchangeUser {
     private let emptied: () -> Void
     private let upstream: Upstream
@@ -12,7 +12,7 @@ final class RenewalLane: ForwardedExchangeUser {
     private lazy var stream = ForwardedExchange(.leaseKeepAlive, fields: caller.fields, over: forwarder, for: self)
     private var renewals = JoinedRenewals<RenewalStream>()
     private var clients: [ObjectIdentifier: RenewalStream] = [:]
-    /// How many members in a row have said that they have no leader.
+    /// How many members in a row have reported no leader.
     private var leaderless = 0
 
     init(_ caller: Caller, _ upstream: Upstream, _ forwarder: Forwarder, emptied: @escaping () -> Void) {
@@ -89,10 +89,10 @@ final class RenewalLane: ForwardedExchangeUser {
     }
 }
 
-/// One stream of renewals of a client.
+/// A client's keepalive stream.
 final class RenewalStream: StreamHandler {
-    /// How many renewals of one client may wait. Beyond that, each of its streams is read one renewal at a time, so that those of
-    /// others are never far back in the line.
+    /// The limit of pending renewals per client. Beyond it, each of the client's streams is read one renewal at a time,
+    /// so that other clients never queue far behind.
     private static let waitingLimit = 1_000
 
     private let call: StreamCall

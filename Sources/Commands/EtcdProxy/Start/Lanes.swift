@@ -1,7 +1,7 @@
 import EtcdMessages
 import EtcdRPC
 
-/// Finds for each stream of a client the stream to a member that carries it.
+/// Assigns each client stream to the upstream stream that carries it.
 final class Lanes: @unchecked Sendable {
     private let upstream: Upstream
     private let keyspace: Keyspace?
@@ -49,7 +49,7 @@ final class Lanes: @unchecked Sendable {
 
     private func renewalLane(_ caller: Caller, _ share: ClientShare) throws -> RenewalLane {
         if let lane = renewals[caller] { return lane }
-        // A member refuses a user one lease by ending the whole stream, without saying which.
+        // When a user may not renew a lease, a member ends the whole stream without naming the lease.
         let isShared = caller.token == nil
         let (forwarder, release) = try upstream.place(for: isShared ? nil : share)
         let lane = RenewalLane(caller, upstream, forwarder) { [unowned self] in

@@ -5,89 +5,100 @@ import EtcdServiceRecords
 import EtcdTLS
 import Logging
 
-/// `etcd grpc-proxy start`: one address for a cluster, which keeps from it what many clients ask alike.
+/// `etcd grpc-proxy start`: one address for a cluster, which coalesces identical requests from many clients.
 package enum ProxyCommand {
     // MARK: Clients
 
-    private static let listenAddress = Flag("listen-addr", nil, "127.0.0.1:23790", "address for clients")
-    private static let metricsAddress = Flag("metrics-addr", nil, "", "URL at which metrics and health are served, too")
-    private static let certificate = Flag("cert-file", nil, "", "certificate that clients are shown")
-    private static let key = Flag("key-file", nil, "", "key of that certificate")
+    private static let listenAddress = Flag("listen-addr", nil, "127.0.0.1:23790", "address to listen on for clients")
+    private static let metricsAddress = Flag("metrics-addr", nil, "", "additional URL that serves /metrics and /health")
+    private static let certificate = Flag("cert-file", nil, "", "TLS certificate file for serving clients")
+    private static let key = Flag("key-file", nil, "", "private key file for --cert-file")
     private static let trustedAuthorities = Flag(
-        "trusted-ca-file", nil, "", "certificates that those of clients must go back to")
-    private static let revocations = Flag("client-crl-file", nil, "", "list of clients' certificates that are revoked")
-    private static let makesCertificate = Flag("auto-tls", nil, false, "make a certificate for clients")
+        "trusted-ca-file", nil, "", "CA file for verifying client certificates")
+    private static let revocations = Flag(
+        "client-crl-file", nil, "", "revocation list (CRL) file for client certificates")
+    private static let makesCertificate = Flag(
+        "auto-tls", nil, false, "serve TLS with a generated, self-signed certificate")
     private static let validity = Flag(
-        "self-signed-cert-validity", nil, UInt(1), "how many years a certificate is valid that the proxy makes")
-    private static let suites = Flag("listen-cipher-suites", nil, [String](), "cipher suites for TLS 1.2 with clients")
+        "self-signed-cert-validity", nil, UInt(1), "validity of the --auto-tls certificate, in years")
+    private static let suites = Flag(
+        "listen-cipher-suites", nil, [String](), "TLS 1.2 cipher suites that clients may use")
     private static let minimumVersion = Flag(
-        "tls-min-version", nil, "TLS1.2", "oldest version of TLS for clients", choices: ["TLS1.2", "TLS1.3"])
+        "tls-min-version", nil, "TLS1.2", "lowest TLS version that clients may use", choices: ["TLS1.2", "TLS1.3"])
     private static let maximumVersion = Flag(
-        "tls-max-version", nil, "", "newest version of TLS for clients; the newest there is if empty",
+        "tls-max-version", nil, "", "highest TLS version that clients may use; no limit if empty",
         choices: ["TLS1.2", "TLS1.3"])
     private static let streams = Flag(
-        "max-concurrent-streams", nil, UInt(UInt32.max), "how many calls a client may have open on one connection")
+        "max-concurrent-streams", nil, UInt(UInt32.max), "limit of concurrent streams per client connection")
     private static let pingMinimum = Flag(
-        "grpc-keepalive-min-time", nil, Duration.seconds(5), "least time between two pings of a client")
+        "grpc-keepalive-min-time", nil, Duration.seconds(5),
+        "shortest allowed interval between a client's keepalive pings")
     private static let pingInterval = Flag(
         "grpc-keepalive-interval", nil, Duration.seconds(2 * 60 * 60),
-        "how often a silent client is asked for a sign of life")
+        "interval of keepalive pings to idle clients")
     private static let pingTimeout = Flag(
-        "grpc-keepalive-timeout", nil, Duration.seconds(20), "how long that sign of life may take")
+        "grpc-keepalive-timeout", nil, Duration.seconds(20), "timeout of a keepalive ping to a client")
     private static let dataDirectory = Flag(
-        "data-dir", nil, "default.proxy", "directory for certificates that the proxy makes")
+        "data-dir", nil, "default.proxy", "directory for the --auto-tls certificate")
 
     // MARK: Members
 
     private static let endpoints = Flag(
-        "endpoints", nil, ["127.0.0.1:2379"], "endpoints of the cluster, separated by commas")
+        "endpoints", nil, ["127.0.0.1:2379"], "comma-separated member endpoints")
     private static let synchronization = Flag(
         "endpoints-auto-sync-interval", nil, Duration.zero,
-        "how often the endpoints are replaced by the members' own; never if 0")
-    private static let domain = Flag("discovery-srv", nil, "", "DNS domain whose SRV records name the endpoints")
-    private static let service = Flag("discovery-srv-name", nil, "", "name that tells the domain's clusters apart")
+        "interval for refreshing the endpoints from the member list; 0 disables it")
+    private static let domain = Flag("discovery-srv", nil, "", "DNS domain whose SRV records list the endpoints")
+    private static let service = Flag(
+        "discovery-srv-name", nil, "", "suffix of the SRV service name, to select a cluster")
     private static let isTrusting = Flag(
-        "insecure-discovery", nil, false, "take endpoints without TLS from the DNS, too")
-    private static let authorities = Flag("cacert", nil, "", "certificates that those of members must go back to")
-    private static let clientCertificate = Flag("cert", nil, "", "certificate that members are shown")
-    private static let clientKey = Flag("key", nil, "", "key of that certificate")
+        "insecure-discovery", nil, false, "also accept discovered endpoints without TLS")
+    private static let authorities = Flag("cacert", nil, "", "CA file for verifying the members' certificates")
+    private static let clientCertificate = Flag("cert", nil, "", "client certificate file for connecting to members")
+    private static let clientKey = Flag("key", nil, "", "private key file for --cert")
     private static let skipsVerification = Flag(
-        "insecure-skip-tls-verify", nil, false, "do not check the members' certificates (for tests alone)")
+        "insecure-skip-tls-verify", nil, false, "do not verify the members' certificates (for testing only)")
     private static let dialInterval = Flag(
-        "dial-keepalive-time", nil, Duration.zero, "how often a silent member is asked for a sign of life; 10s if 0")
+        "dial-keepalive-time", nil, Duration.zero, "interval of keepalive pings to members; 0 means 10s")
     private static let dialTimeout = Flag(
-        "dial-keepalive-timeout", nil, Duration.seconds(20), "how long that sign of life may take")
+        "dial-keepalive-timeout", nil, Duration.seconds(20), "timeout of a keepalive ping to a member")
     private static let pingsIdle = Flag(
-        "permit-without-stream", nil, false, "ask members for signs of life even without calls under way")
-    private static let sentBytes = Flag("max-send-bytes", nil, 1_536 * 1_024, "largest request for a member")
-    private static let receivedBytes = Flag("max-recv-bytes", nil, Int(Int32.max), "largest reply of a member")
+        "permit-without-stream", nil, false, "send keepalive pings to members even when no call is active")
+    private static let sentBytes = Flag(
+        "max-send-bytes", nil, 1_536 * 1_024, "largest request to send to a member, in bytes")
+    private static let receivedBytes = Flag(
+        "max-recv-bytes", nil, Int(Int32.max), "largest response to accept from a member, in bytes")
 
     // MARK: What clients see
 
     private static let advertised = Flag(
-        "advertise-client-url", nil, "127.0.0.1:23790", "address that clients are told to use instead of the members'")
+        "advertise-client-url", nil, "127.0.0.1:23790",
+        "address that member lists give clients instead of the members' addresses")
     private static let resolverPrefix = Flag(
-        "resolver-prefix", nil, "", "key below which all proxies of the cluster note their addresses")
+        "resolver-prefix", nil, "", "key prefix under which the cluster's proxies register their addresses")
     private static let resolverSeconds = Flag(
-        "resolver-ttl", nil, 0, "how many seconds the address of a dead proxy stays there")
-    private static let namespace = Flag("namespace", nil, "", "prefix that all keys of clients have in the cluster")
+        "resolver-ttl", nil, 0, "TTL of this proxy's registration under --resolver-prefix, in seconds")
+    private static let namespace = Flag("namespace", nil, "", "prefix added to the keys of all client requests")
     private static let isOrdered = Flag(
-        "experimental-serializable-ordering", nil, false, "let no read show an older store than the one before it")
+        "experimental-serializable-ordering", nil, false,
+        "never let a serializable read return an older revision than an earlier read")
     private static let leasing = Flag(
-        "experimental-leasing-prefix", nil, "", "keys below which proxies note what they may answer from memory")
-    private static let logsCalls = Flag("experimental-enable-grpc-logging", nil, false, "write a line for each call")
-    private static let servesProfiles = Flag("enable-pprof", nil, false, "answer at /debug/pprof/")
-    private static let isVerbose = Flag("debug", nil, false, "write more to the log")
+        "experimental-leasing-prefix", nil, "",
+        "key prefix for ownership records, which let the proxy serve linearizable reads from its cache")
+    private static let logsCalls = Flag("experimental-enable-grpc-logging", nil, false, "log every gRPC call")
+    private static let servesProfiles = Flag(
+        "enable-pprof", nil, false, "respond at /debug/pprof/ (with 501: there are no Go profiles)")
+    private static let isVerbose = Flag("debug", nil, false, "log at debug level")
 
     /// The command.
     /// - Parameters:
-    ///   - makeLogger: the log, with everything in it or not.
-    ///   - tellReady: is called when clients can connect.
+    ///   - makeLogger: creates the logger, at debug level if `isVerbose`.
+    ///   - tellReady: called when clients can connect.
     package static func command(
         _ makeLogger: @escaping @Sendable (_ isVerbose: Bool) -> Logger, tellReady: @escaping @Sendable (Logger) -> Void
     ) -> Command {
         let start = Command(
-            "start", "", "Starts the proxy",
+            "start", "", "Runs the proxy",
             flags: [
                 listenAddress.definition, metricsAddress.definition, certificate.definition, key.definition,
                 trustedAuthorities.definition, revocations.definition, makesCertificate.definition, validity.definition,
@@ -113,7 +124,9 @@ package enum ProxyCommand {
                 throw CommandFailure(exitCode: 1)
             }
         }
-        return Command("grpc-proxy", "Stands between a cluster and many clients", commands: [start])
+        return Command(
+            "grpc-proxy", "Proxies the gRPC API, coalescing watches and lease keepalives and caching reads",
+            commands: [start])
     }
 
     private static func check(_ invocation: Invocation) throws(ProxyFailure) {
@@ -197,7 +210,7 @@ package enum ProxyCommand {
         settings.trustedCAFile = invocation[trustedAuthorities]
         if settings.isEmpty {
             guard settings.trustedCAFile.isEmpty else {
-                throw ProxyFailure("cannot listen with TLS: --cert-file and --key-file are not given")
+                throw ProxyFailure("cannot listen with TLS: --trusted-ca-file needs --cert-file and --key-file")
             }
             guard invocation[makesCertificate] else { return nil }
             settings.identity = try SelfSignedCertificate.pair(
@@ -240,7 +253,7 @@ package enum ProxyCommand {
         guard !authority.isEmpty || !certificate.isEmpty || !key.isEmpty || invocation[skipsVerification] else {
             return client
         }
-        // A member would take every client for the user that the certificate names.
+        // A member would authenticate every client as the certificate's Common Name.
         if let name = CertificateNames(ofFile: certificate)?.commonName, !name.isEmpty {
             throw ProxyFailure("cert has non empty Common Name (\(name)): \(certificate)")
         }
@@ -251,7 +264,7 @@ package enum ProxyCommand {
         if invocation[skipsVerification] {
             tls.verifiesServers = false
             logger.warning(
-                "--insecure-skip-tls-verify was given: the certificates of members are not checked; use it for tests alone"
+                "--insecure-skip-tls-verify is set: the members' certificates are not verified; use it for testing only"
             )
         }
         client.tls = tls

@@ -3,10 +3,10 @@ import EtcdMetrics
 import EtcdRPC
 import Logging
 
-/// What the proxy counts, under the names of etcd's.
+/// The proxy's metrics, under etcd's names.
 final class ProxyMetrics: Sendable {
     let registry: Registry
-    /// Watches that the cluster is spared, because clients share them.
+    /// Upstream watches saved by coalescing.
     let sharedWatches: Gauge
     /// Events that the cluster did not have to send.
     let sharedEvents: Counter
@@ -29,7 +29,7 @@ final class ProxyMetrics: Sendable {
         cacheMisses = registry.gauge(name + "cache_misses_total", "Total number of cache misses")
     }
 
-    /// Counts the calls of the method at `path`, and writes a line for each if there is a log.
+    /// Counts the calls of the method at `path`, and logs each if `log` is set.
     func observer(of path: String, _ log: Logger?) -> any CallObserver {
         let type = EtcdMethod.metricType(of: path)
         return CallCount(calls.method(path, type: type, codes: Status.Code.allCases.map(\.name)), log)

@@ -7,13 +7,13 @@ import EtcdPlainHTTP
 import EtcdRPC
 import NIOCore
 
-/// What the proxy serves besides gRPC: the API in JSON, health and metrics, its own and a member's.
+/// The proxy's HTTP routes: the JSON API, and health and metrics, both its own and a member's.
 final class ProxyPages: @unchecked Sendable {
     private let settings: ProxySettings
     private let upstream: Upstream
     private let metrics: ProxyMetrics
     private let gateway: JSONGateway
-    // However many clients ask for a page, the members get one question at a time.
+    // However many clients request a page, only one request at a time goes upstream.
     private lazy var health = SharedQuestion<String?> { [unowned self] in askHealth($0) }
     private lazy var watchHealth = SharedQuestion<String?> { [upstream] in
         WatchCheck($0).begin(over: upstream.forwarder, within: ClusterMonitor.patience)
@@ -25,11 +25,11 @@ final class ProxyPages: @unchecked Sendable {
         self.settings = settings
         self.upstream = upstream
         self.metrics = metrics
-        // In JSON, bytes take a third more, and there is some text around them.
+        // Base64 adds a third, and JSON adds field names.
         gateway = JSONGateway(limit: 2 * settings.limits.sent)
     }
 
-    /// The handlers of the address for clients.
+    /// The handlers for the client address.
     var handlers: HTTPHandlers {
         HTTPHandlers(
             answer: { [self] call in
@@ -37,7 +37,7 @@ final class ProxyPages: @unchecked Sendable {
             }, stream: { [gateway] in gateway.stream($0) }, webSocket: { JSONGateway.webSocketRequest($0) })
     }
 
-    /// The handlers of the address for metrics alone.
+    /// The handlers for the metrics address.
     var monitoring: HTTPHandlers { HTTPHandlers { [self] in answer($0) } }
 
     private func answer(_ call: HTTPCall) {
@@ -64,7 +64,7 @@ final class ProxyPages: @unchecked Sendable {
         }
     }
 
-    /// Answers with the page of one of the members.
+    /// Fetches the page from any member.
     private func askMember(_ path: String, _ answer: @escaping (HTTPResponse) -> Void) {
         let client = settings.client
         upstream.eventLoop.makeFutureWithTask { () -> HTTPResponse in
@@ -85,7 +85,7 @@ final class ProxyPages: @unchecked Sendable {
         call.respond(HTTPResponse(status: reason == nil ? 200 : 503, text: reason == nil ? text : text + "\n"))
     }
 
-    /// Whether the cluster answers a read; with the reason if it does not.
+    /// Checks that the cluster serves a read; passes the reason if it does not.
     private func checkHealth(_ call: HTTPCall, _ answer: @escaping (String?) -> Void) {
         guard call.request.method == "GET" else {
             return call.respond(
@@ -98,7 +98,7 @@ final class ProxyPages: @unchecked Sendable {
         upstream.forwarder.call(
             .range, ClusterMonitor.read, fields: [], isRepeatable: true, deadline: .now() + ClusterMonitor.patience
         ) { [upstream] result in
-            // Whoever may not read it has been heard.
+            // A permission error proves that the cluster responds.
             guard case .failure(let error) = result, !Status(error).refusesAccess else { return answer(nil) }
             upstream.monitor.suspect()
             answer("GET ERROR:\(error)")
@@ -126,7 +126,7 @@ final class ProxyPages: @unchecked Sendable {
         }
 
         func received(_ batch: Etcd.WatchBatch) { end(nil) }
-        // Users that may not watch show that the cluster answers.
+        // A permission error proves that the cluster responds.
         func ended(_ error: any Error) { end(nil) }
 
         private func end(_ reason: String?) {
@@ -135,7 +135,7 @@ final class ProxyPages: @unchecked Sendable {
             answer(reason)
             guard let watches else { return }
             self.watches = nil
-            // Not while they speak.
+            // Close later: this is their callback.
             eventLoop?.assumeIsolated().execute { watches.close() }
         }
     }

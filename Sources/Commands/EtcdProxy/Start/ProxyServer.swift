@@ -9,7 +9,7 @@ import Logging
 import NIOCore
 import NIOPosix
 
-/// A proxy that serves. One event loop has everything: clients, members and what is shared between them.
+/// A running proxy. Client connections, member connections and all shared state live on one event loop.
 final class ProxyServer: Sendable {
     private let server: Server
     private let settings: ProxySettings
@@ -22,7 +22,7 @@ final class ProxyServer: Sendable {
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         var client = settings.client
         client.eventLoop = group.next()
-        // What a call waits for is up to whoever makes it.
+        // Deadlines come from the clients.
         client.timeout = nil
         let upstream = try Upstream(client, logger)
         self.upstream = upstream
@@ -49,7 +49,7 @@ final class ProxyServer: Sendable {
         var configuration = Server.Configuration()
         configuration.maximumMessageSize = max(settings.limits.sent, configuration.maximumMessageSize)
         configuration.maximumConnections = DescriptorBudget.ofProcess.clients
-        // What a client leaves unread is bounded by those who send.
+        // The senders bound what a client leaves unread.
         configuration.pendingLimit = .max
         if let streams = settings.maximumStreams { configuration.maximumConcurrentStreams = streams }
         configuration.keepaliveInterval = TimeAmount(clamping: settings.keepalive.interval)
@@ -80,7 +80,7 @@ final class ProxyServer: Sendable {
     func start() async throws {
         let tls = try settings.tls.map { [logger] settings throws(TLSError) in
             try TLSListener(settings, protocols: ["h2", "http/1.1"]) { complaint in
-                logger.warning("a TLS file cannot be used", metadata: ["error": .string(complaint.description)])
+                logger.warning("failed to load a TLS file", metadata: ["error": .string(complaint.description)])
             }
         }
         let address = "\(settings.listen.host):\(settings.listen.port)"
@@ -93,7 +93,7 @@ final class ProxyServer: Sendable {
         logger.info("listening for gRPC proxy client requests", metadata: ["address": .string(address)])
         if let monitoring = settings.monitoring {
             if monitoring.isSecure, tls == nil {
-                throw ProxyFailure("cannot serve metrics with TLS: there is no certificate for clients")
+                throw ProxyFailure("cannot serve metrics with TLS: set --cert-file and --key-file, or --auto-tls")
             }
             try await bind(
                 host: monitoring.host, port: monitoring.port, tls: monitoring.isSecure ? tls : nil,
@@ -105,7 +105,7 @@ final class ProxyServer: Sendable {
         logger.info("started gRPC proxy", metadata: ["address": .string(address)])
     }
 
-    /// As in Go, all addresses of one family mean those of both, if the machine has both.
+    /// As in Go, a wildcard address covers both IPv4 and IPv6 where the machine has both.
     private func bind(host: String, port: Int, tls: TLSListener?, for endpoint: Server.Endpoint? = nil) async throws {
         let isEverywhere = host == "0.0.0.0" || host == "::"
         if isEverywhere, let descriptor = try BothFamilies.bind(port: port) {
@@ -117,6 +117,6 @@ final class ProxyServer: Sendable {
 }
 
 extension ProxyServer {
-    /// Lets time pass while the proxy serves.
+    /// Sleeps while the proxy serves.
     func rest() async throws { try await Task.sleep(for: .seconds(3_600)) }
 }

@@ -2,29 +2,29 @@ import EtcdClient
 import EtcdTLS
 import NIOCore
 
-/// What the flags of `etcd grpc-proxy start` say.
+/// The settings from the flags of `etcd grpc-proxy start`.
 struct ProxySettings: Sendable {
     /// Where clients connect.
     var listen: (host: String, port: Int)
-    /// Where metrics are served besides; nil if only there.
+    /// An additional address for metrics, if any.
     var monitoring: MonitoringAddress?
-    /// The TLS for clients; nil if they need none.
+    /// The listener's TLS settings; nil for plaintext.
     var tls: TLSSettings?
     /// How members are reached.
     var client: Etcd.Configuration
     var limits = PassedCalls.Limits()
-    /// What clients are told to connect to; empty if they see the members themselves.
+    /// The address that member lists show; if empty, they show the members.
     var advertised = ""
-    /// Under which key proxies note their addresses, and for how long without a sign of life.
+    /// The key prefix under which proxies register, and the registration's TTL.
     var registration: (prefix: String, duration: Duration)?
     var namespace = ""
-    /// Under which keys it is noted who may keep which keys in memory.
+    /// The key prefix for the leasing cache's ownership records.
     var leasingPrefix = ""
     var isOrdered = false
     var logsCalls = false
     var servesProfiles = false
     var maximumStreams: UInt32?
-    /// Signs of life between clients and the proxy.
+    /// Keepalive between clients and the proxy.
     var keepalive = Keepalive()
 
     struct Keepalive: Sendable {

@@ -7,9 +7,9 @@ import Glibc
 import Logging
 import Synchronization
 
-/// Tells clients where the proxies are, instead of where the members are.
+/// Registers this proxy, and lists the proxies to clients in place of the members.
 final class Registration: Sendable {
-    /// How long to wait before an attempt that failed is made again.
+    /// The delay before a retry.
     private static let pause = Duration.seconds(1)
 
     private let settings: ProxySettings
@@ -23,7 +23,7 @@ final class Registration: Sendable {
         self.logger = logger
     }
 
-    /// Notes this proxy's address for as long as it lives, and follows those of the others.
+    /// Keeps this proxy registered while it runs, and watches the others' registrations.
     func start() {
         guard let (prefix, duration) = settings.registration else { return }
         Task { [self] in
@@ -43,7 +43,8 @@ final class Registration: Sendable {
                     let found = try await etcd.cache(.prefix(prefix + "/"))
                     directory.withLock { $0 = found }
                 } catch {
-                    logger.warning("failed to follow the other proxies", metadata: ["error": .string("\(error)")])
+                    logger.warning(
+                        "failed to watch the other proxies' registrations", metadata: ["error": .string("\(error)")])
                     try? await Task.sleep(for: Self.pause)
                 }
             }
@@ -69,13 +70,13 @@ final class Registration: Sendable {
         return String(decoding: name.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
     }
 
-    /// What a proxy notes, with the names that the fields have in JSON.
+    /// A registration, with its JSON field names.
     private struct Note: Decodable {
         var Addr: String
         var Metadata: String?
     }
 
-    /// Every proxy as a member that clients can connect to: all that are registered, or this one.
+    /// A member list of all registered proxies, or of this one alone.
     func members() -> [UInt8] {
         var proxies: [(name: String, address: String)] = []
         let pairs = directory.withLock { $0?.pairs } ?? [:]

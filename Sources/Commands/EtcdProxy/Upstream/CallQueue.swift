@@ -1,15 +1,15 @@
-/// The calls of one client on their way to the members. Decides only.
+/// Queues one client's calls to the members. It does no I/O.
 ///
-/// Who makes many calls at once waits behind its own, and nobody else does.
+/// A client with many concurrent calls delays only itself.
 struct CallQueue<Call> {
-    /// The calls that are at the members: enough to fill their batches.
+    /// The limit of calls in flight: enough to fill the members' batches.
     static var callLimit: Int { 512 }
-    /// The bytes of all calls, those that wait included: 170 of the largest requests.
+    /// The limit of bytes in flight or queued: 170 requests of the maximum size.
     static var byteLimit: Int { 256 << 20 }
-    /// What a call takes besides its request, roughly.
+    /// A call's approximate memory besides its request.
     static var overhead: Int { 512 }
 
-    /// What becomes of a new call.
+    /// What to do with a new call.
     enum Verdict {
         case begin
         case wait
@@ -18,13 +18,13 @@ struct CallQueue<Call> {
 
     private var underWay = 0
     private var bytes = 0
-    /// The calls that wait: the next is the last of `older`, and after those come the `newer` ones.
+    /// The queue, as two stacks: the next call is the last of `older`, and `newer` follows `older`.
     private var older: [Call] = []
     private var newer: [Call] = []
 
     var hasWaiting: Bool { !older.isEmpty || !newer.isEmpty }
 
-    /// Adds a call with a request of `size` bytes. Any size is taken from a client that has no other call.
+    /// Adds a call with a request of `size` bytes. Any size is accepted from a client that has no other call.
     mutating func add(_ call: Call, size: Int) -> Verdict {
         guard bytes == 0 || bytes + size + Self.overhead <= Self.byteLimit else { return .refuse }
         bytes += size + Self.overhead
@@ -36,13 +36,13 @@ struct CallQueue<Call> {
         return .begin
     }
 
-    /// A call that had begun is over.
+    /// A call in flight has finished.
     mutating func ended(size: Int) {
         underWay -= 1
         bytes -= size + Self.overhead
     }
 
-    /// A waiting call that begins now.
+    /// Dequeues a call, if one may start now.
     mutating func next() -> Call? {
         guard underWay < Self.callLimit, hasWaiting else { return nil }
         if older.isEmpty {

@@ -1,18 +1,19 @@
 import EtcdCoordination
 import EtcdRPC
 
-/// What one connection of a client takes of that which all share. Its limits are its own: reaching them refuses nobody else.
+/// One client connection's quotas of the shared resources. Reaching them affects no other client.
 final class ClientShare {
     var calls = CallQueue<UpstreamCall>()
-    /// Whether its waiting calls are about to be looked at.
+    /// Whether its queue is already scheduled to be drained.
     var isDue = false
-    /// Streams to the members that are not shared with all. A program has one or two, a load balancer those of many programs.
+    /// Upstream streams that are not shared by all clients. A program has one or two, a load balancer those of many
+    /// programs.
     var streams = Allowance(limit: 1_024)
-    /// The bytes of its watches: half a million with usual keys.
+    /// The memory for its watches: enough for half a million with typical keys.
     var watchBytes = Allowance(limit: 256 << 20)
-    /// How many of its renewals have no answer yet.
+    /// The number of its pending renewals.
     var renewals = 0
-    /// The services for locks and elections, which limit how many calls wait in them.
+    /// The lock and election services, which limit their waiting calls.
     private(set) lazy var coordination = Self.coordinationMethods()
 
     static func coordinationMethods() -> [String: Method] {
@@ -23,7 +24,7 @@ final class ClientShare {
     }
 }
 
-/// An amount that is taken and given back in parts.
+/// A quota that is acquired and released in parts.
 struct Allowance {
     let limit: Int
     private var used = 0
@@ -40,17 +41,17 @@ struct Allowance {
     mutating func giveBack(_ amount: Int) { used -= amount }
 }
 
-/// The shares of all connected clients. Belongs to the event loop.
+/// The quotas of all connected clients. Confined to the event loop.
 final class ClientShares: @unchecked Sendable {
     private var shares: [String: ClientShare] = [:]
 
     func connected(_ peer: String) { shares[peer] = ClientShare() }
     func disconnected(_ peer: String) { shares[peer] = nil }
 
-    /// Calls may outlive their connection: a lock that was waited for is cleaned up afterwards.
+    /// Calls may outlive their connection: a pending lock request is cleaned up afterwards.
     subscript(peer: String) -> ClientShare { shares[peer] ?? ClientShare() }
 
-    /// Locks and elections. They call the proxy's other methods, so they are below the namespace, too.
+    /// The lock and election methods. They call the proxy's other methods, so the namespace applies to them too.
     var coordinationMethods: [String: Method] {
         var table = ClientShare.coordinationMethods()
         for (path, method) in table {

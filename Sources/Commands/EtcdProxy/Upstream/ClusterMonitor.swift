@@ -4,21 +4,21 @@ import EtcdRPC
 import Logging
 import NIOCore
 
-/// Finds out whether any member answers, and whether it needs a login. Asks once a second, while there is a reason.
+/// Probes whether any member is reachable and whether auth is enabled, once a second while needed.
 ///
-/// A client's failed call is only a reason to ask: its deadline may have been too short for any member.
+/// A client's failed call only triggers a probe: its deadline may have been too short for any member.
 final class ClusterMonitor {
-    /// How long a healthy cluster may take to answer.
+    /// The probe's timeout.
     static let patience = TimeAmount.seconds(3)
     /// A read of the key `a`, which need not exist.
     static let read: [UInt8] = [0x0a, 1, UInt8(ascii: "a")]
-    /// The same as a serializable one, which needs no quorum.
+    /// The same read, but serializable, so that it needs no quorum.
     private static let localRead = read + [0x38, 1]
 
     var endpoints: [Etcd.Endpoint]
-    /// Whether anything depends on the cluster needing no login.
+    /// Whether anything depends on auth being disabled.
     var isNeeded: () -> Bool = { false }
-    /// Gets whether a member has refused a read without a token.
+    /// Called with whether a member rejected a read without a token.
     var answered: (_ needsLogin: Bool) -> Void = { _ in }
 
     private let forwarder: Forwarder
@@ -34,13 +34,13 @@ final class ClusterMonitor {
         self.logger = logger
     }
 
-    /// Something has failed as it would if no member answered.
+    /// Reports a failure which suggests that no member is reachable.
     func suspect() {
         isSuspected = true
         if !hasAskedLately { ask() }
     }
 
-    /// A second has passed.
+    /// Called once a second.
     func tick() {
         hasAskedLately = false
         if isSuspected || isSilent || isNeeded() { ask() }

@@ -1,8 +1,8 @@
 import EtcdClient
 
-/// As many clients of the cluster as ``StreamPlaces`` asks for, each with one connection to each member.
+/// As many etcd clients as ``StreamPlaces`` needs, each with one connection per member.
 final class ConnectionPool {
-    /// Where a stream is.
+    /// A stream's slot on a connection.
     struct Place {
         fileprivate let number: Int
         let forwarder: Forwarder
@@ -14,7 +14,7 @@ final class ConnectionPool {
 
     init(_ configuration: Etcd.Configuration) { self.configuration = configuration }
 
-    /// A place for one stream, until ``release(_:wasReset:)``.
+    /// Reserves a slot for one stream, until ``release(_:wasReset:)``.
     func take() throws(Etcd.ConfigurationError) -> Place {
         let number = places.take()
         if let client = clients[number] { return Place(number: number, forwarder: client.forwarder) }
@@ -33,7 +33,7 @@ final class ConnectionPool {
 
     func flush() { for client in clients.values { client.forwarder.flush() } }
 
-    /// A second has passed.
+    /// Called once a second.
     func tick() { for number in places.tick() { clients[number] = nil } }
 
     func setEndpoints(_ endpoints: [Etcd.Endpoint]) {

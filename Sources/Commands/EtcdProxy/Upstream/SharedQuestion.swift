@@ -1,5 +1,5 @@
-/// A question that is asked once at a time, for however many. Whoever asks while it is under way shares the next one, so no answer
-/// is older than its question.
+/// Coalesces concurrent requests into one at a time. Callers that arrive while one is in flight share the next, so no
+/// result predates its request.
 final class SharedQuestion<Answer> {
     private let question: (@escaping (Answer) -> Void) -> Void
     private var waiting: [(Answer) -> Void] = []

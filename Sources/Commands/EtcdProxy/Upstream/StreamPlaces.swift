@@ -1,16 +1,16 @@
-/// Which of several connections to a member carries a new stream. Decides only.
+/// Picks the connection for a new upstream stream. It does no I/O.
 ///
-/// A server lets a connection have only so many streams, and closes one on which too many are reset. Either would hit all clients
-/// on it, so a connection that is near a limit gets no more streams, and another one is used.
+/// A server limits the streams per connection, and closes a connection on which too many are reset. Either would hit
+/// every client on it, so a connection near a limit gets no new streams.
 struct StreamPlaces {
     enum Limit {
-        /// The streams on one connection: below the 100 that RFC 9113 asks of servers and haproxy allows. nginx allows 128.
+        /// Streams per connection: below the 100 that RFC 9113 asks of servers and haproxy allows. nginx allows 128.
         static let streams = 96
-        /// The resets in a second after which a connection gets no new streams: half of what our members tolerate.
+        /// Resets per second after which a connection gets no new streams: half of what our members tolerate.
         static let resets = 500
-        /// The connections, each of which costs a descriptor for each member. Beyond them, the emptiest takes more streams.
+        /// Connections, each costing one descriptor per member. At this limit, the least loaded takes further streams.
         static let connections = 128
-        /// The seconds for which an unused connection is kept.
+        /// How long an idle connection is kept.
         static let idleSeconds = 60
     }
 
@@ -41,13 +41,13 @@ struct StreamPlaces {
         return connections.indices.min { load($0) < load($1) } ?? 0
     }
 
-    /// A stream on the connection `number` is over.
+    /// A stream on connection `number` has ended.
     mutating func release(_ number: Int, wasReset: Bool) {
         connections[number].streams -= 1
         if wasReset { connections[number].resets += 1 }
     }
 
-    /// A second has passed. Returns the connections to close; the first one stays.
+    /// Called once a second. Returns the connections to close; the first one stays.
     mutating func tick() -> [Int] {
         var unused: [Int] = []
         for number in connections.indices {

@@ -5,16 +5,16 @@ import EtcdRPC
 import Logging
 import NIOCore
 
-/// The way to the members, on which no client is in the way of another. Belongs to the event loop.
+/// The connections to the members, shared so that no client blocks another. Confined to the event loop.
 ///
-/// Calls, lasting streams and the proxy's own business have separate connections.
+/// Unary calls, long-lived streams and the proxy's own requests use separate connections.
 final class Upstream: @unchecked Sendable {
     let shares = ClientShares()
     let monitor: ClusterMonitor
-    /// For the proxy's own business, of which clients cannot cause more than a few calls at a time.
+    /// For the proxy's own requests, of which clients can cause only a few at a time.
     let etcd: Etcd
     let forwarder: Forwarder
-    /// For possessed keys.
+    /// For the leasing cache.
     let leasing: Etcd
     private let logger: Logger
     private let calls: ConnectionPool
@@ -25,7 +25,8 @@ final class Upstream: @unchecked Sendable {
     init(_ configuration: Etcd.Configuration, _ logger: Logger) throws {
         self.logger = logger
         var configuration = configuration
-        // Done here for all clients of the cluster, so that one which is made later begins with the present members.
+        // Endpoints are synchronized here for all pooled clients, so that one created later starts with the current
+        // members.
         synchronizationInterval = configuration.synchronizationInterval.map { TimeAmount(clamping: $0) }
         configuration.synchronizationInterval = nil
         endpoints = Set(configuration.endpoints)
@@ -39,10 +40,10 @@ final class Upstream: @unchecked Sendable {
 
     var eventLoop: any EventLoop { forwarder.eventLoop }
 
-    /// How many members calls go to in turn.
+    /// The number of endpoints that calls rotate over.
     var endpointCount: Int { endpoints.count }
 
-    /// Begins what is done from time to time.
+    /// Starts the periodic tasks.
     func start() {
         eventLoop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { [self] _ in
             calls.tick()
@@ -53,12 +54,12 @@ final class Upstream: @unchecked Sendable {
         eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { [self] _ in synchronize() }
     }
 
-    /// Sends the calls that were made since the last time.
+    /// Sends the calls made since the last flush.
     func flush() { calls.flush() }
 
     // MARK: Calls
 
-    /// Makes a call with one reply, when it is the turn of `share`. A client that has too many hears so at once.
+    /// Makes a unary call through the queue of `share`. If that is full, the call fails at once.
     @discardableResult
     func call(
         _ method: EtcdMethod, _ request: [UInt8], as caller: Caller, for share: ClientShare, isRepeatable: Bool,
@@ -98,7 +99,7 @@ final class Upstream: @unchecked Sendable {
         share.calls.ended(size: call.request.count)
         guard share.calls.hasWaiting, !share.isDue else { return }
         share.isDue = true
-        // Later, so that they leave together, and not at all if their client is just going away.
+        // Deferred, so that the calls are sent together, and not at all if their client is disconnecting.
         eventLoop.assumeIsolated().execute { [self] in
             while let next = share.calls.next() { begin(next, share) }
             share.isDue = false
@@ -106,10 +107,10 @@ final class Upstream: @unchecked Sendable {
         }
     }
 
-    // MARK: Lasting streams
+    // MARK: Long-lived streams
 
-    /// A place for a stream that counts `cost` times for `share`, or for nobody if all clients share it. Call `release` once,
-    /// when the stream is over.
+    /// Reserves a slot for a stream, charging `cost` to `share`, which is nil if all clients share the stream. Call
+    /// `release` once, when the stream ends.
     func place(for share: ClientShare?, cost: Int = 1) throws -> (forwarder: Forwarder, release: () -> Void) {
         guard share?.streams.take(cost) ?? true else { throw Status.tooManyRequests }
         do {
@@ -127,7 +128,7 @@ final class Upstream: @unchecked Sendable {
 
     // MARK: Members
 
-    /// Replaces the endpoints by those that the members name.
+    /// Replaces the endpoints with the members' client URLs.
     private func synchronize() {
         forwarder.call(.memberList, [], fields: [], isRepeatable: true, deadline: .now() + ClusterMonitor.patience) {
             [self] result in
@@ -146,7 +147,7 @@ final class Upstream: @unchecked Sendable {
     }
 }
 
-/// A call that waits for its turn or is at a member.
+/// A call that is queued or in flight.
 final class UpstreamCall {
     fileprivate let method: EtcdMethod
     fileprivate let request: [UInt8]
@@ -168,7 +169,7 @@ final class UpstreamCall {
         self.completion = completion
     }
 
-    /// Whoever asked has given up, and hears nothing more.
+    /// Cancels the call without running its completion.
     func cancel() {
         completion = nil
         forwarded?.cancel()

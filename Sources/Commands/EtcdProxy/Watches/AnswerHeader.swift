@@ -3,7 +3,7 @@ import EtcdMessages
 import EtcdWatch
 import EtcdWireFormat
 
-/// The header of responses that say the same to many clients, written once.
+/// A response header, encoded once for many clients.
 final class AnswerHeader {
     let revision: Int
     /// The header as the first field of a response.
@@ -20,10 +20,10 @@ final class AnswerHeader {
         field = writer.bytes
     }
 
-    /// A response without events, or the beginning of one.
+    /// A response without events, or the part before its events.
     func response(_ head: ResponseHead) -> [UInt8] { head.encoded(header: field) }
 
-    /// Appends a response with `events` for the watch `id`, after gRPC's prefix for messages.
+    /// Appends a response with `events` for the watch `id`, with gRPC's message prefix.
     func appendMessage(to id: Int64, _ events: [UInt8], into writer: inout WireWriter) {
         let length = field.count + WireSize.int64(2, id) + events.count
         writer.messagePrefix(length: length)
@@ -32,7 +32,8 @@ final class AnswerHeader {
         writer.bytes.append(contentsOf: events)
     }
 
-    /// The beginning of a response with events for the watch `id`. Most clients have one watch, and its number is the same.
+    /// The part of a response before its events, for the watch `id`. Cached, since most clients have one watch, with
+    /// the same ID.
     func response(to id: Int64) -> [UInt8] {
         if let last, last.id == id { return last.bytes }
         let bytes = response(ResponseHead(watchID: id))
@@ -42,7 +43,7 @@ final class AnswerHeader {
 }
 
 extension Etcd.ResponseHeader {
-    /// The header of an encoded reply, where every reply of etcd has it.
+    /// The header of an encoded response, which is field 1 in all of etcd's responses.
     init(ofReply reply: [UInt8]) throws {
         self.init()
         let header = try reply.withUnsafeBytes { bytes -> ResponseHeader? in

@@ -7,7 +7,7 @@ struct EncodedEvents {
     /// Where each event ends.
     var ends: [Int] = []
 
-    /// The events in pieces of at most `limit` bytes, but of at least one event.
+    /// Splits the events into fragments of at most `limit` bytes, but at least one event each.
     func pieces(of limit: Int) -> [[UInt8]] {
         guard bytes.count > limit else { return [bytes] }
         var pieces: [[UInt8]] = []
@@ -25,7 +25,7 @@ struct EncodedEvents {
     }
 }
 
-/// The events that came together, each form of them written once for all who want it.
+/// A batch of events, encoded once for each variant that clients need.
 struct EncodedBatch {
     private struct Form {
         var first: Int
@@ -40,7 +40,7 @@ struct EncodedBatch {
         self.events = events
     }
 
-    /// The events that a client has not got and wants; nil if there are none.
+    /// The events that a watch wants and has not received yet; nil if there are none.
     mutating func events(for watch: ClientWatch) -> EncodedEvents? {
         let next = Int(watch.next)
         let first = events[0].revision >= next ? 0 : events.firstIndex { $0.revision >= next } ?? events.count
@@ -67,7 +67,7 @@ struct EncodedBatch {
 }
 
 extension Etcd.KeyValue {
-    /// The pair as messages have it.
+    /// The pair as an encoded `KeyValue`.
     var encoded: [UInt8] {
         var writer = WireWriter()
         writer.bytes(1, key.array)

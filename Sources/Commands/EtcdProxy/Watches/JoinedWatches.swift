@@ -1,11 +1,11 @@
 import EtcdClient
 
-/// Some keys as requests write them: one, or all up to `rangeEnd`.
+/// A key or a range, as in requests.
 struct WatchedKeys: Hashable {
     var key: [UInt8]
     var rangeEnd: [UInt8]
 
-    /// The first key there can be.
+    /// The lowest possible key.
     static let least = WatchedKeys(key: [0], rangeEnd: [])
 
     /// Whether the range ends before it begins.
@@ -13,9 +13,9 @@ struct WatchedKeys: Hashable {
     var byteCount: Int { key.count + rangeEnd.count }
 }
 
-/// A watch of a client of the proxy.
+/// A client's watch.
 final class ClientWatch {
-    /// What the client asked for.
+    /// The options of the create request.
     struct Wishes: OptionSet, Hashable {
         var rawValue: UInt8
         static let previous = Wishes(rawValue: 1)
@@ -24,7 +24,7 @@ final class ClientWatch {
         static let progress = Wishes(rawValue: 8)
         static let fragments = Wishes(rawValue: 16)
 
-        /// What decides which events a client gets, and how they are written.
+        /// The options that affect which events are sent and how they are encoded.
         var aboutEvents: Wishes { intersection([.previous, .noPuts, .noDeletions]) }
     }
 
@@ -32,13 +32,13 @@ final class ClientWatch {
     let keys: WatchedKeys
     let wishes: Wishes
     let client: any WatchClient
-    /// The first revision that the client has not been told of.
+    /// The first revision that the client has not received.
     fileprivate(set) var next: Int64
     fileprivate var source: WatchSource?
-    /// Its place among the watches of its source.
+    /// Its index among the watches of its source.
     fileprivate var place = 0
 
-    /// A watch that sees everything from the revision `next` on.
+    /// A watch that starts at revision `next`.
     init(id: Int64, keys: WatchedKeys, wishes: Wishes, next: Int64, client: any WatchClient) {
         self.id = id
         self.keys = keys
@@ -51,23 +51,23 @@ final class ClientWatch {
     var isFollowing: Bool { source != nil }
 }
 
-/// Gets what is told to a ``ClientWatch``.
+/// Receives the responses for a ``ClientWatch``.
 protocol WatchClient: AnyObject {
-    /// Sends events. Returns false, and sends nothing, if the client has enough to read already. Then the watch rests until it is
-    /// added again.
+    /// Sends events. Returns false, sending nothing, if the client's buffer is full. The watch is then paused until it
+    /// is added again.
     func send(_ events: EncodedEvents, _ header: AnswerHeader, to watch: ClientWatch) -> Bool
     /// The watch has seen everything up to the header's revision.
     func report(_ header: AnswerHeader, to watch: ClientWatch)
     func end(_ watch: ClientWatch, _ reason: any Error)
 }
 
-/// A watch of the cluster, which several clients may share.
+/// An upstream watch, which several clients may share.
 private final class WatchSource {
     let number: Int
     let keys: WatchedKeys
-    /// The first revision that it has not brought.
+    /// The first revision that it has not delivered.
     var next: Int64
-    /// The newest revision that was known when it began. Up to it, the source reads history.
+    /// The latest known revision when it started. Up to there, it replays history.
     let newest: Int64
     var watches: [ClientWatch] = []
     /// Whether the cluster has accepted it.
@@ -80,46 +80,46 @@ private final class WatchSource {
         self.newest = newest
     }
 
-    /// Whether it brings what happens now.
+    /// Whether it has caught up.
     var isPresent: Bool { next >= newest }
 }
 
-/// Which watches of clients share which watch of the cluster. Decides only; its owner carries out what it asks for.
+/// Coalesces client watches onto upstream watches. It does no I/O; its owner opens and closes the upstream watches.
 ///
-/// A client joins a watch of the cluster that has not come further than the client has. Who begins in the past has a watch of
-/// its own until that has caught up with one that is in the present. A client that reads too slowly leaves, and comes back as one
-/// that begins in the past. So nobody loses an event, gets one twice, or waits for others.
+/// A client watch joins an upstream watch that is not ahead of it. One that starts in the past gets its own until that
+/// catches up with a current one. A slow client is detached, and later rejoins as a watch from the past. So no client
+/// loses an event, gets one twice, or waits for others.
 final class JoinedWatches {
-    /// Begins a watch of the cluster, with this number, from this revision on.
+    /// Opens an upstream watch with this number and start revision.
     var open: (_ number: Int, _ keys: WatchedKeys, _ start: Int64) -> Void = { _, _, _ in }
-    /// Ends one.
+    /// Closes one.
     var close: (_ number: Int) -> Void = { _ in }
 
     private var sources: [Int: WatchSource] = [:]
     private var byKeys: [WatchedKeys: [WatchSource]] = [:]
     private var nextNumber = 0
-    /// The newest revision that anyone has spoken of.
+    /// The highest revision seen so far.
     private var newest: Int64 = 0
     private(set) var watchCount = 0
 
-    /// How many watches the cluster has for all clients.
+    /// The number of upstream watches.
     var sourceCount: Int { sources.count }
 
-    /// The store has come to `revision`.
+    /// Records that the store has reached `revision`.
     func note(revision: Int64) { newest = max(newest, revision) }
 
-    /// Lets `watch` see everything from its next revision on.
+    /// Attaches `watch`, starting at its next revision.
     func add(_ watch: ClientWatch) {
         var best: WatchSource?
         for source in byKeys[watch.keys] ?? [] where source.next <= watch.next && source.next > best?.next ?? 0 {
-            // Who begins now does not wait until history has been read for others.
+            // A watch from the current revision must not wait while history is replayed for others.
             if source.isPresent || watch.next < source.newest { best = source }
         }
-        // Members do not say how far a watch is that begins later than now.
+        // Members report no progress for a watch that starts at a future revision.
         join(watch, best ?? begin(watch.keys, at: min(watch.next, max(newest, 1))))
     }
 
-    /// The revision after everything that the present watches of these keys have brought. A client that begins there shares one of
+    /// The lowest next revision of the caught-up watches of these keys. A client that starts there can share one of
     /// them.
     func present(of keys: WatchedKeys) -> Int64? {
         byKeys[keys]?.lazy.filter { $0.isPresent }.map(\.next).min()
@@ -168,15 +168,15 @@ final class JoinedWatches {
         if byKeys[source.keys]?.isEmpty == true { byKeys[source.keys] = nil }
     }
 
-    // MARK: What the cluster says
+    // MARK: Upstream responses
 
-    /// A watch of the cluster has brought `batch`. Returns how many clients got it.
+    /// Delivers a batch from an upstream watch. Returns how many clients got it.
     @discardableResult
     func received(_ batch: Etcd.WatchBatch, from number: Int) -> Int {
         guard let source = sources[number] else { return 0 }
         note(revision: Int64(max(batch.header.revision, batch.revision)))
         guard !batch.events.isEmpty else {
-            // The first word is that the watch is there.
+            // The first response only confirms the creation.
             if source.isKnown { reached(batch.header, source) }
             source.isKnown = true
             return 0
@@ -185,7 +185,7 @@ final class JoinedWatches {
         var encoded = EncodedBatch(batch.events)
         let header = AnswerHeader(batch.header)
         var count = 0
-        // To send may make a client leave.
+        // Sending may detach a client.
         for watch in source.watches where watch.source === source {
             if let events = encoded.events(for: watch) {
                 guard watch.client.send(events, header, to: watch) else {
@@ -212,7 +212,7 @@ final class JoinedWatches {
         settle(source)
     }
 
-    /// Lets the clients of a source go over to another one that is not ahead of it, and ends it when it has none.
+    /// Moves a source's watches to another source that is not ahead of it, and closes it once it has none.
     private func settle(_ source: WatchSource) {
         let others = byKeys[source.keys] ?? []
         if let other = others.first(where: { $0 !== source && $0.isPresent && $0.isKnown && $0.next <= source.next }) {
@@ -224,13 +224,14 @@ final class JoinedWatches {
         if source.watches.isEmpty, sources[source.number] != nil { end(source) }
     }
 
-    /// The cluster has ended a watch.
+    /// The cluster has cancelled an upstream watch.
     func ended(_ number: Int, _ reason: any Error) {
         guard let source = sources[number] else { return }
         forget(source)
         for watch in source.watches.reversed() {
             leave(watch, source)
-            // It may only be others that needed what is compacted. If the source did not either, the store is another one.
+            // Perhaps only other watches needed the compacted revisions. If the source did not need them either, the
+            // store was replaced.
             if let compaction = reason as? Etcd.WatchCompactedError, source.next < compaction.revision,
                 watch.next >= compaction.revision
             {

@@ -2,11 +2,11 @@ import EtcdClient
 import EtcdMessages
 import EtcdWireFormat
 
-/// Asks for the newest revision, and with that whether a caller may watch some keys.
+/// Fetches the latest revision, and thereby checks that a caller may watch some keys.
 final class RevisionQuestions {
     typealias Answer = Result<Etcd.ResponseHeader, any Error>
 
-    /// A question of one client, which can be taken back.
+    /// One client's cancellable request.
     final class Question {
         fileprivate var call: UpstreamCall?
 
@@ -15,7 +15,8 @@ final class RevisionQuestions {
 
     private let upstream: Upstream
     private let caller: Caller
-    /// For callers without a token, to whom all keys are alike: by linearizable and by serializable reads.
+    /// Shared linearizable and serializable reads for callers without a token, whose access does not depend on the
+    /// keys.
     private let shared: (exact: SharedQuestion<Answer>, local: SharedQuestion<Answer>)
 
     init(_ upstream: Upstream, _ caller: Caller) {
@@ -27,7 +28,7 @@ final class RevisionQuestions {
         shared = (question(isExact: true), question(isExact: false))
     }
 
-    /// - Parameter isExact: whether the quorum is asked, so that nothing is missing that was written before.
+    /// - Parameter isExact: whether the read is linearizable, so that it covers every earlier write.
     func ask(
         about keys: WatchedKeys, isExact: Bool, for share: ClientShare, _ answer: @escaping (Answer) -> Void
     ) -> Question {
@@ -35,13 +36,13 @@ final class RevisionQuestions {
         if caller.token == nil {
             (isExact ? shared.exact : shared.local).ask(answer)
         } else {
-            // A user may read some keys and not others, so the question is about these.
+            // A user may read only some keys, so the request names these.
             Self.send(question, keys, isExact: isExact, upstream, caller, share, answer)
         }
         return question
     }
 
-    /// A member checks whether the caller may read the keys, and does not read them, since no version is negative.
+    /// The member checks the caller's permission for the keys but never reads them, since no version is negative.
     private static func send(
         _ question: Question, _ keys: WatchedKeys, isExact: Bool, _ upstream: Upstream, _ caller: Caller,
         _ share: ClientShare, _ answer: @escaping (Answer) -> Void
@@ -52,7 +53,7 @@ final class RevisionQuestions {
         var writer = WireWriter()
         TxnRequest(compare: [never], success: [.range(read)]).encode(into: &writer)
         question.call = upstream.call(.txn, writer.bytes, as: caller, for: share, isRepeatable: true) { result in
-            // Without a quorum nothing new happens, so that what one member knows will do.
+            // Without a quorum nothing is committed, so one member's revision will do.
             if isExact, case .failure(let error as EtcdClient.EtcdError) = result, error.code == .unavailable {
                 return send(question, keys, isExact: false, upstream, caller, share, answer)
             }

@@ -3,14 +3,14 @@ import EtcdMessages
 import EtcdRPC
 import NIOCore
 
-/// The watches of all clients that are the same to a member, on one stream.
+/// One upstream watch stream, for all clients with the same token and require-leader setting.
 final class WatchLane {
-    /// How often a member is asked again how far the watches are. Older ones do not answer while one of them lags.
+    /// The interval for repeating a progress request. Older members ignore one while a watch lags.
     private static let progressInterval = TimeAmount.milliseconds(100)
-    /// How often they are asked before the client is left to ask again.
+    /// How often it is repeated before the client has to ask again.
     private static let progressQuestions = 20
-    /// How long the last watch of the cluster outlives its clients. The stream is reset with it, and a member closes a connection
-    /// on which that happens too often.
+    /// How long the last upstream watch outlives its clients. Closing it resets the stream, and a member closes a
+    /// connection with too many resets.
     private static let lingering = TimeAmount.seconds(1)
 
     let caller: Caller
@@ -24,19 +24,19 @@ final class WatchLane {
     private lazy var watches = ForwardedWatches(
         fields: caller.fields, over: forwarder, progressed: { [weak self] in self?.progressed($0) },
         failed: { [weak self] in self?.failed($0) })
-    /// The watches of the cluster by their numbers in ``joined``.
+    /// The upstream watches, by their numbers in ``joined``.
     private var sources: [Int: Source] = [:]
     private var streams: [ObjectIdentifier: WatchStream] = [:]
-    /// The streams that asked how far their watches are, and how often the member will still be asked for them.
+    /// The streams that requested progress, with the number of upstream attempts left for each.
     private var asksProgress: [ObjectIdentifier: Int] = [:]
-    /// The streams that have responses to send together.
+    /// The streams with buffered responses.
     private var unflushed: [WatchStream] = []
-    /// How many watches the cluster is spared.
+    /// The number of upstream watches saved by coalescing.
     private var sharedWatches = 0
-    /// How many members in a row have said that they have no leader.
+    /// How many members in a row have reported no leader.
     private var leaderless = 0
     private let revisions: RevisionQuestions
-    /// The watch of the cluster that only keeps the stream open.
+    /// The upstream watch that only keeps the stream open.
     private var lingerer: (id: Int, end: Scheduled<Void>)?
 
     init(
@@ -91,7 +91,7 @@ final class WatchLane {
         emptied()
     }
 
-    /// Asks where a watch begins that wants what happens from now on, or, with `isPast`, whether it may be had at all.
+    /// Fetches the start revision for a watch from now on. With `isPast`, only checks that the watch is permitted.
     func askRevision(
         for keys: WatchedKeys, isPast: Bool, _ share: ClientShare,
         _ answer: @escaping (RevisionQuestions.Answer) -> Void
@@ -99,8 +99,8 @@ final class WatchLane {
         let before = joined.present(of: keys) ?? 0
         return revisions.ask(about: keyspace?.full(keys) ?? keys, isExact: !isPast, for: share) { [joined] result in
             guard !isPast, case .success(var header) = result else { return answer(result) }
-            // Events that came while the member was asked need not be read again for this client. A revision below those that came
-            // before means another store.
+            // Events that arrived during the request need not be replayed for this client. A revision below those
+            // delivered earlier means that the store was replaced.
             if let present = joined.present(of: keys), header.revision + 1 >= before {
                 header.revision = max(header.revision, Int(present) - 1)
             }
@@ -114,7 +114,7 @@ final class WatchLane {
         count()
     }
 
-    /// Lets a watch go on that rested, because its client reads again.
+    /// Resumes a paused watch once its client reads again.
     func resume(_ watch: ClientWatch) {
         if !watch.isFollowing { joined.add(watch) }
         count()
@@ -131,7 +131,7 @@ final class WatchLane {
         sharedWatches = new
     }
 
-    /// Calls ``WatchStream/flush()`` when all clients have been told of what has come.
+    /// Calls ``WatchStream/flush()`` after the current batch has been delivered to all clients.
     func flushLater(_ stream: WatchStream) { unflushed.append(stream) }
 
     // MARK: Progress
@@ -184,7 +184,7 @@ final class WatchLane {
 
     private func end(_ status: Status) { for stream in streams.values { stream.finish(status) } }
 
-    /// One watch of the cluster.
+    /// An upstream watch.
     private final class Source: ForwardedWatchReceiver {
         private let number: Int
         private unowned let lane: WatchLane

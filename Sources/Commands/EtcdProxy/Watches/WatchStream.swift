@@ -5,23 +5,23 @@ import EtcdRPC
 import EtcdWatch
 import EtcdWireFormat
 
-/// One stream of watches of a client.
+/// A client's watch stream.
 final class WatchStream: StreamHandler, WatchClient {
-    /// How many bytes may wait for the client before its watches rest.
+    /// How many bytes may be buffered for the client before its watches are paused.
     private static let pendingLimit = 4 << 20
-    /// The largest response for a client that takes them in pieces: what gRPC's clients accept, less some room.
+    /// The fragment size, for clients that accept fragments: gRPC clients' receive limit, less a margin.
     private static let pieceBytes = 2 << 20
-    /// Responses up to this size are put together, so that many cost as much as one.
+    /// Responses up to this size are batched into one write.
     private static let smallBytes = 1_024
-    /// How many requests may wait for the cluster before no more are read.
+    /// How many requests may be pending before reading pauses.
     private static let waitingLimit = 1_000
-    /// The most bytes in the keys of a watch. A member ends the stream that all clients share at a request that is too large for
-    /// it, which may be one of 512 KiB.
+    /// The size limit of a watch's keys. On an oversized request, which may be as small as 512 KiB, a member ends the
+    /// stream that all clients share.
     private static let keyLimit = 64 << 10
-    /// What a watch takes besides its keys, roughly.
+    /// A watch's approximate memory besides its keys.
     private static let watchOverhead = 512
 
-    /// A request that was taken. They are answered in order, since clients may tell creations apart by nothing else.
+    /// A pending request. Responses keep the order of requests, since clients may have no other way to match creations.
     private final class Step {
         var act: (() -> Void)?
         /// What it waits for.
@@ -32,9 +32,9 @@ final class WatchStream: StreamHandler, WatchClient {
     private let lane: WatchLane
     private var watches: [Int64: ClientWatch] = [:]
     private let share: ClientShare
-    /// How much of the client's share its watches take, those that wait to be created included.
+    /// How much of the client's quota this stream's watches use, including those not created yet.
     private var heldBytes = 0
-    /// What a request for progress waits for while there is no watch.
+    /// The pending progress request, while there is no watch.
     private var progress: Step?
     private var nextID: Int64 = 0
     private var steps: [Step] = []
@@ -102,7 +102,7 @@ final class WatchStream: StreamHandler, WatchClient {
         }
     }
 
-    /// Answers a creation when all requests before it are answered, since they decide which numbers are free.
+    /// Responds to a create request after all earlier requests, since those determine which IDs are free.
     private func answer(
         _ request: Etcdserverpb_WatchCreateRequest, _ keys: WatchedKeys, _ result: RevisionQuestions.Answer
     ) {
@@ -133,7 +133,7 @@ final class WatchStream: StreamHandler, WatchClient {
         heldBytes -= keys.byteCount + Self.watchOverhead
     }
 
-    /// Why no member would take the request.
+    /// Why a member would reject the request; nil if it is valid.
     private func fault(in request: Etcdserverpb_WatchCreateRequest, _ keys: WatchedKeys) -> String? {
         guard request.startRevision >= 0 else { return EtcdMessages.EtcdError.compacted.message }
         guard !keys.isEmpty else { return "mvcc: watcher range is empty" }
@@ -184,7 +184,7 @@ final class WatchStream: StreamHandler, WatchClient {
         call.send(header.response(head))
     }
 
-    // MARK: What the client is told
+    // MARK: Responses
 
     func send(_ events: EncodedEvents, _ header: AnswerHeader, to watch: ClientWatch) -> Bool {
         guard !isOver, call.pendingBytes + packed.bytes.count < Self.pendingLimit else { return false }
@@ -213,7 +213,7 @@ final class WatchStream: StreamHandler, WatchClient {
     func flush() {
         guard !packed.bytes.isEmpty, !isOver else { return }
         call.send(framed: packed.bytes, count: packedCount)
-        // The next event takes as much.
+        // The next event will need as much.
         packed = WireWriter(capacity: packed.bytes.count)
         packedCount = 0
     }
@@ -224,20 +224,20 @@ final class WatchStream: StreamHandler, WatchClient {
         call.send(header.response(to: watch.id))
     }
 
-    /// Answers a request for progress while the cluster has no watch to ask about.
+    /// Responds to a progress request while there is no upstream watch.
     func reportRevision() {
         guard progress == nil else { return }
         let step = Step()
         progress = step
         step.question = lane.askRevision(for: .least, isPast: true, share) { [weak self] result in
             self?.progress = nil
-            // A watch that was created meanwhile may not have come that far.
+            // A watch created meanwhile may not have reached that revision.
             guard let self, watches.isEmpty, case .success(let header) = result else { return }
             _ = reportProgress(AnswerHeader(header))
         }
     }
 
-    /// All watches have seen everything up to the header's revision. Returns whether the client could be told so.
+    /// All watches have seen everything up to the header's revision. Returns whether the notification was sent.
     func reportProgress(_ header: AnswerHeader) -> Bool {
         guard !isOver else { return true }
         let isTrue = watches.values.allSatisfy { $0.isFollowing && $0.next <= header.revision + 1 }
@@ -248,7 +248,7 @@ final class WatchStream: StreamHandler, WatchClient {
     }
 
     func end(_ watch: ClientWatch, _ reason: any Error) {
-        // The watch stays among the others until then, so that no progress is reported for it.
+        // The watch stays registered until then, so that no progress is reported for it.
         if Status(reason).refusesAccess { return startOver(Status(reason)) }
         guard !isOver, watches.removeValue(forKey: watch.id) != nil else { return }
         giveBack(watch.keys)
@@ -267,12 +267,12 @@ final class WatchStream: StreamHandler, WatchClient {
 
     // MARK: The stream
 
-    /// Ends the stream so that the client opens another, because a member no longer lets it have a watch.
+    /// Ends the stream so that the client opens another, because a member no longer permits one of its watches.
     ///
-    /// etcd's Go client drops the reason of a cancellation, and gives up all watches at a code other than `unavailable`. At that one
-    /// it logs in again and creates them anew: those that are still refused then end with the reason.
+    /// etcd's Go client drops the cancel reason, and abandons all watches on any code but `unavailable`. On that code
+    /// it authenticates again and recreates them; those still denied then end with the reason.
     func startOver(_ refusal: Status) {
-        // Not while the lane is going through its watches.
+        // Deferred: the lane is iterating over its watches.
         call.eventLoop.assumeIsolated().execute { self.finish(Status(.unavailable, refusal.message)) }
     }
 

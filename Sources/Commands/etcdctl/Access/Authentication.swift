@@ -5,15 +5,15 @@ import EtcdMessages
 /// `etcdctl auth`.
 enum Authentication {
     static let command = Command(
-        "auth", "Turns the need of a user on and off", commands: [enable, disable, status])
+        "auth", "Enables or disables authentication, or shows its status", commands: [enable, disable, status])
 
-    private static let enable = Command(cluster: "enable", "", "Lets only users in from now on") { invocation in
+    private static let enable = Command(cluster: "enable", "", "Turns authentication on") { invocation in
         let connection = try await connection(invocation, "enable")
         let rootRoleMissing = EtcdMessages.EtcdError.rootRoleNotExist.message
         do {
             _ = try await connection.call(.authEnable)
         } catch let error as EtcdClient.EtcdError where error.message == rootRoleMissing {
-            // The user root is there, so its role can be given to it.
+            // The root user exists, so the root role can be granted to it.
             _ = try await connection.call(.roleAdd) { $0.string(Fields.AuthRoleAddRequest.name, "root") }
             _ = try await connection.call(.userGrantRole) {
                 $0.string(Fields.AuthUserGrantRoleRequest.user, "root")
@@ -24,12 +24,12 @@ enum Authentication {
         StandardOutput.write("Authentication Enabled\n")
     }
 
-    private static let disable = Command(cluster: "disable", "", "Lets everyone in from now on") { invocation in
+    private static let disable = Command(cluster: "disable", "", "Turns authentication off") { invocation in
         _ = try await connection(invocation, "disable").call(.authDisable)
         StandardOutput.write("Authentication Disabled\n")
     }
 
-    private static let status = Command(cluster: "status", "", "Says whether a user is needed") { invocation in
+    private static let status = Command(cluster: "status", "", "Shows whether authentication is on") { invocation in
         let connection = try await connection(invocation, "status")
         let reply = try await connection.call(.authStatus, isRepeatable: true)
         let message = try reply.message(Fields.AuthStatusResponse.self)

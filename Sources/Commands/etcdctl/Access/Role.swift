@@ -4,12 +4,12 @@ import EtcdWireFormat
 
 /// `etcdctl role`.
 enum Role {
-    private static let prefix = Flag("prefix", nil, false, "all keys that begin with the given one")
-    private static let fromKey = Flag("from-key", nil, false, "all keys from the given one on, in the order of bytes")
+    private static let prefix = Flag("prefix", nil, false, "match all keys with the given prefix")
+    private static let fromKey = Flag("from-key", nil, false, "match all keys from the given key on, in byte order")
     private static let flags: [AnyFlag] = [prefix.definition, fromKey.definition]
 
     static let command = Command(
-        "role", "Manages roles and what they may do", commands: [add, delete, get, list, grant, revoke])
+        "role", "Manages roles and their permissions", commands: [add, delete, get, list, grant, revoke])
 
     private static let add = Command(cluster: "add", "<role name>", "Adds a role") { invocation in
         try await User.simple(
@@ -25,7 +25,7 @@ enum Role {
         ) { "Role \($0[0]) deleted" }
     }
 
-    private static let get = Command(cluster: "get", "<role name>", "Shows what a role may do") { invocation in
+    private static let get = Command(cluster: "get", "<role name>", "Shows a role's permissions") { invocation in
         guard invocation.arguments.count == 1 else {
             throw CommandFailure(.badArguments, "role get command requires role name as its argument")
         }
@@ -53,7 +53,7 @@ enum Role {
 
     private static let grant = Command(
         cluster: "grant-permission", "[options] <role name> <permission type> <key> [endkey]",
-        "Lets a role read or write keys", flags: flags
+        "Grants a role read, write or readwrite permission on a key or range", flags: flags
     ) { invocation in
         let arguments = invocation.arguments
         guard arguments.count >= 3 else {
@@ -78,7 +78,7 @@ enum Role {
     }
 
     private static let revoke = Command(
-        cluster: "revoke-permission", "<role name> <key> [endkey]", "Takes a permission from a role", flags: flags
+        cluster: "revoke-permission", "<role name> <key> [endkey]", "Revokes one of a role's permissions", flags: flags
     ) { invocation in
         let arguments = invocation.arguments
         guard arguments.count >= 2 else {
@@ -103,7 +103,7 @@ enum Role {
             reply, connection.output, "Permission of \(keys) is revoked from role \(arguments[0])", hasFields: true)
     }
 
-    /// The keys that a permission is about.
+    /// The range that a permission covers.
     private static func range(
         _ arguments: [String], _ invocation: Invocation
     ) throws(CommandFailure) -> (key: [UInt8], end: [UInt8]) {
@@ -113,7 +113,7 @@ enum Role {
         guard !wantsPrefix || !wantsRest || (arguments.count > 1 && !key.isEmpty) else {
             throw refuse("--from-key and --prefix flags are mutually exclusive")
         }
-        // No key is empty, so that would be no key at all. With a flag it means all of them.
+        // The empty key is invalid. With a flag it means all keys.
         guard !key.isEmpty else { return ([0], wantsPrefix || wantsRest ? [0] : []) }
         guard arguments.count > 1 else {
             return (key, wantsPrefix ? KeySelection.end(ofPrefix: key) : wantsRest ? [0] : [])
@@ -123,7 +123,7 @@ enum Role {
         return (key, RawText.bytes(arguments[1]))
     }
 
-    // MARK: What a role may do
+    // MARK: Permissions
 
     static func ask(_ name: String, _ connection: Connection) async throws -> Reply {
         try await connection.call(.roleGet, isRepeatable: true, .answer) {

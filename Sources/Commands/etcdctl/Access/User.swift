@@ -4,11 +4,11 @@ import EtcdMessages
 /// `etcdctl user`.
 enum User {
     private static let interactive = Flag(
-        "interactive", nil, true, "ask for the password at the terminal; if false, read it from standard input")
-    private static let newPassword = Flag("new-user-password", nil, "", "the password")
+        "interactive", nil, true, "prompt for the password; if false, read it from standard input")
+    private static let newPassword = Flag("new-user-password", nil, "", "password of the new user")
     private static let noPassword = Flag(
-        "no-password", nil, false, "add a user without a password, who logs in with a certificate")
-    private static let detail = Flag("detail", nil, false, "show what the user's roles may do")
+        "no-password", nil, false, "add a user without a password, for authentication by client certificate")
+    private static let detail = Flag("detail", nil, false, "also show the permissions of the user's roles")
 
     static let command = Command(
         "user", "Manages users", commands: [add, delete, get, list, changePassword, grantRole, revokeRole])
@@ -36,7 +36,7 @@ enum User {
         let reply = try await connection.call(.userAdd, .answer) {
             $0.string(Fields.AuthUserAddRequest.name, user)
             if !invocation[noPassword] { $0.string(Fields.AuthUserAddRequest.password, password) }
-            // The options are always there, as etcd's client has it.
+            // Always send the options, as etcd's client does.
             $0.message(Fields.AuthUserAddRequest.options) {
                 $0.bool(Fields.UserAddOptions.noPassword, invocation[noPassword])
             }
@@ -44,7 +44,7 @@ enum User {
         try show(reply, connection.output, "User \(user) created", hasFields: true)
     }
 
-    /// The password that a person types, or the first word of the standard input.
+    /// Prompts for the password, or reads the first word of standard input.
     private static func readPassword(_ invocation: Invocation, for user: String) throws(CommandFailure) -> String {
         if invocation[interactive] { return try PasswordPrompt.askTwice(for: user) }
         return try StandardInput.line()?.split(whereSeparator: \.isWhitespace).first.map(String.init) ?? ""
@@ -92,7 +92,7 @@ enum User {
     }
 
     private static let changePassword = Command(
-        cluster: "passwd", "<user name> [options]", "Gives a user another password", flags: [interactive.definition]
+        cluster: "passwd", "<user name> [options]", "Changes a user's password", flags: [interactive.definition]
     ) { invocation in
         guard invocation.arguments.count == 1 else {
             throw CommandFailure(.badArguments, "user passwd command requires user name as its argument")
@@ -108,7 +108,7 @@ enum User {
     }
 
     private static let grantRole = Command(
-        cluster: "grant-role", "<user name> <role name>", "Gives a user a role"
+        cluster: "grant-role", "<user name> <role name>", "Grants a user a role"
     ) { invocation in
         try await simple(
             invocation, .userGrantRole, Fields.AuthUserGrantRoleRequest.self,
@@ -118,7 +118,7 @@ enum User {
     }
 
     private static let revokeRole = Command(
-        cluster: "revoke-role", "<user name> <role name>", "Takes a role from a user"
+        cluster: "revoke-role", "<user name> <role name>", "Revokes one of a user's roles"
     ) { invocation in
         try await simple(
             invocation, .userRevokeRole, Fields.AuthUserRevokeRoleRequest.self,
@@ -127,7 +127,7 @@ enum User {
         ) { "Role \($0[1]) is revoked from user \($0[0])" }
     }
 
-    /// A call whose fields are the arguments, and whose answer says nothing.
+    /// Makes a call whose request fields are the arguments and whose response has only a header.
     static func simple<Field: MessageField>(
         _ invocation: Invocation, _ method: EtcdMethod, _ fields: Field.Type, _ usage: String, hasFields: Bool,
         _ done: ([String]) -> String

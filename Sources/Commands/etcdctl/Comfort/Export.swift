@@ -1,10 +1,10 @@
 import EtcdClient
 import EtcdCommandLine
 
-/// `etcdctl export`: keys as lines of JSON, which hold any bytes.
+/// `etcdctl export`: keys and values of any bytes, as JSON Lines.
 enum Export {
     static let command = Command(
-        cluster: "export", "[prefix]", "Writes keys with their values as lines of JSON"
+        cluster: "export", "[prefix]", "Exports keys and values as JSON Lines"
     ) { invocation in
         guard invocation.arguments.count <= 1 else {
             throw CommandFailure(.badArguments, "export command takes one prefix at most")
@@ -18,12 +18,12 @@ enum Export {
         }
     }.with {
         $0.details = """
-            Writes keys with their values as lines of JSON, all as they were at one moment. `etcdctl import` reads them:
+            Exports keys and values as JSON Lines, all at one revision. `etcdctl import` reads them back:
 
               etcdctl export /settings/ > settings.jsonl
               etcdctl --endpoints=other:2379 import < settings.jsonl
 
-            What is no text is written in base64, under the names keyBase64 and valueBase64. Leases are not part of it.
+            Keys and values that are not UTF-8 text are written in base64, as keyBase64 and valueBase64. Leases are not exported.
             """
     }
 

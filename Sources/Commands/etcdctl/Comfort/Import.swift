@@ -1,19 +1,19 @@
 import EtcdClient
 import EtcdCommandLine
 
-/// `etcdctl import`: writes what `export` has read.
+/// `etcdctl import`: writes the output of `export` to a cluster.
 enum Import {
     typealias Pair = (key: [UInt8], value: [UInt8])
 
-    /// As many writes as every etcd takes in a transaction.
+    /// Operations per transaction: etcd's default limit.
     private static let together = 128
-    /// More than this, and a request might be too large.
+    /// Bytes per transaction, to stay below the request size limit.
     private static let bytesTogether = 512 << 10
-    /// So much input is checked before any of it is written: the whole of most files, and little for the memory of any machine.
+    /// How much input is validated before any of it is written: all of most files, yet little memory.
     private static let readAhead = 64 << 20
 
     static let command = Command(
-        cluster: "import", "", "Writes the keys of lines of JSON"
+        cluster: "import", "", "Imports keys and values from JSON Lines on standard input"
     ) { invocation in
         guard invocation.arguments.isEmpty else {
             throw CommandFailure(.badArguments, "import command reads standard input and takes no arguments")
@@ -40,8 +40,8 @@ enum Import {
         StandardOutput.write("\(written) keys written\n")
     }.with {
         $0.details = """
-            Writes the keys of lines of JSON, as `etcdctl export` gives them. Input is checked \(readAhead >> 20) MiB at a time, before any
-            of that is written. An error says how many keys were written, if any were.
+            Imports keys and values from standard input, in the JSON Lines format of `etcdctl export`. Input is validated
+            \(readAhead >> 20) MiB at a time, before any of that part is written. An error reports how many keys were already written.
             """
     }
 
@@ -63,7 +63,7 @@ enum Import {
         return pairs
     }
 
-    /// The first pairs that one transaction can write, which has each key once.
+    /// The leading pairs that fit into one transaction, which may not repeat a key.
     private static func batch(_ pairs: ArraySlice<Pair>) -> ArraySlice<Pair> {
         var (keys, size) = (Set<[UInt8]>(), 0)
         return pairs.prefix(together).prefix { pair in
@@ -93,7 +93,7 @@ enum Import {
         guard let members = try? Etcd.Bytes(line).decoded(as: [String: Member].self) else {
             throw Mistake(reason: "is not a JSON object in UTF-8; each line must be one, as `etcdctl export` writes it")
         }
-        // Its keys and values are in base64 under the same names, and would be stored so.
+        // That output has base64 under the same names, which would be stored undecoded.
         guard ["header", "kvs", "create_revision", "mod_revision"].allSatisfy({ members[$0] == nil }) else {
             throw Mistake(reason: "is output of `etcdctl get -w json`; use that of `etcdctl export`")
         }

@@ -1,9 +1,9 @@
 import EtcdClient
 import EtcdCommandLine
 
-/// Completes keys, like the names of files: up to the next slash.
+/// Completes keys like file names: up to the next slash.
 enum KeyCompletion {
-    /// A person waits for it.
+    /// Short, because the user is waiting.
     private static let patience = Duration.milliseconds(700)
     private static let most = 200
     private static let commands: Set<String> = ["get", "put", "del", "watch", "tree", "export", "lock", "elect"]
@@ -35,7 +35,7 @@ enum KeyCompletion {
         return names.map { RawText.decode($0) }
     }
 
-    /// What to type instead of `word`: all that the candidates have in common, quoted as the shell reads it. Nil if that is no more.
+    /// The replacement for `word`: the candidates' common prefix, quoted for the shell. Nil if that adds nothing.
     static func replacement(for word: String, among candidates: [String]) -> String? {
         guard let first = candidates.first else { return nil }
         var common = Array(first.unicodeScalars)[...]

@@ -1,17 +1,16 @@
-/// The line that a person types at the prompt of `etcdctl shell`, and those typed before. Takes what the keyboard sends and says
-/// what to do; it touches no terminal itself.
+/// The line editor of `etcdctl shell`, with its history. It turns keyboard input into actions and does no I/O.
 struct LineEditor {
-    /// What is to be done after a key.
+    /// What to do after a keystroke.
     enum Action: Equatable {
         /// Draw the line again.
         case redraw
         /// The line is complete.
         case enter(String)
-        /// The person wants to know how the text before the cursor can go on.
+        /// Complete the text before the cursor.
         case complete(String)
-        /// Forget the line.
+        /// Discard the line.
         case cancel
-        /// End the shell.
+        /// Exit the shell.
         case end
         /// Clear the screen.
         case clear
@@ -19,15 +18,15 @@ struct LineEditor {
 
     private(set) var text: [Character] = []
     private(set) var cursor = 0
-    /// The lines typed before, the oldest first.
+    /// Earlier lines, oldest first.
     private(set) var history: [String]
-    /// Which of them is shown; its end is the line that is being typed.
+    /// The index of the line shown; `history.count` is the line being typed.
     private var place: Int
     private var unfinished: [Character] = []
-    /// Bytes of a key whose last ones are still to come.
+    /// The bytes of an incomplete keystroke.
     private var pending: [UInt8] = []
 
-    /// More lines are not kept.
+    /// The most lines kept.
     static let longestHistory = 1_000
 
     init(history: [String] = []) {
@@ -35,7 +34,7 @@ struct LineEditor {
         place = self.history.count
     }
 
-    /// Takes a byte from the keyboard.
+    /// Handles a byte from the keyboard.
     mutating func take(_ byte: UInt8) -> Action? {
         pending.append(byte)
         if pending[0] == 0x1B { return takeEscape() }
@@ -50,13 +49,13 @@ struct LineEditor {
         return .redraw
     }
 
-    /// Puts text at the cursor.
+    /// Inserts text at the cursor.
     mutating func insert(_ new: String) {
         text.insert(contentsOf: new, at: cursor)
         cursor += new.count
     }
 
-    /// Puts `new` in the place of `old`, which stands before the cursor.
+    /// Replaces `old`, which precedes the cursor, with `new`.
     mutating func replace(_ old: String, with new: String) {
         let before = String(text[..<cursor]).unicodeScalars.dropLast(old.unicodeScalars.count)
         text.removeSubrange(..<cursor)

@@ -1,6 +1,6 @@
 import EtcdClient
 
-/// Keys as they were at one moment, some at a time.
+/// Lists keys page by page, at one revision.
 struct Listings: AsyncSequence {
     struct Iterator: AsyncIteratorProtocol {
         private let etcd: Etcd
@@ -30,11 +30,11 @@ struct Listings: AsyncSequence {
         }
     }
 
-    /// What a page should have at most. A request can only limit the number of keys, which follows from the sizes seen.
+    /// The target page size. A request can limit only the number of keys, which is derived from the sizes seen so far.
     private static let pageBytes = 16 << 20
-    /// So many of the largest values that members take by default fit into a page.
+    /// This many values of the default maximum size fit into a page.
     private static let firstPage = 10
-    /// Enough for the way to the server to cost little.
+    /// Large enough to amortize the round trip.
     private static let longestPage = 5_000
 
     /// How many keys to ask for after a page of `count`, whose largest pair had `largest` bytes. It grows step by step, because small

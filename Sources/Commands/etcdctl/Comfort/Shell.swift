@@ -9,13 +9,13 @@ import EtcdCommandLine
     import Darwin
 #endif
 
-/// `etcdctl shell`: commands one after the other, with a history, and with completion of commands and keys.
+/// `etcdctl shell`: an interactive shell with history and completion of commands and keys.
 enum Shell {
-    /// Whether the command is a line of the shell, whose input and process it must leave alone.
+    /// Whether the command runs inside the shell, whose input and process it must leave alone.
     @TaskLocal static var isRunning = false
 
     static let command = Command(
-        cluster: "shell", "", "Takes one command after the other, with history and completion"
+        cluster: "shell", "", "Starts an interactive shell with history and completion"
     ) { invocation in
         guard invocation.arguments.isEmpty else {
             throw CommandFailure(.badArguments, "shell command reads standard input and takes no arguments")
@@ -26,14 +26,14 @@ enum Shell {
         }
     }.with {
         $0.details = """
-            Takes one command after the other, with history and completion. Flags of the shell hold for each command that does not
-            have them itself.
+            Starts an interactive shell with history and completion. Global flags given to the shell apply to every command that
+            does not set them itself.
 
-            From a file or a pipe, it stops at the first command that fails, with that command's exit code.
+            When reading from a file or a pipe, it stops at the first failing command and exits with that command's code.
             """
     }
 
-    /// Asks for a missing password once, and not for each command.
+    /// Prompts for a missing password once, not for each command.
     private static func withPassword(_ invocation: Invocation) throws -> Invocation {
         let flags = try invocation.reading(GlobalFlags.all, from: GlobalFlags.variable)
         let user = flags[GlobalFlags.user]
@@ -67,8 +67,8 @@ enum Shell {
         }
     }
 
-    /// Carries out the lines of a file or a pipe, up to the first that fails: the next ones may be the rest of a transaction, or count
-    /// on what has failed.
+    /// Runs the lines of a file or a pipe, stopping at the first failure: later lines may be the rest of a transaction,
+    /// or depend on the failed one.
     private static func readScript(_ shell: Invocation) async throws {
         while true {
             let (line, isEnded) = try StandardInput.textLine()
@@ -85,16 +85,16 @@ enum Shell {
     private static func perform(_ words: [String], _ shell: Invocation) async -> Int32 {
         let words = words[0] == "etcdctl" ? Array(words.dropFirst()) : words
         guard (try? Control.tool.parse(words))?.command.name != "shell" else {
-            complain("Error: this is the shell already")
+            complain("Error: already in the shell")
             return CommandFailure.Code.badArguments.rawValue
         }
         defer { StandardOutput.flush() }
         return await Control.tool.perform(words) { inherit(&$0, from: shell) }
     }
 
-    /// Gives a command the flags of the shell that it does not have itself.
+    /// Copies the shell's flags to a command that does not set them itself.
     static func inherit(_ invocation: inout Invocation, from shell: Invocation) {
-        // The shell's password is not another user's.
+        // The shell's password must not be used for another user.
         let identity = [GlobalFlags.user, GlobalFlags.password, GlobalFlags.token].map(\.name)
         let isAnother = invocation.has(GlobalFlags.user) || invocation.has(GlobalFlags.token)
         for flag in GlobalFlags.all where invocation.texts(of: flag) == nil {
@@ -104,7 +104,7 @@ enum Shell {
     }
 }
 
-/// The lines that were typed in earlier shells.
+/// The history of earlier shells.
 private enum HistoryFile {
     private static let mostBytes = 1 << 20
 
@@ -126,7 +126,7 @@ private enum HistoryFile {
     }
 }
 
-/// A terminal that hands on each key as it is typed.
+/// A terminal in raw mode, which delivers each keystroke at once.
 private struct RawTerminal {
     private let usual: termios
 
@@ -136,13 +136,13 @@ private struct RawTerminal {
         usual = settings
     }
 
-    /// Lets a line be typed. Returns nil when the person wants to leave.
+    /// Reads a line. Returns nil when the user exits.
     func readLine(
         _ prompt: String, _ editor: inout LineEditor, complete: ([String]) async -> [Completion.Candidate]
     ) async -> String? {
         var raw = usual
         cfmakeraw(&raw)
-        // Line feeds go on beginning a line.
+        // Keep output processing, so that a line feed still starts a new line.
         raw.c_oflag = usual.c_oflag
         tcsetattr(STDIN_FILENO, TCSADRAIN, &raw)
         defer {
@@ -176,7 +176,7 @@ private struct RawTerminal {
         }
     }
 
-    /// Adds what all candidates have in common, or lists them.
+    /// Inserts the candidates' common prefix, or lists them.
     private func offer(_ candidates: [String], for word: String, typed: String, _ editor: inout LineEditor) {
         if let replacement = KeyCompletion.replacement(for: word, among: candidates) {
             editor.replace(typed, with: replacement)

@@ -1,13 +1,13 @@
 import EtcdClient
 import EtcdCommandLine
 
-/// `etcdctl top`: what all members do, again and again.
+/// `etcdctl top`: a live table of the members' activity.
 enum Top {
-    private static let interval = Flag("interval", nil, Duration.seconds(2), "how often to look")
-    private static let rounds = Flag("count", "n", 0, "end after so many times; 0 means never")
+    private static let interval = Flag("interval", nil, Duration.seconds(2), "time between refreshes")
+    private static let rounds = Flag("count", "n", 0, "exit after this many refreshes; 0 means never")
 
     static let command = Command(
-        cluster: "top", "", "Shows rates, latency, leader and size of members, again and again",
+        cluster: "top", "", "Shows a live table of the members' roles, rates, latencies and sizes",
         flags: [interval.definition, rounds.definition, Endpoints.cluster.definition]
     ) { invocation in
         let connection = try await Connection(invocation)
@@ -28,7 +28,7 @@ enum Top {
         }
     }
 
-    /// What a member said at one time.
+    /// One sample of a member's status.
     struct Moment: Sendable {
         var time = ContinuousClock.now
         var status: Etcd.MemberStatus?

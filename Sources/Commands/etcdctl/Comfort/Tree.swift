@@ -1,7 +1,7 @@
 import EtcdClient
 import EtcdCommandLine
 
-/// `etcdctl tree`: keys as the folders that their slashes make of them.
+/// `etcdctl tree`: shows keys as folders, split at slashes.
 enum Tree {
     private static let depth = Flag("depth", nil, 0, "how many levels to show; 0 means all")
 
@@ -24,8 +24,8 @@ enum Tree {
         StandardOutput.write("\n\(names.count) keys\n")
     }
 
-    /// Gives the lines for names that are in the order of their bytes. A folder is a run of names that begin alike, so that nothing
-    /// is built and nothing recurses, however many slashes there are.
+    /// Emits the lines for names sorted in byte order. A folder is a run of names with a common prefix, so no tree is
+    /// built and nothing recurses, however many slashes there are.
     static func draw(_ names: [[UInt8]], depth: Int, line: (String) -> Void) {
         let slash = UInt8(ascii: "/")
         // The folders that are open: the names still to show, and how many of their bytes are shown above them.
@@ -39,7 +39,7 @@ enum Tree {
             let inner = part.map { part in rest.prefix { $0[shown...].starts(with: part) } } ?? rest.prefix(1)
             var title = first[shown...]
             if inner.count > 1, let last = inner.last {
-                // Parts with nothing beside them share a line.
+                // A chain of single-child folders shares one line.
                 let common = title.prefix(zip(title, last[shown...]).prefix { $0 == $1 }.count)
                 title = common.lastIndex(of: slash).map { common[...$0] } ?? common
             }

@@ -4,15 +4,15 @@ import EtcdMessages
 import EtcdWireFormat
 import Logging
 
-/// The way to the cluster that a command's flags name, and the form in which its answers are shown.
+/// The connection that a command's flags describe, and its output format.
 struct Connection: Sendable {
-    /// The command's flags, with those that variables set.
+    /// The command's flags, including those set by environment variables.
     let invocation: Invocation
     let output: Output
     var configuration: Etcd.Configuration
     let etcd: Etcd
     private let limits: MessageLimits
-    /// Whether other tasks make calls at the same time, so that no thread may wait for one.
+    /// Whether other tasks make calls at the same time, so that no call may block its thread.
     private var isConcurrent = false
 
     /// Reads the flags. The connection is made when it is first used.
@@ -32,7 +32,7 @@ struct Connection: Sendable {
         try self.init(invocation, output, configuration)
     }
 
-    /// The way to another cluster, with the same limits.
+    /// A connection to another cluster, with the same limits.
     init(_ other: Connection, _ configuration: Etcd.Configuration) throws {
         try self.init(other.invocation, other.output, configuration)
     }
@@ -49,7 +49,7 @@ struct Connection: Sendable {
         }
     }
 
-    /// The way to one member alone.
+    /// A connection to a single member.
     func only(_ endpoint: String, isConcurrent: Bool = false) throws -> Connection {
         var configuration = configuration
         configuration.endpoints = [try Self.endpoint(endpoint)]
@@ -60,23 +60,23 @@ struct Connection: Sendable {
 
     // MARK: Calls
 
-    /// How long a call may take.
+    /// A call's timeout.
     enum Patience {
-        /// As long as `--command-timeout` says.
+        /// `--command-timeout`.
         case command
-        /// As long as a member takes to answer or refuse, but no less than a command.
+        /// Long enough for a member to respond or time out itself, and at least `--command-timeout`.
         case answer
-        /// As long as this.
+        /// The given duration.
         case within(Duration)
-        /// For ever.
+        /// No timeout.
         case endless
     }
 
-    /// A member answers within its request time-out of 7 seconds, or says that it took too long.
+    /// A member responds within its request timeout of 7 seconds, if only with a timeout error.
     private static let longestAnswer = Duration.seconds(10)
 
-    /// What `--command-timeout` says.
-    /// - Throws: if that is no time at all: as with etcd's `etcdctl`, the command is late before anything is sent.
+    /// The value of `--command-timeout`.
+    /// - Throws: if it is not positive: as with etcd's `etcdctl`, the deadline has passed before anything is sent.
     var commandTimeout: Duration {
         get throws {
             guard invocation[GlobalFlags.commandTimeout] > .zero else { throw EtcdClient.EtcdError.deadlineExceeded }
@@ -84,7 +84,7 @@ struct Connection: Sendable {
         }
     }
 
-    /// As long as a member takes to answer or refuse, but no less than a command.
+    /// Long enough for a member to respond or time out itself, and at least `--command-timeout`.
     var answerTimeout: Duration { max(invocation[GlobalFlags.commandTimeout], Self.longestAnswer) }
 
     /// Makes a call.
@@ -103,7 +103,7 @@ struct Connection: Sendable {
         write(&request)
         try limits.checkRequest(request.bytes.count)
         var bytes: [UInt8]?
-        // A thread that waits cannot be cancelled, and makes only unary calls.
+        // A blocking call cannot be cancelled, and must be unary.
         if let limit = timeout, !isConcurrent, !Signals.areTrapped, method != .leaseKeepAlive,
             let direct = DirectCall(configuration)
         {
@@ -124,14 +124,14 @@ struct Connection: Sendable {
         return Reply(method: method, bytes: bytes ?? [])
     }
 
-    /// etcd's client logs in before anything else, and a failure there counts as one to connect.
+    /// etcd's client authenticates first, and a failure there counts as a connection failure.
     private func unreached(_ error: EtcdClient.EtcdError) -> CommandFailure {
         let failure = CommandFailure(error)
         guard configuration.credentials != nil else { return failure }
         return failure.reworded(exitCode: CommandFailure.Code.badConnection.rawValue, failure.description)
     }
 
-    /// Returns when a member has answered anything, and the user is logged in. It goes before calls without a timeout.
+    /// Returns once a member has responded and the user is authenticated. Call it before calls that have no timeout.
     func reach(within limit: Duration) async throws {
         // etcd's `etcdctl` logs in while it dials.
         let limit = configuration.credentials == nil ? limit : max(limit, invocation[GlobalFlags.dialTimeout])
@@ -143,8 +143,8 @@ struct Connection: Sendable {
         }
     }
 
-    /// Waits for a member, for as long as it takes, and says once why there is none. With a user it gives up instead, as etcd's
-    /// `etcdctl` does, unless `--dial-timeout` is 0.
+    /// Waits indefinitely for a member, and prints once why none is reachable. With a user it gives up instead, as
+    /// etcd's `etcdctl` does, unless `--dial-timeout` is 0.
     func waitForMember() async throws {
         let dialTimeout = invocation[GlobalFlags.dialTimeout]
         let limit = max(dialTimeout, invocation[GlobalFlags.commandTimeout], .seconds(1))
@@ -191,7 +191,7 @@ struct Connection: Sendable {
         }
     }
 
-    /// The endpoints to ask one by one: those of the flag, or with `--cluster` those of all members.
+    /// The endpoints to query one by one: `--endpoints`, or with `--cluster` those of all members.
     func eachEndpoint(ofCluster: Bool) async throws -> [String] {
         guard ofCluster else { return configuration.endpoints.map(\.description) }
         do {
@@ -206,7 +206,7 @@ struct Connection: Sendable {
         }
     }
 
-    // MARK: What is going on
+    // MARK: Diagnostics
 
     private static func logger(isDebugging: Bool) -> Logger {
         guard isDebugging else { return Logger(label: "etcdctl") { _ in SwiftLogNoOpLogHandler() } }
@@ -233,13 +233,13 @@ struct Connection: Sendable {
 }
 
 extension Etcd.Configuration {
-    /// Takes the timeouts of the flags, where 0 means what it means to etcd's client.
+    /// Sets the timeouts from the flags. 0 has the same meaning as in etcd's client.
     mutating func setTimeouts(_ invocation: Invocation) {
         let (interval, patience) = (invocation[GlobalFlags.keepaliveTime], invocation[GlobalFlags.keepaliveTimeout])
         let never = Duration.seconds(Int32.max)
         timeout = invocation[GlobalFlags.commandTimeout]
         connectTimeout = invocation[GlobalFlags.dialTimeout] > .zero ? invocation[GlobalFlags.dialTimeout] : never
-        // Servers end connections that ping more often; etcd's client pings no more often, either.
+        // Servers close connections that ping more often; etcd's client has the same minimum.
         keepaliveInterval = interval > .zero ? max(interval, .seconds(10)) : never
         // gRPC's default.
         keepaliveTimeout = patience > .zero ? patience : .seconds(20)
@@ -248,7 +248,7 @@ extension Etcd.Configuration {
 
 /// The sizes that `--max-request-bytes` and `--max-recv-bytes` allow.
 private struct MessageLimits: Sendable {
-    /// What etcd's client sends at most unless told otherwise.
+    /// The default send limit of etcd's client.
     private static let defaultRequest = 2 << 20
 
     let request: Int
@@ -265,7 +265,7 @@ private struct MessageLimits: Sendable {
         throw CommandFailure(
             .error,
             "rpc error: code = ResourceExhausted desc = trying to send message larger than max (\(size) vs. \(request))",
-            hint: "The server takes 1.5 MiB unless its --max-request-bytes says more.")
+            hint: "The server accepts 1.5 MiB unless its --max-request-bytes is higher.")
     }
 
     func checkReply(_ size: Int) throws(CommandFailure) {
@@ -273,6 +273,6 @@ private struct MessageLimits: Sendable {
         throw CommandFailure(
             .error,
             "rpc error: code = ResourceExhausted desc = grpc: received message larger than max (\(size) vs. \(reply))",
-            hint: "Ask for less with --limit, or allow more with --max-recv-bytes.")
+            hint: "Request fewer keys with --limit, or raise --max-recv-bytes.")
     }
 }

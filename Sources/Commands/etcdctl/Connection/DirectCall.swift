@@ -3,12 +3,13 @@ import EtcdCommandLine
 import EtcdMessages
 import EtcdRPCClient
 
-/// A call without the client, whose start takes longer than the call. Whatever the client could do better is left to it.
+/// A call that bypasses the client, whose startup takes longer than the call. Anything more complex is left to the
+/// client.
 struct DirectCall {
     private let host: String
     private let port: Int
 
-    /// Nil if there is more to do than to ask: to choose among endpoints, to encrypt or to log in.
+    /// Nil if the call needs endpoint selection, TLS or authentication.
     init?(_ configuration: Etcd.Configuration) {
         guard
             configuration.tls == nil, configuration.credentials == nil, configuration.token == nil,
@@ -18,7 +19,7 @@ struct DirectCall {
         (self.host, self.port) = (host, port)
     }
 
-    /// The reply; nil if the client is to make the call in the time that is left.
+    /// The response; nil if the client should make the call in the remaining time.
     func make(_ method: EtcdMethod, _ request: [UInt8], isRepeatable: Bool, within limit: Duration) throws -> [UInt8]? {
         let deadline = ContinuousClock.now + limit
         let answer = WaitingCall.make(
@@ -30,7 +31,7 @@ struct DirectCall {
         }
         switch answer.outcome {
         case .succeeded:
-            guard let reply = answer.reply else { throw EtcdClient.EtcdError(.internal, "the member sent no reply") }
+            guard let reply = answer.reply else { throw EtcdClient.EtcdError(.internal, "the member sent no response") }
             return reply
         case .unprocessed:
             if isLate { throw EtcdClient.EtcdError.deadlineExceeded }
@@ -41,9 +42,9 @@ struct DirectCall {
         }
     }
 
-    /// Whether another attempt may help and cannot carry out a write twice.
+    /// Whether a retry may help and cannot apply a write twice.
     static func mayRetry(_ error: EtcdMessages.EtcdError, isRepeatable: Bool) -> Bool {
-        // These are said before a request is proposed.
+        // These errors occur before a request is proposed.
         let untouched: [EtcdMessages.EtcdError] = [.noLeader, .tooManyRequests, .notSupportedForLearner]
         if untouched.contains(where: { $0.message == error.message }) { return true }
         return isRepeatable && (error.code == .unavailable || error.code == .deadlineExceeded)

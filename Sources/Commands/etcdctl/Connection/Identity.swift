@@ -10,7 +10,7 @@ import EtcdCommandLine
 #endif
 
 extension Invocation {
-    /// Settings for encrypted connections, if the flags ask for any.
+    /// The TLS settings, if the flags ask for TLS.
     func tls() throws(CommandFailure) -> Etcd.TLS? {
         let files = try [GlobalFlags.trusted, GlobalFlags.certificate, GlobalFlags.key].map {
             (flag) throws(CommandFailure) in try file(flag)
@@ -34,21 +34,21 @@ extension Invocation {
             }
             return nil
         }
-        // Said now, and not as the reason why no connection could be made.
+        // Report this now, rather than later as a connection failure.
         guard access(path, R_OK) == 0 else {
             throw CommandFailure(.badArguments, "open \(path): \(String(cString: strerror(errno)).lowercased())")
         }
         return .file(path)
     }
 
-    /// Whom to log in as, or the token to show instead.
+    /// The credentials to authenticate with, or a token instead.
     func identity() throws -> (Etcd.Credentials?, token: String?) {
         let token = self[GlobalFlags.token]
         if !token.isEmpty { return (nil, token) }
         return (try Self.credentials(self[GlobalFlags.user], self[GlobalFlags.password], prompt: "Password: "), nil)
     }
 
-    /// The credentials of `name[:password]` and a separate password. Asks for a missing one.
+    /// The credentials of `name[:password]` and a separate password. Prompts for a missing password.
     static func credentials(_ user: String, _ password: String, prompt: String) throws -> Etcd.Credentials? {
         guard !user.isEmpty else { return nil }
         if !password.isEmpty { return Etcd.Credentials(user: user, password: password) }
@@ -60,7 +60,7 @@ extension Invocation {
 }
 
 extension Etcd.TLS {
-    /// Refuses files that cannot be used, now and not as the reason why no connection could be made.
+    /// Rejects unusable files now, rather than later as a connection failure.
     func checkFiles() throws(CommandFailure) {
         guard (certificate == nil) == (key == nil) else {
             throw CommandFailure(.badArguments, "KeyFile and CertFile must both be present")
@@ -70,7 +70,7 @@ extension Etcd.TLS {
         }
         guard !paths.isEmpty else { return }
         do {
-            // With this very value, which keeps what it has read: a pipe can be read only once.
+            // Use this very value, which caches what it reads: a pipe can be read only once.
             _ = try dialling(host: nil)
         } catch {
             throw CommandFailure(.badArguments, "cannot use the TLS files \(paths.joined(separator: ", ")): \(error)")

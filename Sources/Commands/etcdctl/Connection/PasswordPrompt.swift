@@ -8,7 +8,7 @@ import EtcdCommandLine
     import Darwin
 #endif
 
-/// Asks the person at the terminal for a password, which is not shown while it is typed.
+/// Prompts for a password on the terminal, with echo off.
 enum PasswordPrompt {
     static func ask(_ prompt: String) throws(CommandFailure) -> String {
         let terminal = SilentTerminal()
@@ -18,7 +18,7 @@ enum PasswordPrompt {
 
     /// A new password, which has to be typed twice.
     static func askTwice(for user: String) throws(CommandFailure) -> String {
-        // Silent between the questions, too: some type, or paste, both lines at once.
+        // Echo stays off between the prompts: both lines may be typed or pasted at once.
         let terminal = SilentTerminal()
         defer { terminal?.end() }
         let first = try ask("Password of \(user): ", terminal)
@@ -37,23 +37,23 @@ enum PasswordPrompt {
             StandardOutput.flush()
         }
         guard let terminal else { return try StandardInput.line() ?? "" }
-        // As etcd's etcdctl ends when it is interrupted here.
+        // The exit code of etcd's etcdctl when it is interrupted here.
         guard let line = terminal.readLine() else { throw CommandFailure(exitCode: 255) }
         return line
     }
 }
 
-/// The terminal while it does not show what is typed.
+/// The terminal with echo off.
 ///
-/// Ctrl-C ends the line here, and not the process, which would leave the terminal silent.
+/// Ctrl-C ends the line here, not the process, which would leave echo off.
 private struct SilentTerminal {
-    /// The longest line that Linux lets anybody type.
+    /// Linux's limit for a terminal line.
     private static let lineLimit = 4096
 
     private let usual: termios
     private let interrupt: UInt8
 
-    /// Nil if the standard input is no terminal.
+    /// Nil if standard input is not a terminal.
     init?() {
         var usual = termios()
         guard tcgetattr(STDIN_FILENO, &usual) == 0 else { return nil }
@@ -72,9 +72,9 @@ private struct SilentTerminal {
         tcsetattr(STDIN_FILENO, TCSADRAIN, &usual)
     }
 
-    /// A line without its end; nil after Ctrl-C.
+    /// A line without its terminator; nil after Ctrl-C.
     func readLine() -> String? {
-        // A terminal hands over one line at a time.
+        // A terminal delivers one line per read.
         var line = [UInt8](unsafeUninitializedCapacity: Self.lineLimit) { buffer, count in
             var result = 0
             repeat { result = read(STDIN_FILENO, buffer.baseAddress, buffer.count) } while result < 0 && errno == EINTR

@@ -1,7 +1,7 @@
 import EtcdCommandLine
 import Synchronization
 
-/// Whether a command has been told to end.
+/// Whether a command has been interrupted.
 final class Interruption: Sendable {
     private enum State { case awaited, happened, ignored }
 
@@ -17,8 +17,8 @@ final class Interruption: Sendable {
         }
     }
 
-    /// From now on the command goes on to its end.
-    /// - Throws: `CancellationError` if it is too late for that.
+    /// Ignores interruptions from now on.
+    /// - Throws: `CancellationError` if one has already happened.
     func ignore() throws {
         try state.withLock { state in
             guard state != .happened else { throw CancellationError() }
@@ -27,8 +27,8 @@ final class Interruption: Sendable {
     }
 }
 
-/// Does `body` until it ends or SIGINT or SIGTERM comes. Then its task is cancelled, so that it can clean up, and if it ends by
-/// that, the result is nil.
+/// Runs `body` until it returns or SIGINT or SIGTERM arrives. A signal cancels its task so that it can clean up; the
+/// result is nil if it ends by that cancellation.
 func untilInterrupted<Result: Sendable>(
     _ body: @escaping @Sendable (Interruption) async throws -> Result
 ) async throws -> Result? {
@@ -37,7 +37,7 @@ func untilInterrupted<Result: Sendable>(
     return try await Signals.trapping {
         if interruption.happen() { arrival.yield() }
     } during: { () async throws -> Result? in
-        // A task of its own, which the cancellation of an outer scope does not reach.
+        // An unstructured task, which the cancellation of an outer scope does not reach.
         let work = Task { try await body(interruption) }
         Task { for await _ in signals { work.cancel() } }
         defer { arrival.finish() }

@@ -6,10 +6,12 @@ import Synchronization
 
 /// `etcdctl lock`.
 enum Lock {
-    private static let ttl = Flag("ttl", nil, 10, "seconds after which others get the lock if this process dies")
+    private static let ttl = Flag(
+        "ttl", nil, 10, "session TTL in seconds: the lock is released this long after the process dies")
 
     static let command = Command(
-        cluster: "lock", "<lockname> [exec-command arg1 arg2 ...]", "Holds a lock, or runs a command while it does",
+        cluster: "lock", "<lockname> [exec-command arg1 arg2 ...]",
+        "Acquires a lock and holds it until interrupted, or while a command runs",
         flags: [ttl.definition]
     ) { invocation in
         let arguments = invocation.arguments
@@ -29,7 +31,7 @@ enum Lock {
                     let lock = try await session.lock(name)
                     holder.hasHeld.store(true, ordering: .releasing)
                     guard !program.isEmpty else { return try await holder.stay(lock.key) }
-                    // The lock is kept until the program has ended, which gets Ctrl-C by itself.
+                    // Hold the lock until the program exits; it receives Ctrl-C itself.
                     try interruption.ignore()
                     let status = try await Program.run(
                         program, variables: [("ETCD_LOCK_KEY", lock.key), ("ETCD_LOCK_REV", "\(lock.fencingToken)")])
@@ -39,7 +41,7 @@ enum Lock {
         } catch {
             failure = error is Etcd.LeaseLostError ? CommandFailure(.error, "session expired") : error
         }
-        // The program's own failure goes before a lost lock.
+        // The program's own failure takes precedence over a lost lock.
         if let status = holder.status.withLock({ $0 }), status != .exited(0) {
             guard case .exited(let code) = status else { throw CommandFailure(exitCode: 255, "\(status)") }
             throw CommandFailure(exitCode: code, "\(status)")
@@ -50,10 +52,10 @@ enum Lock {
 
 /// `etcdctl elect`.
 enum Elect {
-    private static let listen = Flag("listen", "l", false, "show who leads, and do not stand for election")
+    private static let listen = Flag("listen", "l", false, "observe the leader instead of campaigning")
 
     static let command = Command(
-        cluster: "elect", "<election-name> [proposal]", "Stands for election, or shows who leads",
+        cluster: "elect", "<election-name> [proposal]", "Campaigns in a leader election, or observes it",
         flags: [listen.definition]
     ) { invocation in
         let arguments = invocation.arguments
@@ -89,7 +91,7 @@ enum Elect {
                 let reply = try await connection.call(.range, isRepeatable: true, .endless) {
                     RangeRequest(key: leader.key.array).encode(into: &$0)
                 }
-                // etcd's client puts these answers together itself, without a number of keys.
+                // etcd's client builds these responses itself, without a count.
                 let message = try reply.message(Fields.RangeResponse.self)
                 guard let pair = message.all(.kvs).first else { continue }
                 var answer = WireWriter()
@@ -103,12 +105,12 @@ enum Elect {
     }
 }
 
-/// This process as one that waits for a lock or a leadership, and then has it.
+/// Waits for a lock or for leadership, and then holds it.
 private final class Holder: Sendable {
     private let etcd: Etcd
     /// Whether the wait is over.
     let hasHeld = Atomic(false)
-    /// How the program under the lock has ended.
+    /// The exit status of the program run under the lock.
     let status = Mutex<Program.Status?>(nil)
     private let connection: Connection
     private let isStaying = Atomic(false)
@@ -119,16 +121,16 @@ private final class Holder: Sendable {
         etcd = connection.etcd.timingOut(after: max(session, connection.answerTimeout))
     }
 
-    /// Does `body` in a session. Who only waits has nothing to lose, and begins again after an outage of any length.
+    /// Runs `body` in a session. A mere waiter has nothing to lose, so it starts over after an outage of any length.
     func inSession(_ duration: Duration, _ body: @Sendable (Etcd.Session) async throws -> Void) async throws {
         while true {
             do {
                 return try await etcd.withSession(duration) { try await body($0) }
             } catch {
                 var isOutage = Etcd.isWorthRetrying(error)
-                // Waiting does not make a voter of a learner.
+                // Waiting does not turn a learner into a voter.
                 if (error as? EtcdClient.EtcdError)?.code == .failedPrecondition { isOutage = false }
-                // A lease that the cluster has ended is lost for good, as with etcd's `etcdctl`.
+                // A lease that has expired or was revoked is lost for good, as with etcd's `etcdctl`.
                 if let lost = error as? Etcd.LeaseLostError { isOutage = lost.wasUnreachable }
                 guard isOutage, !hasHeld.load(ordering: .acquiring) else { throw error }
             }
@@ -136,13 +138,13 @@ private final class Holder: Sendable {
         }
     }
 
-    /// Does `body`. An interruption is the usual end of ``stay(_:)``, and a failure at any time before.
+    /// Runs `body`. An interruption is the normal end of ``stay(_:)``, and a failure at any earlier point.
     func untilInterrupted(_ body: @escaping @Sendable (Interruption) async throws -> Void) async throws {
         let end: Void? = try await etcdctl.untilInterrupted(body)
         if end == nil, !isStaying.load(ordering: .acquiring) { throw CancellationError() }
     }
 
-    /// Shows the key that stands for the holder, and waits until it is cancelled.
+    /// Prints the holder's key and waits until cancelled.
     func stay(_ key: String) async throws {
         let reply = try await connection.call(.range, isRepeatable: true, .endless) {
             RangeRequest(key: key.etcdBytes).encode(into: &$0)

@@ -4,20 +4,21 @@ import Synchronization
 
 /// `etcdctl make-mirror`.
 enum Mirror {
-    private static let prefix = Flag("prefix", nil, "", "the keys to copy: those that begin with it")
-    private static let revision = Flag("rev", nil, 0, "copy only what has changed from this revision on")
-    private static let operations = Flag("max-txn-ops", nil, UInt(128), "the most changes to write together")
+    private static let prefix = Flag("prefix", nil, "", "mirror only keys with this prefix")
+    private static let revision = Flag("rev", nil, 0, "mirror only changes, starting at this revision")
+    private static let operations = Flag(
+        "max-txn-ops", nil, UInt(128), "limit of operations per transaction at the destination")
     private static let destination = Flag(
-        "dest-prefix", nil, "", "what the copies' names begin with instead of --prefix")
-    private static let noPrefix = Flag("no-dest-prefix", nil, false, "leave --prefix out of the copies' names")
+        "dest-prefix", nil, "", "prefix that replaces --prefix at the destination")
+    private static let noPrefix = Flag("no-dest-prefix", nil, false, "strip --prefix from keys at the destination")
     private static let certificate = Flag(
-        "dest-cert", nil, "", "file with this client's certificate for the destination")
-    private static let key = Flag("dest-key", nil, "", "file with the key of that certificate")
+        "dest-cert", nil, "", "TLS client certificate file for the destination")
+    private static let key = Flag("dest-key", nil, "", "private key file for --dest-cert")
     private static let trusted = Flag(
-        "dest-cacert", nil, "", "file with the certificates that the destination's must go back to")
-    private static let insecure = Flag("dest-insecure-transport", nil, true, "talk to the destination without TLS")
-    private static let user = Flag("dest-user", nil, "", "name[:password] to log in with at the destination")
-    private static let password = Flag("dest-password", nil, "", "password to log in with at the destination")
+        "dest-cacert", nil, "", "CA file for verifying the destination's certificates")
+    private static let insecure = Flag("dest-insecure-transport", nil, true, "connect to the destination without TLS")
+    private static let user = Flag("dest-user", nil, "", "name[:password] to authenticate with at the destination")
+    private static let password = Flag("dest-password", nil, "", "password for --dest-user")
 
     static let command = Command(
         cluster: "make-mirror", "[options] <destination>",
@@ -80,7 +81,7 @@ enum Mirror {
             ? [] : invocation[destination].isEmpty ? prefix : RawText.bytes(invocation[destination])
         func name(_ key: Etcd.Bytes) -> [UInt8] { replacement + key.array.dropFirst(prefix.count) }
         let start = invocation[revision]
-        // With a revision, only what happened since is copied. A mirror begins behind the revision that it is given.
+        // With a revision, only the changes since then are copied. A mirror starts after the revision it is given.
         let keys = Etcd.KeyRange.prefix(prefix)
         if start > 1 {
             for try await batch in try await source.watch(keys, from: start).batches {
@@ -92,7 +93,7 @@ enum Mirror {
         for try await step in source.mirror(keys) {
             switch step {
             case .page(let pairs, let isFirst, _, _):
-                // The keys are listed anew after a compaction. What was deleted meanwhile would stay in the copy.
+                // After a compaction the keys are listed again, and keys deleted meanwhile would stay in the copy.
                 guard !(isFirst && hasBegun) else { throw Etcd.WatchCompactedError(revision: 0) }
                 hasBegun = true
                 for pair in pairs {
@@ -104,7 +105,7 @@ enum Mirror {
         }
     }
 
-    /// Writes events, those of one revision together as far as a transaction may be long.
+    /// Writes events, each revision in one transaction as far as `--max-txn-ops` allows.
     private static func write(
         _ events: [Etcd.WatchEvent], to target: Etcd, _ invocation: Invocation, _ name: (Etcd.Bytes) -> [UInt8],
         _ count: (Int) -> Void

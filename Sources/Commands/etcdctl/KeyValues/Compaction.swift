@@ -4,10 +4,10 @@ import EtcdMessages
 /// `etcdctl compaction`.
 enum Compaction {
     private static let physical = Flag(
-        "physical", nil, false, "wait until the space of what is forgotten can be used again")
+        "physical", nil, false, "wait until the compacted revisions are removed from the database")
 
     static let command = Command(
-        cluster: "compaction", "[options] <revision>", "Forgets what keys were before a revision",
+        cluster: "compaction", "[options] <revision>", "Compacts the store, discarding history before a revision",
         flags: [physical.definition]
     ) { invocation in
         guard invocation.arguments.count == 1 else {

@@ -3,10 +3,10 @@ import EtcdMessages
 
 /// `etcdctl del`.
 enum Delete {
-    private static let prefix = Flag("prefix", nil, false, "all keys that begin with the given one")
-    private static let previous = Flag("prev-kv", nil, false, "show what was deleted")
-    private static let fromKey = Flag("from-key", nil, false, "all keys from the given one on, in the order of bytes")
-    private static let range = Flag("range", nil, false, "delete a range without waiting for second thoughts")
+    private static let prefix = Flag("prefix", nil, false, "delete all keys with the given prefix")
+    private static let previous = Flag("prev-kv", nil, false, "print the deleted keys and values")
+    private static let fromKey = Flag("from-key", nil, false, "delete all keys from the given key on, in byte order")
+    private static let range = Flag("range", nil, false, "delete a range without the two-second warning")
 
     static let flags: [AnyFlag] = [prefix.definition, previous.definition, fromKey.definition, range.definition]
 
@@ -23,7 +23,7 @@ enum Delete {
             fields: { try fields(try reply.message(Fields.DeleteRangeResponse.self), output) })
     }
 
-    /// What the flags and arguments ask for.
+    /// Builds the request from flags and arguments.
     static func request(_ line: FlagReader) async throws -> DeleteRangeRequest {
         let arguments = line.arguments
         guard (1...2).contains(arguments.count) else {
@@ -34,7 +34,7 @@ enum Delete {
         let end = arguments.count > 1 ? arguments[1] : nil
         let keys = try KeySelection.range(arguments[0], end: end, prefix: line[prefix], fromKey: line[fromKey])
         if let end, !line[range] {
-            // The second of two keys to delete would be taken for an end.
+            // The user may mean two keys, but the second is the range end.
             complain(
                 "Warning: Keys between \"\(arguments[0])\" and \"\(end)\" will be deleted. Please interrupt the command "
                     + "within next 2 seconds to cancel. You can provide `--range` flag to avoid the delay.")

@@ -6,24 +6,25 @@ import EtcdWireFormat
 /// `etcdctl get`.
 enum Get {
     static let consistency = Flag(
-        "consistency", nil, "l", "l for the newest state, s for what one member knows", choices: ["l", "s"])
+        "consistency", nil, "l", "l for a linearizable read, s for a serializable one", choices: ["l", "s"])
     private static let order = Flag(
-        "order", nil, "", "order of the results: ASCEND or DESCEND", choices: ["ASCEND", "DESCEND"])
+        "order", nil, "", "sort order: ASCEND or DESCEND", choices: ["ASCEND", "DESCEND"])
     private static let target = Flag(
-        "sort-by", nil, "", "what to sort by: CREATE, KEY, MODIFY, VALUE or VERSION",
+        "sort-by", nil, "", "field to sort by: CREATE, KEY, MODIFY, VALUE or VERSION",
         choices: ["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"])
-    private static let limit = Flag("limit", nil, 0, "the most results to show")
-    private static let prefix = Flag("prefix", nil, false, "all keys that begin with the given one")
-    private static let fromKey = Flag("from-key", nil, false, "all keys from the given one on, in the order of bytes")
-    private static let revision = Flag("rev", nil, 0, "the revision to read at; 0 means the newest")
-    private static let keysOnly = Flag("keys-only", nil, false, "keys without their values")
-    private static let countOnly = Flag("count-only", nil, false, "only how many keys there are")
-    private static let valueOnly = Flag("print-value-only", nil, false, "values without their keys, in the form simple")
-    private static let minimumCreation = Flag("min-create-rev", nil, 0, "the oldest revision of creation")
-    private static let maximumCreation = Flag("max-create-rev", nil, 0, "the newest revision of creation")
-    private static let minimumChange = Flag("min-mod-rev", nil, 0, "the oldest revision of the last change")
-    private static let maximumChange = Flag("max-mod-rev", nil, 0, "the newest revision of the last change")
-    private static let streams = Flag("stream", nil, false, "have a long answer sent in pieces")
+    private static let limit = Flag("limit", nil, 0, "return at most this many keys; 0 means no limit")
+    private static let prefix = Flag("prefix", nil, false, "get all keys with the given prefix")
+    private static let fromKey = Flag("from-key", nil, false, "get all keys from the given key on, in byte order")
+    private static let revision = Flag("rev", nil, 0, "revision to read at; 0 means the latest")
+    private static let keysOnly = Flag("keys-only", nil, false, "return keys without their values")
+    private static let countOnly = Flag("count-only", nil, false, "return only the number of keys (needs -w fields)")
+    private static let valueOnly = Flag(
+        "print-value-only", nil, false, "print values without their keys (needs -w simple)")
+    private static let minimumCreation = Flag("min-create-rev", nil, 0, "skip keys with a lower create revision")
+    private static let maximumCreation = Flag("max-create-rev", nil, 0, "skip keys with a higher create revision")
+    private static let minimumChange = Flag("min-mod-rev", nil, 0, "skip keys with a lower mod revision")
+    private static let maximumChange = Flag("max-mod-rev", nil, 0, "skip keys with a higher mod revision")
+    private static let streams = Flag("stream", nil, false, "stream the response in chunks")
 
     static let flags: [AnyFlag] = [
         consistency.definition, order.definition, target.definition, limit.definition, prefix.definition,
@@ -54,7 +55,7 @@ enum Get {
         guard streaming else {
             return try await connection.call(.range, isRepeatable: true) { request.encode(into: &$0) }
         }
-        // Each piece is a part of the encoded answer, so that they only have to be put together.
+        // Each chunk is a part of the encoded response, so concatenating them is enough.
         return try await within(try connection.commandTimeout) {
             var whole: [UInt8] = []
             for try await piece in connection.etcd.replies(.rangeStream, { request.encode(into: &$0) }) {
@@ -64,7 +65,7 @@ enum Get {
         }
     }
 
-    /// What the flags and arguments ask for.
+    /// Builds the request from flags and arguments.
     static func request(_ line: FlagReader) throws(CommandFailure) -> RangeRequest {
         let arguments = line.arguments
         guard let key = arguments.first else {
@@ -107,7 +108,7 @@ enum Get {
         case "VERSION": target = .version
         default: throw CommandFailure(.badFeature, "bad sort target \(line[Self.target])")
         }
-        // The order of the keys is the store's own, so it need not be sorted. etcd's client asks for it in the same way.
+        // The store is already in key order, so no sort is needed. etcd's client sends the same.
         return target == .key && order == .ascend ? (.none, target) : (order, target)
     }
 
@@ -124,12 +125,12 @@ enum Get {
         }
     }
 
-    /// Shows the answer to a read.
+    /// Prints a range response.
     static func show(_ reply: Reply, _ output: Output, valueOnly: Bool = false) throws {
         try output.show(
             reply,
             simple: {
-                // Straight from the reply: it may be long.
+                // Print without copying: the response may be large.
                 try reply.bytes.withUnsafeBytes { bytes in
                     var reader = WireReader(bytes)
                     while let tag = try reader.next() {
@@ -152,7 +153,7 @@ enum Get {
     }
 }
 
-/// Which keys the arguments of `get` and `del` mean.
+/// The range that the arguments of `get` and `del` select.
 enum KeySelection {
     static func checkFlags(prefix: Bool, fromKey: Bool) throws(CommandFailure) {
         guard !prefix || !fromKey else {
@@ -175,7 +176,7 @@ enum KeySelection {
         return (key, fromKey ? [0] : Self.end(ofPrefix: key))
     }
 
-    /// The first key after all that begin with `prefix`; a zero byte if there is none.
+    /// The range end of `prefix`; a zero byte if it has no upper bound.
     static func end(ofPrefix prefix: [UInt8]) -> [UInt8] {
         guard let last = prefix.lastIndex(where: { $0 < 0xFF }) else { return [0] }
         return prefix[..<last] + [prefix[last] + 1]

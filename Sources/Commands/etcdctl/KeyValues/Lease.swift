@@ -5,13 +5,14 @@ import EtcdWireFormat
 
 /// `etcdctl lease`.
 enum Lease {
-    private static let keys = Flag("keys", nil, false, "show the keys that end with the lease, too")
-    private static let once = Flag("once", nil, false, "renew the lease once and end")
+    private static let keys = Flag("keys", nil, false, "also list the keys attached to the lease")
+    private static let once = Flag("once", nil, false, "renew the lease once and exit")
 
     static let command = Command(
-        "lease", "Makes, renews and ends leases", commands: [grant, revoke, timeToLive, list, keepAlive])
+        "lease", "Grants, renews, inspects and revokes leases", commands: [grant, revoke, timeToLive, list, keepAlive])
 
-    private static let grant = Command(cluster: "grant", "<ttl>", "Makes a lease of some seconds") { invocation in
+    private static let grant = Command(cluster: "grant", "<ttl>", "Grants a lease with a TTL in seconds") {
+        invocation in
         guard invocation.arguments.count == 1 else {
             throw CommandFailure(.badArguments, "lease grant command needs TTL argument")
         }
@@ -28,7 +29,7 @@ enum Lease {
     }
 
     private static let revoke = Command(
-        cluster: "revoke", "<leaseID>", "Ends a lease and deletes its keys"
+        cluster: "revoke", "<leaseID>", "Revokes a lease and deletes its keys"
     ) { invocation in
         guard invocation.arguments.count == 1 else {
             throw CommandFailure(.badArguments, "lease revoke command needs 1 argument")
@@ -44,7 +45,8 @@ enum Lease {
     }
 
     private static let timeToLive = Command(
-        cluster: "timetolive", "<leaseID> [options]", "Shows how long a lease lasts", flags: [keys.definition]
+        cluster: "timetolive", "<leaseID> [options]", "Shows a lease's granted and remaining TTL",
+        flags: [keys.definition]
     ) { invocation in
         guard invocation.arguments.count == 1 else {
             throw CommandFailure(.badArguments, "lease timetolive command needs lease ID as argument")
@@ -83,7 +85,7 @@ enum Lease {
     }
 
     private static let keepAlive = Command(
-        cluster: "keep-alive", "[options] <leaseID>", "Renews a lease until it is interrupted",
+        cluster: "keep-alive", "[options] <leaseID>", "Keeps a lease alive until interrupted",
         flags: [once.definition]
     ) { invocation in
         guard invocation.arguments.count == 1 else {
@@ -100,7 +102,8 @@ enum Lease {
             }
             return seconds
         }
-        // A call of its own comes first, and again when the renewals end: it says why they fail, or that the lease lives after all.
+        // A single renewal comes first, and again whenever the keepalives stop: it reports why they fail, or that the
+        // lease is still alive.
         var patience = Connection.Patience.answer
         while true {
             let began = ContinuousClock.now
@@ -113,7 +116,7 @@ enum Lease {
             guard seconds > 0 else { break }
             if invocation[once] { return }
             patience = .within(.seconds(min(seconds, 2)))
-            // A third of its time leaves two more attempts.
+            // Renewing after a third of the TTL leaves time for two more attempts.
             try await Task.sleep(until: began + .seconds(seconds) / 3)
             let renewals = connection.etcd
                 .keepAlive(Etcd.LeaseID(rawValue: lease), lasting: .seconds(seconds), age: .now - began)
@@ -130,7 +133,7 @@ enum Lease {
         }
     }
 
-    // MARK: Forms
+    // MARK: Output
 
     private static func show(
         _ reply: Reply, _ lease: Int64, seconds: Int64, _ output: Output, error: String? = nil, simple: () -> String
@@ -187,7 +190,7 @@ enum Lease {
         output.field("ID", output.isHex ? text(lease) : String(lease))
     }
 
-    /// A lease as commands take it.
+    /// A lease ID in hexadecimal, as commands accept it.
     static func text(_ lease: Int64) -> String { NumberText.hex(UInt64(bitPattern: lease), padded: 16) }
 
     private static func lease(_ invocation: Invocation) throws(CommandFailure) -> Int64 {
@@ -205,7 +208,7 @@ enum Lease {
         }
     }
 
-    /// etcd's `etcdctl` calls all failures of some commands failures to connect.
+    /// For some commands, etcd's `etcdctl` reports every failure as a connection failure.
     private static func connecting(_ body: () async throws -> Reply) async throws -> Reply {
         do {
             return try await body()

@@ -3,10 +3,10 @@ import EtcdMessages
 
 /// `etcdctl put`.
 enum Put {
-    private static let lease = Flag("lease", nil, "0", "lease (in hexadecimal) that the key ends with")
-    private static let previous = Flag("prev-kv", nil, false, "show what the key was before")
-    private static let ignoresValue = Flag("ignore-value", nil, false, "keep the value that the key has")
-    private static let ignoresLease = Flag("ignore-lease", nil, false, "keep the lease that the key has")
+    private static let lease = Flag("lease", nil, "0", "ID of the lease to attach the key to, in hexadecimal")
+    private static let previous = Flag("prev-kv", nil, false, "print the previous key and value")
+    private static let ignoresValue = Flag("ignore-value", nil, false, "keep the key's current value")
+    private static let ignoresLease = Flag("ignore-lease", nil, false, "keep the key's current lease")
 
     static let flags: [AnyFlag] = [
         lease.definition, previous.definition, ignoresValue.definition, ignoresLease.definition,
@@ -28,13 +28,14 @@ enum Put {
 
               etcdctl put settings < settings.json
 
-            What begins with a dash is taken for a flag, unless it stands behind --:
+            A key or value that starts with a dash must follow --, or it is parsed as a flag:
 
               etcdctl put -- temperature -5
             """
     }
 
-    /// What the flags and arguments ask for. Without `readsInput`, standard input holds further commands and no value.
+    /// Builds the request from flags and arguments. Without `readsInput`, standard input holds further commands and no
+    /// value.
     static func request(_ line: FlagReader, readsInput: Bool) throws(CommandFailure) -> PutRequest {
         let usage = CommandFailure(
             .badArguments, "put command needs 1 argument and input from stdin or 2 arguments")
@@ -48,7 +49,7 @@ enum Put {
             }
         } else if arguments.count > 2, !readsInput {
             throw CommandFailure(
-                .invalidInput, "put has more than a key and a value", hint: "Put a value with spaces in quotes.")
+                .invalidInput, "put takes only a key and a value", hint: "Quote a value that contains spaces.")
         } else if arguments.count > 1 {
             request.value = RawText.bytes(arguments[1])
         } else {
@@ -73,7 +74,7 @@ enum Put {
     }
 }
 
-/// Numbers in arguments, refused in the words of Go's `strconv`.
+/// Parses numeric arguments, with the error messages of Go's `strconv`.
 enum Numbers {
     /// A number in hexadecimal, such as a lease.
     static func hexadecimal<Number: FixedWidthInteger>(

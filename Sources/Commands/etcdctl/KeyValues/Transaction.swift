@@ -3,10 +3,10 @@ import EtcdMessages
 
 /// `etcdctl txn`.
 enum Transaction {
-    private static let interactive = Flag("interactive", "i", false, "say what to type next")
+    private static let interactive = Flag("interactive", "i", false, "prompt for each part of the transaction")
 
     static let command = Command(
-        cluster: "txn", "[options]", "Does several things together, on condition", flags: [interactive.definition]
+        cluster: "txn", "[options]", "Runs a transaction read from standard input", flags: [interactive.definition]
     ) { invocation in
         guard invocation.arguments.isEmpty else {
             throw CommandFailure(.badArguments, "txn command does not accept argument")
@@ -31,8 +31,8 @@ enum Transaction {
             fields: { try fields(try reply.message(Fields.TxnResponse.self), output) })
     }.with {
         $0.details = """
-            Does several things together, if all conditions hold, and others if not. Conditions and requests are read from
-            standard input, a line each. An empty line ends each of the three parts:
+            Runs a transaction: the success requests if all comparisons hold, otherwise the failure requests. Comparisons, success
+            requests and failure requests are read from standard input, one per line. An empty line ends each of the three parts:
 
               value("state") = "idle"
 
@@ -40,12 +40,12 @@ enum Transaction {
 
               get state
 
-            Conditions compare value, version (ver), create (c), mod (m) or lease of a key by =, !=, < or >. Requests are get,
-            put and del with their flags.
+            A comparison tests a key's value, version (ver), create (c), mod (m) or lease with =, !=, < or >. Requests are get,
+            put and del, with their flags.
             """
     }
 
-    /// The most lines of one part, so that endless input is refused. Members take 128 unless `--max-txn-ops` says more.
+    /// The most lines per part, so that endless input is rejected. Members accept 128 unless `--max-txn-ops` is higher.
     private static let mostLines = 100_000
 
     /// The lines up to an empty one.
@@ -73,7 +73,7 @@ enum Transaction {
     }
 
     static func operation(_ line: String) async throws -> RequestOp {
-        // etcd's drops a semicolon behind the last quote, and published scripts have one.
+        // etcd's etcdctl drops a semicolon after the last quote, and published scripts have one.
         let isPunctuated = line.utf8.reversed().starts(with: ";\"".utf8)
         let words = try Words.split(isPunctuated ? String(line.unicodeScalars.dropLast()) : line)
         guard words.count >= 2 else {
@@ -130,7 +130,7 @@ enum Transaction {
     }
 }
 
-/// A condition as it is typed: `mod("key") > "0"`.
+/// A comparison as it is typed: `mod("key") > "0"`.
 enum Comparison {
     static func read(_ line: String) throws(CommandFailure) -> Compare {
         func malformed(_ more: String = "") -> CommandFailure {
@@ -152,12 +152,12 @@ enum Comparison {
         guard let key, let value else {
             throw malformed("; got \(target)(\"\(key ?? "")\") \(sign) \"\"")
         }
-        // The value was cut at a quote within it.
+        // An unescaped quote has cut the value short.
         guard rest.first.map(Words.isSpace) ?? true else { throw malformed(" (text follows the closing quote)") }
         let operand = try operand(target, value, line)
         let results: [String: Compare.Result] = ["=": .equal, "!=": .notEqual, ">": .greater, "<": .less]
         guard let result = results[sign] else {
-            throw CommandFailure(.invalidInput, "Unknown result op: \(sign)", hint: "Compare by =, !=, < or >.")
+            throw CommandFailure(.invalidInput, "Unknown result op: \(sign)", hint: "Compare with =, !=, < or >.")
         }
         return Compare(key: RawText.bytes(key), target: operand.target, result: result, operand: operand.operand)
     }

@@ -7,16 +7,16 @@ import Synchronization
 
 /// `etcdctl watch`.
 enum Watch {
-    private static let interactive = Flag("interactive", "i", false, "read what to watch from standard input")
-    private static let prefix = Flag("prefix", nil, false, "all keys that begin with the given one")
-    private static let revision = Flag("rev", nil, 0, "the revision to begin with")
-    private static let previous = Flag("prev-kv", nil, false, "show what each key was before")
+    private static let interactive = Flag("interactive", "i", false, "read watch requests from standard input")
+    private static let prefix = Flag("prefix", nil, false, "watch all keys with the given prefix")
+    private static let revision = Flag("rev", nil, 0, "revision to start from")
+    private static let previous = Flag("prev-kv", nil, false, "also print each event's previous key and value")
     private static let progress = Flag(
-        "progress-notify", nil, false, "show now and then how far the watch is, even if nothing happens")
+        "progress-notify", nil, false, "print progress notifications while there are no events")
     private static let script = Flag(
         "exec", nil, "",
-        "have sh run this for each event, which is in ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ETCD_WATCH_VALUE and "
-            + "ETCD_WATCH_REVISION as it is")
+        "sh script to run for each event, with ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ETCD_WATCH_VALUE and "
+            + "ETCD_WATCH_REVISION set, unquoted")
 
     private static let flags: [AnyFlag] = [
         interactive.definition, prefix.definition, revision.definition, previous.definition, progress.definition,
@@ -25,7 +25,7 @@ enum Watch {
 
     static let command = Command(
         cluster: "watch", "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
-        "Shows changes of keys as they happen", flags: flags
+        "Watches a key or range and prints its events", flags: flags
     ) { invocation in
         let end = ProcessEnvironment.value("ETCDCTL_WATCH_RANGE_END")
         let key = ProcessEnvironment.value("ETCDCTL_WATCH_KEY")
@@ -43,7 +43,7 @@ enum Watch {
         throw CommandFailure(.interrupted, "watch is canceled by the server")
     }
 
-    /// Begins a watch for each line `watch …`, and asks for progress for each line `progress`.
+    /// Starts a watch for each `watch …` line, and requests progress for each `progress` line.
     private static func readWatches(_ connection: Connection, _ given: [String]?) async throws {
         try await connection.waitForMember()
         let watches = WatchList()
@@ -61,7 +61,7 @@ enum Watch {
             case "watch"?:
                 let request = try Request(Array(words.dropFirst()), given: given)
                 let watcher = Watcher(connection: connection, request: request, list: watches)
-                // Requests are answered in their order, so the next one waits until this watch is there.
+                // Responses keep the order of requests, so the next request waits until this watch is created.
                 do {
                     watches.add(try await watcher.begin())
                 } catch {
@@ -94,7 +94,7 @@ enum Watch {
         let program: [String]
         let script: String
 
-        /// Reads the words after `watch`. `given` has the keys that variables name.
+        /// Parses the words after `watch`. `given` holds the keys from environment variables.
         init(_ words: [String], given: [String]?) throws(CommandFailure) {
             let separator = words.firstIndex(of: "--")
             program = separator.map { Array(words[($0 + 1)...]) } ?? []
@@ -102,7 +102,7 @@ enum Watch {
                 throw CommandFailure(
                     .badArguments, "bad number of arguments (found separator --, but no commands)")
             }
-            // Flags of all commands may stand among them.
+            // Global flags may appear among them.
             var line = FlagReader(flags: Watch.flags + GlobalFlags.all)
             do {
                 try line.read(Array(words[..<(separator ?? words.count)]))
@@ -135,16 +135,16 @@ enum Watch {
     }
 }
 
-/// The watches that were begun from standard input.
+/// The watches started from standard input.
 private final class WatchList: Sendable {
     private let state = Mutex<(watches: [Etcd.Watch], questions: Int)>(([], 0))
 
-    /// How often progress was asked for.
+    /// The number of progress requests so far.
     var questions: Int { state.withLock { $0.questions } }
 
     func add(_ watch: Etcd.Watch) { state.withLock { $0.watches.append(watch) } }
 
-    /// Asks how far the watches are. They share a stream, so all are told.
+    /// Requests progress. The watches share a stream, so all get the notification.
     func askForProgress() {
         state.withLock { state in
             state.questions += 1
@@ -168,7 +168,7 @@ private final class Watcher: Sendable {
 
     private var output: Output { connection.output }
 
-    /// Begins the watch. It waits for a member as long as it takes.
+    /// Starts the watch, waiting indefinitely for a member.
     @discardableResult
     func begin() async throws -> Etcd.Watch {
         if let watch = watch.withLock({ $0 }) { return watch }
@@ -184,7 +184,7 @@ private final class Watcher: Sendable {
             var answers = list?.questions ?? 0
             for try await batch in try await begin().batches {
                 if batch.events.isEmpty {
-                    // The client asks for news of its own accord, too.
+                    // The client also requests progress on its own.
                     let isAnswer = answers < list?.questions ?? 0
                     if isAnswer { answers += 1 }
                     guard request.wantsProgress || isAnswer else { continue }
@@ -198,7 +198,7 @@ private final class Watcher: Sendable {
         }
     }
 
-    /// Says why the server has ended the watch. Other errors are thrown.
+    /// Prints why the server cancelled the watch. Other errors are rethrown.
     func showEnd(_ error: any Error) throws {
         switch error {
         case let error as Etcd.WatchCompactedError:
@@ -212,7 +212,7 @@ private final class Watcher: Sendable {
         }
     }
 
-    /// Shows an answer of the server: events, or with `end` that the watch is over because of a compaction up to that revision.
+    /// Prints a watch response: events or, with `end`, a cancellation by compaction at that revision.
     private func show(_ events: [Etcd.WatchEvent], _ header: ResponseHeader, end: Int? = nil) throws {
         switch output.form {
         case .simple:
@@ -253,7 +253,7 @@ private final class Watcher: Sendable {
         ]
         let names = values.map { ("ETCD_WATCH_\($0)", $1) }
         if !request.program.isEmpty {
-            // As etcd's etcdctl gives them: as texts in Go's quotes.
+            // Go-quoted, as etcd's etcdctl passes them.
             let quoted = names.map { ($0, GoQuote.quoted($1)) }
             try await run(request.program, quoted, revision: revision)
         }

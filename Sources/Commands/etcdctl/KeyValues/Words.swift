@@ -1,15 +1,16 @@
 import EtcdCommandLine
 import EtcdJSONMapping
 
-/// The words of a line that a command reads, quoted as etcd's `etcdctl` takes them. All of it works on bytes: among characters,
-/// a combining mark would join the quote or the space before it.
+/// Splits an input line into words, with the quoting rules of etcd's `etcdctl`. It works on bytes, because a combining
+/// mark would form one character with the quote or space before it.
 enum Words {
     static func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 9 || byte == 10 || byte == 12 || byte == 13 }
 
     private static let (single, double) = (UInt8(ascii: "'"), UInt8(ascii: "\""))
 
-    /// Splits `line` at white space outside of quotes. What is in double quotes may have Go's escapes.
-    /// - Throws: for an unknown escape, and for quotes that do not enclose a whole word, where etcd's would cut the value.
+    /// Splits `line` at white space outside of quotes. Double quotes allow Go's escapes.
+    /// - Throws: for an unknown escape, and for quotes that do not enclose a whole word, where etcd's `etcdctl` would
+    ///   truncate the value.
     static func split(_ line: String) throws(CommandFailure) -> [String] {
         var words: [String] = []
         var rest = RawText.bytes(line)[...].drop(while: isSpace)
@@ -20,7 +21,8 @@ enum Words {
         return words
     }
 
-    /// Splits a line that is still being typed. The last word may be empty or lack its closing quote; `typed` is how it stands there.
+    /// Splits a line that is still being typed. The last word may be empty or lack its closing quote; `typed` is its
+    /// raw form.
     static func splitUnfinished(_ line: String) -> (words: [String], typed: String)? {
         var words: [String] = []
         var rest = RawText.bytes(line)[...].drop(while: isSpace)
@@ -38,7 +40,7 @@ enum Words {
         return (words + [""], "")
     }
 
-    /// What has to be typed for `word`. Unless it `isWhole`, a closing quote is left out.
+    /// `word` quoted for input. Unless `isWhole`, the closing quote is omitted.
     static func quoted(_ word: String, isWhole: Bool = true) -> String {
         let bytes = RawText.bytes(word)
         let quoted = GoQuote.quoted(bytes)
@@ -47,7 +49,7 @@ enum Words {
         return isWhole ? quoted : String(quoted.unicodeScalars.dropLast())
     }
 
-    /// A name for one line of a listing: in quotes if it has anything that is not printed.
+    /// A name for one line of a listing, quoted if it has unprintable characters.
     static func shown(_ name: String) -> String {
         TerminalText.isPlain(name) ? name : GoQuote.quoted(RawText.bytes(name))
     }
@@ -63,7 +65,7 @@ enum Words {
             end += quote == double && rest[end] == UInt8(ascii: "\\") ? 2 : 1
         }
         let hint =
-            #"In double quotes, write \\ for a backslash and \" for a quote. In single quotes nothing is an escape."#
+            #"In double quotes, write \\ for a backslash and \" for a quote. Single quotes have no escapes."#
         guard end < rest.endIndex, rest[(end + 1)...].first.map(isSpace) ?? true else {
             throw CommandFailure(.invalidInput, "the quotes do not match", hint: hint)
         }
@@ -79,7 +81,7 @@ enum Words {
 
 /// Text in double quotes or back quotes as Go writes it.
 enum QuotedText {
-    /// Takes a quoted text from the front of `rest`. Returns nil, and takes nothing, if there is none.
+    /// Consumes a quoted string from the front of `rest`. Returns nil, consuming nothing, if there is none.
     static func read(_ rest: inout ArraySlice<UInt8>) -> String? {
         guard let quote = rest.first, quote == UInt8(ascii: "\"") || quote == UInt8(ascii: "`") else { return nil }
         var bytes: [UInt8] = []
@@ -125,7 +127,7 @@ enum QuotedText {
     private static func number(_ rest: inout ArraySlice<UInt8>, digits: Int, radix: Int) -> UInt32? {
         let text = rest.prefix(digits)
         rest = rest.dropFirst(digits)
-        // The conversion would take a sign, too.
+        // The conversion would also accept a sign.
         guard text.count == digits, text.first != UInt8(ascii: "+"), text.first != UInt8(ascii: "-") else { return nil }
         return UInt32(String(decoding: text, as: UTF8.self), radix: radix)
     }

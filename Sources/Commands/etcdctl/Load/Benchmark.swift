@@ -1,35 +1,35 @@
 import EtcdClient
 import EtcdCommandLine
 
-/// `etcdctl benchmark`: the loads of etcd's tool of that name.
+/// `etcdctl benchmark`: the workloads of etcd's tool of that name.
 enum Benchmark {
-    private static let connections = Flag("conns", nil, UInt(1), "how many connections share the calls")
+    private static let connections = Flag("conns", nil, UInt(1), "number of connections, shared by the clients")
     private static let clients = Flag(
-        "clients", nil, UInt(1), "how many callers there are, each with one call at a time")
-    private static let precise = Flag("precise", nil, false, "write numbers with all their digits")
-    private static let samples = Flag("sample", nil, false, "add a line for each second")
+        "clients", nil, UInt(1), "number of concurrent clients, each with one request at a time")
+    private static let precise = Flag("precise", nil, false, "print numbers unrounded")
+    private static let samples = Flag("sample", nil, false, "also print statistics for each second")
 
     static let command = Command(
-        "benchmark", "Puts load on a cluster and says how it does",
+        "benchmark", "Measures a cluster's throughput and latency under load",
         commands: [put, range, transactionPut, transactionMixed, memory, leaseKeepalive] + WatchBenchmark.commands
     ).with {
         $0.sharedFlags = [connections.definition, clients.definition, precise.definition, samples.definition]
     }
 
-    // MARK: Flags of several loads
+    // MARK: Shared flags
 
-    static let rate = Flag("rate", nil, 0, "the most calls in a second; 0 is no limit")
-    private static let total = Flag("total", nil, 10_000, "how many calls to make")
-    static let keySize = Flag("key-size", nil, 8, "bytes of a key")
-    private static let valueSize = Flag("val-size", nil, 8, "bytes of a value")
-    static let keySpace = Flag("key-space-size", nil, 1, "how many different keys there are")
-    static let sequential = Flag("sequential-keys", nil, false, "write the keys in their order")
+    static let rate = Flag("rate", nil, 0, "limit of requests per second; 0 means none")
+    private static let total = Flag("total", nil, 10_000, "number of requests to send")
+    static let keySize = Flag("key-size", nil, 8, "key size in bytes")
+    private static let valueSize = Flag("val-size", nil, 8, "value size in bytes")
+    static let keySpace = Flag("key-space-size", nil, 1, "number of distinct keys")
+    static let sequential = Flag("sequential-keys", nil, false, "use keys in sequence instead of at random")
     private static let consistency = Get.consistency
 
-    /// What the shared flags say.
+    /// The settings from the shared flags.
     struct Setting: Sendable {
         let connection: Connection
-        /// How each of the connections is made.
+        /// The configuration of each connection.
         let configuration: Etcd.Configuration
         let pool: [Etcd]
         let callers: Int
@@ -73,13 +73,13 @@ enum Benchmark {
     // MARK: Keys
 
     private static let compactInterval = Flag(
-        "compact-interval", nil, Duration.zero, "how often to compact the store meanwhile; 0 is never")
+        "compact-interval", nil, Duration.zero, "interval between compactions during the run; 0 disables them")
     private static let compactDistance = Flag(
-        "compact-index-delta", nil, 1_000, "how many revisions a compaction leaves")
-    private static let checksHash = Flag("check-hashkv", nil, false, "show the store's checksum afterwards")
+        "compact-index-delta", nil, 1_000, "number of revisions that each compaction keeps")
+    private static let checksHash = Flag("check-hashkv", nil, false, "print the store's hash after the run")
 
     private static let put = Command(
-        cluster: "put", "", "Writes keys",
+        cluster: "put", "", "Measures puts",
         flags: [
             keySize.definition, valueSize.definition, rate.definition, total.definition, keySpace.definition,
             sequential.definition, compactInterval.definition, compactDistance.definition, checksHash.definition,
@@ -118,14 +118,14 @@ enum Benchmark {
                 + "\(GoDurationText.of(.now - began))\n\tDB size: \(NumberText.size(status.databaseSize))\n")
     }
 
-    private static let limit = Flag("limit", nil, 0, "the most keys of an answer; 0 is no limit")
-    private static let countOnly = Flag("count-only", nil, false, "ask only for the number of keys")
-    private static let keysOnly = Flag("keys-only", nil, false, "ask for keys without their values")
-    private static let prefix = Flag("prefix", nil, false, "all keys that begin with the given one")
-    private static let pages = Flag("paginate", nil, false, "ask for 10,000 keys at a time")
+    private static let limit = Flag("limit", nil, 0, "limit of keys per response; 0 means none")
+    private static let countOnly = Flag("count-only", nil, false, "request only the number of keys")
+    private static let keysOnly = Flag("keys-only", nil, false, "request keys without their values")
+    private static let prefix = Flag("prefix", nil, false, "read all keys with the given prefix")
+    private static let pages = Flag("paginate", nil, false, "read in pages of 10,000 keys")
 
     private static let range = Command(
-        cluster: "range", "key [end-range]", "Reads a key or a range",
+        cluster: "range", "key [end-range]", "Measures reads of a key or range",
         flags: [
             rate.definition, total.definition, consistency.definition, limit.definition, countOnly.definition,
             keysOnly.definition, prefix.definition, pages.definition,
@@ -133,7 +133,7 @@ enum Benchmark {
     ) { invocation in
         let arguments = invocation.arguments
         guard (invocation[prefix] ? 0 : 1)...2 ~= arguments.count else {
-            throw CommandFailure(.error, "range takes a key and perhaps the end of a range")
+            throw CommandFailure(.error, "range takes a key and an optional range end")
         }
         let start = RawText.bytes(arguments.first ?? "")
         var read = Etcd.Read(.key(start))
@@ -150,7 +150,7 @@ enum Benchmark {
         StandardOutput.write(setting.text(report))
     }
 
-    /// Says which consistency is asked for, and returns whether one member's answer is enough.
+    /// Prints the requested consistency, and returns whether it is serializable.
     private static func serves(_ invocation: Invocation) throws(CommandFailure) -> Bool {
         let isSerializable = try Consistency.isSerializable(invocation[consistency])
         StandardOutput.write("bench with \(isSerializable ? "serializable" : "linearizable") range\n")
@@ -173,13 +173,13 @@ enum Benchmark {
 
     // MARK: Transactions
 
-    private static let operations = Flag("txn-ops", nil, 1, "how many keys a transaction writes")
-    private static let ratio = Flag("rw-ratio", nil, "1", "how many reads there are for each write")
-    private static let end = Flag("end-key", nil, "", "the end of the range that is read; without it, all keys are")
-    private static let readLimit = Flag("limit", nil, 1_000, "the most keys of an answer")
+    private static let operations = Flag("txn-ops", nil, 1, "number of puts per transaction")
+    private static let ratio = Flag("rw-ratio", nil, "1", "number of reads per write")
+    private static let end = Flag("end-key", nil, "", "end of the range to read; all keys if empty")
+    private static let readLimit = Flag("limit", nil, 1_000, "limit of keys per response")
 
     private static let transactionPut = Command(
-        cluster: "txn-put", "", "Writes keys in transactions",
+        cluster: "txn-put", "", "Measures transactions of puts",
         flags: [
             keySize.definition, valueSize.definition, operations.definition, rate.definition, total.definition,
             keySpace.definition,
@@ -205,7 +205,7 @@ enum Benchmark {
     }
 
     private static let transactionMixed = Command(
-        cluster: "txn-mixed", "", "Reads and writes keys in transactions",
+        cluster: "txn-mixed", "", "Measures a mix of read and write transactions",
         flags: [
             keySize.definition, valueSize.definition, rate.definition, total.definition, end.definition,
             readLimit.definition, keySpace.definition, consistency.definition, ratio.definition,
@@ -237,17 +237,17 @@ enum Benchmark {
 
     private static let isolation = Flag(
         "isolation", nil, "r",
-        "how transactions see each other: c (read committed), r (repeatable reads), s (serializable) or ss (snapshot)",
+        "isolation level: c (read committed), r (repeatable reads), s (serializable) or ss (serializable snapshot)",
         choices: ["c", "r", "s", "ss"])
-    private static let keys = Flag("keys", nil, 1, "how many different keys there are")
-    private static let keysTogether = Flag("keys-per-txn", nil, 1, "how many keys a transaction reads")
-    private static let writes = Flag("txn-wr-percent", nil, 50, "how many of a hundred of them it writes, too")
+    private static let keys = Flag("keys", nil, 1, "number of distinct keys")
+    private static let keysTogether = Flag("keys-per-txn", nil, 1, "number of keys that each transaction reads")
+    private static let writes = Flag("txn-wr-percent", nil, 50, "percentage of those keys that it also writes")
     private static let locker = Flag(
-        "stm-locker", nil, "stm", "what keeps transactions apart: stm (nothing else) or lock-client (a lock)",
+        "stm-locker", nil, "stm", "concurrency control: stm (optimistic only) or lock-client (under a lock)",
         choices: ["stm", "lock-client"])
 
     private static let memory = Command(
-        cluster: "stm", "", "Changes keys by transactional memory",
+        cluster: "stm", "", "Measures software transactional memory (STM)",
         flags: [
             isolation.definition, keys.definition, total.definition, keysTogether.definition, writes.definition,
             locker.definition, valueSize.definition, rate.definition,
@@ -293,7 +293,7 @@ enum Benchmark {
     // MARK: Leases
 
     private static let leaseKeepalive = Command(
-        cluster: "lease-keepalive", "", "Renews leases", flags: [rate.definition, total.definition]
+        cluster: "lease-keepalive", "", "Measures lease keepalives", flags: [rate.definition, total.definition]
     ) { invocation in
         let setting = try await Setting(invocation)
         var leases: [Etcd.LeaseID] = []

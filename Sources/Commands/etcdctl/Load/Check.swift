@@ -2,23 +2,23 @@ import EtcdClient
 import EtcdCommandLine
 import EtcdPlainHTTP
 
-/// `etcdctl check`: whether a cluster is fast enough, and what data costs it.
+/// `etcdctl check`: checks a cluster's write performance and memory use.
 enum Check {
     private static let load = Flag(
-        "load", nil, "s", "how much: s(mall), m(edium), l(arge) or xl(arge)", choices: ["s", "m", "l", "xl"])
+        "load", nil, "s", "workload size: s(mall), m(edium), l(arge) or xl(arge)", choices: ["s", "m", "l", "xl"])
     private static let compacts = Flag("auto-compact", nil, false, "compact the store afterwards")
     private static let defragments = Flag("auto-defrag", nil, false, "defragment the store afterwards")
     private static let performancePrefix = Flag(
-        "prefix", nil, "/etcdctl-check-perf/", "what the names of the keys begin with")
+        "prefix", nil, "/etcdctl-check-perf/", "prefix of the test keys")
     private static let scalePrefix = Flag(
-        "prefix", nil, "/etcdctl-check-datascale/", "what the names of the keys begin with")
+        "prefix", nil, "/etcdctl-check-datascale/", "prefix of the test keys")
 
     static let command = Command(
-        "check", "Says whether the cluster is fast enough, and what data costs it", commands: [performance, scale])
+        "check", "Checks a cluster's write performance and memory use", commands: [performance, scale])
 
-    /// A size of load that etcd's tool knows.
+    /// One of the workload sizes of etcd's tool.
     private struct Model {
-        /// Writes a second, or keys in all.
+        /// Writes per second, or the total number of keys.
         var limit: Int
         var clients: Int
     }
@@ -35,7 +35,7 @@ enum Check {
     // MARK: Performance
 
     private static let performance = Command(
-        cluster: "perf", "[options]", "Writes for a minute and says whether the cluster keeps up",
+        cluster: "perf", "[options]", "Writes for a minute and checks throughput and latency",
         flags: [load.definition, performancePrefix.definition, compacts.definition, defragments.definition]
     ) { invocation in
         let model = try model(
@@ -75,7 +75,7 @@ enum Check {
     // MARK: Data
 
     private static let scale = Command(
-        cluster: "datascale", "[options]", "Says how much memory a member needs for a number of keys",
+        cluster: "datascale", "[options]", "Measures how much memory a member needs for a number of keys",
         flags: [load.definition, scalePrefix.definition, compacts.definition, defragments.definition]
     ) { invocation in
         let model = try model(
@@ -108,7 +108,7 @@ enum Check {
         StandardOutput.write("PASS: Approximate system memory used : \(used) MB.\n")
     }
 
-    /// The memory that the first member's process takes, as its metrics say.
+    /// The first member's resident memory, from its metrics.
     private static func memory(_ connection: Connection, when: String) async throws -> Double {
         let name = "process_resident_memory_bytes"
         do {
@@ -165,9 +165,9 @@ enum Check {
     }
 }
 
-/// The names of keys in etcd's tools for load.
+/// Key names as in etcd's load tools.
 enum KeyNames {
-    /// A number in Go's variable form, followed by zeros.
+    /// A number as a Go varint, padded with zeros.
     static func key(_ number: Int64, size: Int) -> [UInt8] {
         var key = [UInt8](repeating: 0, count: size)
         var rest = UInt64(bitPattern: number << 1 ^ number >> 63)

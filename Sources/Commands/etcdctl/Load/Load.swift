@@ -2,12 +2,12 @@ import EtcdClient
 import EtcdCommandLine
 import Synchronization
 
-/// Has many callers make calls at the same time, and measures each of them.
+/// Runs calls from many concurrent callers, and times each call.
 struct Load: Sendable {
-    /// How many calls there are in all.
+    /// The total number of calls.
     var total: Int
     var callers: Int
-    /// The most calls in a second; 0 is no limit.
+    /// The limit of calls per second; 0 means none.
     var rate = 0
     /// After this time, no more calls begin.
     var duration: Duration?
@@ -63,7 +63,7 @@ struct Load: Sendable {
         line.finish()
     }
 
-    /// Waits until it is the turn of a call. Returns whether there is time for it.
+    /// Waits until a call is due. Returns false if the duration has run out.
     private func wait(for number: Int, since began: ContinuousClock.Instant) async -> Bool {
         if rate > 0 {
             let turn = began + .nanoseconds(Int64(number) * 1_000_000_000 / Int64(rate))

@@ -1,8 +1,8 @@
 import EtcdCommandLine
 
-/// How long calls took, and how many failed. Its text is that of etcd's `benchmark`.
+/// Latencies and failures of a run, printed in the format of etcd's `benchmark`.
 struct LoadReport: Sendable {
-    /// What one call did.
+    /// The timing of one call.
     struct Call: Sendable {
         /// Seconds since the load began.
         var start: Double
@@ -17,7 +17,7 @@ struct LoadReport: Sendable {
     mutating func add(_ call: Call) { calls.append(call) }
     mutating func add(failure: String) { failures[failure, default: 0] += 1 }
 
-    /// Takes in what another caller did.
+    /// Adds another caller's results.
     mutating func merge(_ other: LoadReport) {
         calls += other.calls
         failures.merge(other.failures, uniquingKeysWith: +)
@@ -25,7 +25,7 @@ struct LoadReport: Sendable {
 
     // MARK: Statistics
 
-    /// The seconds of each call, sorted.
+    /// The latency of each call in seconds, sorted.
     var latencies: [Double] { calls.map { $0.end - $0.start }.sorted() }
     var rate: Double { seconds > 0 ? Double(calls.count) / seconds : 0 }
     var slowest: Double { calls.lazy.map { $0.end - $0.start }.max() ?? 0 }
@@ -46,7 +46,7 @@ struct LoadReport: Sendable {
     private static let bars = 10
     private static let longestBar = 40
 
-    /// The report, with a line for each second if that is asked for. `number` writes a number of seconds or calls.
+    /// The report, with a line per second if `eachSecond`. `number` formats seconds and rates.
     func text(eachSecond: Bool = false, began: Int = 0, number: (Double) -> String) -> String {
         var text = ""
         let sorted = latencies

@@ -2,19 +2,19 @@ import EtcdClient
 import EtcdCommandLine
 import Synchronization
 
-/// The loads of `etcdctl benchmark` that are about watches.
+/// The watch workloads of `etcdctl benchmark`.
 enum WatchBenchmark {
     static let commands = [watch, watchGet, watchLatency]
 
-    private static let streams = Flag("streams", nil, 10, "how many clients hold the watches")
-    private static let eachStream = Flag("watch-per-stream", nil, 100, "how many watches each of them holds")
-    private static let watchedKeys = Flag("watched-key-total", nil, 1, "how many keys are watched")
-    private static let putRate = Flag("put-rate", nil, 0, "the most writes in a second; 0 is no limit")
-    private static let puts = Flag("put-total", nil, 1_000, "how many writes to make")
-    private static let keySize = Flag("key-size", nil, 32, "bytes of a key")
+    private static let streams = Flag("streams", nil, 10, "number of watch streams")
+    private static let eachStream = Flag("watch-per-stream", nil, 100, "number of watches per stream")
+    private static let watchedKeys = Flag("watched-key-total", nil, 1, "number of watched keys")
+    private static let putRate = Flag("put-rate", nil, 0, "limit of puts per second; 0 means none")
+    private static let puts = Flag("put-total", nil, 1_000, "number of puts to send")
+    private static let keySize = Flag("key-size", nil, 32, "key size in bytes")
 
     private static let watch = Command(
-        cluster: "watch", "", "Has many watches see writes",
+        cluster: "watch", "", "Measures watch creation and event delivery",
         flags: [
             streams.definition, eachStream.definition, watchedKeys.definition, putRate.definition, puts.definition,
             keySize.definition, Benchmark.keySpace.definition, Benchmark.sequential.definition,
@@ -43,17 +43,17 @@ enum WatchBenchmark {
         StandardOutput.write("Watch events received summary:\n\(setting.text(report))")
     }
 
-    /// Clients with a connection of their own each, and so a stream of watches each.
+    /// Clients with one connection, and so one watch stream, each.
     private static func clients(_ count: Int, _ setting: Benchmark.Setting) throws -> [Etcd] {
         try (0..<max(1, count)).map { _ in try Etcd(setting.configuration) }
     }
 
-    private static let watchers = Flag("watchers", nil, 10_000, "how many watches there are")
-    private static let getStreams = Flag("streams", nil, 1, "how many clients hold the watches")
-    private static let events = Flag("events", nil, 8, "how many events each watch gets")
+    private static let watchers = Flag("watchers", nil, 10_000, "number of watches")
+    private static let getStreams = Flag("streams", nil, 1, "number of watch streams")
+    private static let events = Flag("events", nil, 8, "number of events per watch")
 
     private static let watchGet = Command(
-        cluster: "watch-get", "", "Reads while many watches catch up",
+        cluster: "watch-get", "", "Measures reads while many watches catch up",
         flags: [watchers.definition, getStreams.definition, events.definition]
     ) { invocation in
         let setting = try await Benchmark.Setting(invocation)
@@ -90,13 +90,13 @@ enum WatchBenchmark {
         StandardOutput.write("Get during watch summary:\n\(setting.text(report))")
     }
 
-    private static let latencyWatchers = Flag("watchers-per-stream", nil, 10, "how many watches each of them holds")
-    private static let latencyRate = Flag("put-rate", nil, 100, "how many writes to make in a second")
-    private static let valueSize = Flag("val-size", nil, 32, "bytes of a value")
-    private static let previous = Flag("prevkv", nil, false, "have events say what the key was before")
+    private static let latencyWatchers = Flag("watchers-per-stream", nil, 10, "number of watches per stream")
+    private static let latencyRate = Flag("put-rate", nil, 100, "number of puts per second")
+    private static let valueSize = Flag("val-size", nil, 32, "value size in bytes")
+    private static let previous = Flag("prevkv", nil, false, "request the previous key and value with each event")
 
     private static let watchLatency = Command(
-        cluster: "watch-latency", "", "Measures the time from a write to its event",
+        cluster: "watch-latency", "", "Measures the latency from a put to its event",
         flags: [
             streams.definition, latencyWatchers.definition, previous.definition, puts.definition,
             latencyRate.definition, keySize.definition, valueSize.definition,
@@ -132,7 +132,7 @@ enum WatchBenchmark {
 
 /// The writes whose events are measured.
 private final class Writes: Sendable {
-    /// When each revision's write was answered, in seconds since the beginning.
+    /// When each revision's write was acknowledged, in seconds since the start.
     let times = Mutex<[Int: Double]>([:])
     let report = Mutex(LoadReport())
 }
@@ -152,8 +152,8 @@ private final class Watches: Sendable {
 
     func count(of key: [UInt8]) -> Int { state.withLock { $0.counts[key] ?? 0 } }
 
-    /// Does `write`, and waits until all watches together have got `expected` events. Where `written` knows when the write of a
-    /// revision was answered, an event took the time since then.
+    /// Runs `write` and waits until the watches have received `expected` events in total. If `written` knows when a
+    /// revision was acknowledged, an event's latency counts from then.
     func receive(
         _ expected: Int, from began: ContinuousClock.Instant = .now,
         written: @escaping @Sendable (Int) -> Double? = { _ in nil }, _ write: @escaping @Sendable () async -> Void
@@ -188,7 +188,7 @@ private final class Watches: Sendable {
             var isWritten = false
             while let one = await group.next() {
                 if let one { whole.merge(one) } else { isWritten = true }
-                // The one that gets the last event ends the others, which wait for more.
+                // The task that gets the last event cancels the others, which are waiting for more.
                 if isWritten, left.load(ordering: .relaxed) <= 0 { group.cancelAll() }
             }
             whole.seconds = (ContinuousClock.now - began).inSeconds

@@ -4,11 +4,11 @@ import EtcdMessages
 
 /// `etcdctl endpoint`.
 enum Endpoints {
-    static let cluster = Flag("cluster", nil, false, "ask all members of the cluster, and not the endpoints alone")
-    private static let revision = Flag("rev", nil, 0, "the newest revision to include; 0 means the newest there is")
+    static let cluster = Flag("cluster", nil, false, "use the endpoints of all members instead of only --endpoints")
+    private static let revision = Flag("rev", nil, 0, "highest revision to hash; 0 means the latest")
 
     static let command = Command(
-        "endpoint", "Asks members one by one how they are", commands: [health, status, hash]
+        "endpoint", "Shows the health, status or hash of each endpoint", commands: [health, status, hash]
     ).with { $0.sharedFlags = [cluster.definition] }
 
     // MARK: Health
@@ -22,7 +22,7 @@ enum Endpoints {
     }
 
     private static let health = Command(
-        cluster: "health", "", "Says whether members can carry out requests"
+        cluster: "health", "", "Checks that each endpoint can serve a linearizable read and has no alarm"
     ) { invocation in
         let connection = try await Connection(invocation)
         let endpoints = try await connection.eachEndpoint(ofCluster: connection.invocation[cluster])
@@ -47,7 +47,7 @@ enum Endpoints {
                     RangeRequest(key: Array("health".utf8)).encode(into: &$0)
                 }
             } catch EtcdClient.EtcdError.permissionDenied {
-                // The quorum was asked all the same.
+                // The read still reached a quorum.
             }
             health.took = GoDurationText.of(ContinuousClock.now - began)
         } catch {
@@ -104,7 +104,7 @@ enum Endpoints {
     // MARK: Status and hash
 
     private static let status = Command(
-        cluster: "status", "", "Shows version, size, leader and progress of members"
+        cluster: "status", "", "Shows each endpoint's version, database size, role and Raft state"
     ) { invocation in
         try await each(
             invocation, "Status", "Failed to get the status of endpoint",
@@ -116,15 +116,14 @@ enum Endpoints {
         ) { try await $0.call(.status, isRepeatable: true) }
     }.with {
         $0.details = """
-            Shows version, size, leader and progress of members. In the form simple, a line for each: endpoint, ID, version,
-            storage version, size of the database, how much of it is in use, the part that is not, quota, whether it leads and
-            whether it learns, Raft's term, index and applied index, errors, the version of a downgrade and whether one is under
-            way.
+            Shows each endpoint's version, database size, role and Raft state. The simple format has one line per endpoint:
+            endpoint, ID, version, storage version, database size, size in use, percentage not in use, quota, is leader,
+            is learner, Raft term, Raft index, Raft applied index, errors, downgrade target version, downgrade enabled.
             """
     }
 
     private static let hash = Command(
-        cluster: "hashkv", "", "Shows a checksum over all keys and their history", flags: [revision.definition]
+        cluster: "hashkv", "", "Shows each endpoint's hash of all keys and their history", flags: [revision.definition]
     ) { invocation in
         try await each(
             invocation, "HashKV", "Failed to get the hash of endpoint", ["endpoint", "hash", "hash_revision"],

@@ -3,16 +3,16 @@ import EtcdCommandLine
 import EtcdMessages
 import EtcdWireFormat
 
-/// The commands for the upkeep of members.
+/// The maintenance commands.
 enum Maintenance {
     static let commands = [alarm, defrag, moveLeader, downgrade, snapshot]
 
     // MARK: Alarms
 
     private static let alarm = Command(
-        "alarm", "Shows and takes back alarms", commands: [disarm, listAlarms])
+        "alarm", "Lists and disarms alarms", commands: [disarm, listAlarms])
 
-    private static let listAlarms = Command(cluster: "list", "", "Shows all alarms") { invocation in
+    private static let listAlarms = Command(cluster: "list", "", "Shows all active alarms") { invocation in
         guard invocation.arguments.isEmpty else {
             throw CommandFailure(.badArguments, "alarm list command accepts no arguments")
         }
@@ -20,7 +20,7 @@ enum Maintenance {
         try show(try await connection.call(.alarm, isRepeatable: true), connection.output)
     }
 
-    private static let disarm = Command(cluster: "disarm", "", "Takes back all alarms") { invocation in
+    private static let disarm = Command(cluster: "disarm", "", "Clears all active alarms") { invocation in
         guard invocation.arguments.isEmpty else {
             throw CommandFailure(.badArguments, "alarm disarm command accepts no arguments")
         }
@@ -65,10 +65,10 @@ enum Maintenance {
     // MARK: Defragmentation
 
     private static let stoppedMember = Flag(
-        "data-dir", nil, "", "the data directory of a member that does not run (see etcdutl)")
+        "data-dir", nil, "", "defragment this data directory of a stopped member instead (runs etcdutl)")
 
     private static let defrag = Command(
-        cluster: "defrag", "", "Gives free space in members' databases back to the system",
+        cluster: "defrag", "", "Defragments each endpoint's database, returning free space to the file system",
         flags: [Endpoints.cluster.definition, stoppedMember.definition]
     ) { invocation in
         guard invocation[stoppedMember].isEmpty else {
@@ -81,7 +81,7 @@ enum Maintenance {
             let began = ContinuousClock.now
             let clock = ProgressClock("defragmenting \(endpoint)")
             do {
-                // Only a defragmentation that has begun may take as long as it needs.
+                // The timeout is lifted only once the member is known to be reachable.
                 let isBounded = connection.invocation.has(GlobalFlags.commandTimeout)
                 if !isBounded { try await member.reach(within: try member.commandTimeout) }
                 _ = try await member.call(.defragment, isBounded ? .command : .endless)
@@ -101,7 +101,7 @@ enum Maintenance {
     // MARK: Leader
 
     private static let moveLeader = Command(
-        cluster: "move-leader", "<transferee-member-id>", "Lets another member lead"
+        cluster: "move-leader", "<transferee-member-id>", "Transfers leadership to the given member"
     ) { invocation in
         guard invocation.arguments.count == 1 else {
             throw CommandFailure(.badArguments, "move-leader command needs 1 argument")
@@ -124,17 +124,17 @@ enum Maintenance {
         }
         throw CommandFailure(
             .badArguments, "no leader endpoint given at [\(endpoints.joined(separator: " "))]",
-            hint: "Name all members with --endpoints, or see who leads: etcdctl endpoint status --cluster -w table")
+            hint: "List all members in --endpoints, or find the leader: etcdctl endpoint status --cluster -w table")
     }
 
     // MARK: Downgrade
 
     private static let downgrade = Command(
-        "downgrade", "Takes the cluster back to the version before",
+        "downgrade", "Downgrades the cluster to the previous minor version",
         commands: [
-            step("validate", "Says whether the cluster can go back to a version", action: .validate),
-            step("enable", "Begins to go back to a version", action: .enable),
-            step("cancel", "Ends the way back", action: .cancel),
+            step("validate", "Checks whether the cluster can be downgraded to a version", action: .validate),
+            step("enable", "Starts a downgrade to a version", action: .enable),
+            step("cancel", "Cancels the downgrade in progress", action: .cancel),
         ])
 
     private static func step(_ name: String, _ summary: String, action: DowngradeAction) -> Command {
@@ -162,10 +162,10 @@ enum Maintenance {
     // MARK: Snapshots
 
     private static let snapshot = Command(
-        "snapshot", "Saves, restores and reads copies of the whole store", commands: [save] + OfflineCommands.snapshot)
+        "snapshot", "Saves, restores and inspects snapshots", commands: [save] + OfflineCommands.snapshot)
 
     private static let save = Command(
-        cluster: "save", "<filename>", "Saves the store of one member in a file"
+        cluster: "save", "<filename>", "Saves a snapshot of one member to a file"
     ) { invocation in
         guard invocation.arguments.count == 1 else {
             throw CommandFailure(.badArguments, "snapshot save expects one argument <filename>")
@@ -196,7 +196,7 @@ enum Maintenance {
         }
     }.with {
         $0.examples = """
-              # The store of the member at 10.0.0.1, under today's date
+              # Save a snapshot of the member at 10.0.0.1, named after today's date
               etcdctl --endpoints=10.0.0.1:2379 snapshot save backup-$(date +%F).db
             """
     }

@@ -4,14 +4,15 @@ import EtcdWireFormat
 
 /// `etcdctl member`.
 enum Member {
-    private static let peerURLs = Flag("peer-urls", nil, "", "where other members reach it, separated by commas")
-    private static let learner = Flag("learner", nil, false, "whether it only learns until it is promoted")
+    private static let peerURLs = Flag("peer-urls", nil, "", "the member's peer URLs, comma-separated")
+    private static let learner = Flag(
+        "learner", nil, false, "add it as a learner, which does not vote until it is promoted")
 
     static let command = Command(
-        "member", "Shows and changes who belongs to the cluster", commands: [add, remove, update, list, promote])
+        "member", "Manages the cluster's membership", commands: [add, remove, update, list, promote])
 
     private static let add = Command(
-        cluster: "add", "<memberName> [options]", "Adds a member, which has to be started next",
+        cluster: "add", "<memberName> [options]", "Adds a member and prints the settings to start it with",
         flags: [peerURLs.definition, learner.definition]
     ) { invocation in
         let arguments = invocation.arguments
@@ -51,10 +52,11 @@ enum Member {
     private static let remove = changing(
         "remove", "<memberID>", "Removes a member", .memberRemove, Fields.MemberRemoveRequest.id, "removed from")
     private static let promote = changing(
-        "promote", "<memberID>", "Gives a learner a vote", .memberPromote, Fields.MemberPromoteRequest.id, "promoted in"
+        "promote", "<memberID>", "Promotes a learner to a voting member", .memberPromote,
+        Fields.MemberPromoteRequest.id, "promoted in"
     )
     private static let update = changing(
-        "update", "<memberID> [options]", "Says where a member is reached by the others", .memberUpdate,
+        "update", "<memberID> [options]", "Changes a member's peer URLs", .memberUpdate,
         Fields.MemberUpdateRequest.id, "updated in",
         flags: [peerURLs.definition], takesURLs: true)
 
@@ -111,8 +113,7 @@ enum Member {
             }, table: { table }, json: { try json(reply, output) })
     }.with {
         $0.details = """
-            Shows all members. In the form simple, a line for each: ID, status, name, peer addresses, client addresses, whether
-            it is a learner.
+            Shows all members. The simple format has one line per member: ID, status, name, peer URLs, client URLs, is learner.
             """
     }
 
@@ -138,7 +139,7 @@ enum Member {
             reply, simple: simple, json: { try json(reply, output, hasMember: hasMember) })
     }
 
-    /// With `--hex`, ids are texts in hexadecimal.
+    /// With `--hex`, IDs are hexadecimal strings.
     private static func json(_ reply: Reply, _ output: Output, hasMember: Bool = false) throws -> String {
         guard output.isHex else { return try output.plainJSON(reply) }
         var fields = ["\"header\":\(ClientJSON.hexHeader(try reply.header))"]
@@ -148,7 +149,7 @@ enum Member {
             fields += try message.messages(.member, of: Fields.Member.self).map { "\"member\":\(hexJSON($0))" }
             members = try message.messages(.members, of: Fields.Member.self)
         } else {
-            // The replies to the other changes have the fields of a list.
+            // The responses to the other changes have the same fields as a member list.
             members = try reply.message(Fields.MemberListResponse.self).messages(.members, of: Fields.Member.self)
         }
         fields.append("\"members\":[\(members.map { hexJSON($0) }.joined(separator: ","))]")
@@ -166,7 +167,7 @@ enum Member {
 }
 
 extension UInt64 {
-    /// The number in hexadecimal, with spaces in front of short ones.
+    /// The number in hexadecimal, left-padded with spaces.
     var padded: String {
         let digits = NumberText.hex(self)
         return String(repeating: " ", count: Swift.max(0, 16 - digits.count)) + digits

@@ -1,11 +1,12 @@
 import EtcdCommandLine
 
-/// The commands that work on files alone. They belong to `etcdutl`; etcd's `etcdctl` had them up to 3.5, and scripts still call
-/// them there. What they need of the server would make every start of `etcdctl` slower, so `etcdutl` carries them out.
+/// The commands that work only on files. They belong to `etcdutl`; etcd's `etcdctl` had them up to 3.5, and scripts
+/// still call them there. Linking the server code they need would slow every start of `etcdctl`, so `etcdutl` runs
+/// them.
 enum OfflineCommands {
     static let snapshot: [Command] = [
-        command("restore", "<filename> [options]", "Makes a data directory of a snapshot (see etcdutl)"),
-        command("status", "<filename>", "Checks a snapshot and says what it holds (see etcdutl)"),
+        command("restore", "<filename> [options]", "Restores a snapshot to a new data directory (runs etcdutl)"),
+        command("status", "<filename>", "Verifies a snapshot and shows a summary (runs etcdutl)"),
     ]
 
     private static func command(_ name: String, _ parameters: String, _ summary: String) -> Command {
@@ -19,7 +20,7 @@ enum OfflineCommands {
         }
     }
 
-    /// `etcdutl` takes this process over, unless that is a shell, which goes on afterwards.
+    /// Replaces this process with `etcdutl`. Inside the shell, which must continue, runs it as a child instead.
     static func leave(to command: [String], _ words: [String]) async throws(CommandFailure) {
         complain("Deprecated: Use `etcdutl \(command.joined(separator: " "))` instead.\n")
         // The two are installed together.
@@ -32,10 +33,10 @@ enum OfflineCommands {
             guard case .exited(let code) = status else { throw CommandFailure(.error, "\(status)") }
             throw CommandFailure(exitCode: code)
         }
-        throw CommandFailure(.error, "etcdutl is not installed, and only it can do this")
+        throw CommandFailure(.error, "etcdutl is not installed; this command needs it")
     }
 
-    /// The words without the flags that are about a cluster, which scripts give to all commands alike.
+    /// The words without the connection flags, which scripts pass to every command.
     static func withoutClusterFlags(_ words: [String]) -> [String] {
         var left: [String] = []
         var rest = words[...]

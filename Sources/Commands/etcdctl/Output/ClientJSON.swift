@@ -1,7 +1,8 @@
 import EtcdJSONMapping
 import EtcdMessages
 
-/// JSON that etcd's client makes of its own types, and not of the messages: the header's fields stand beside the others.
+/// The JSON that etcd's client produces from its own types rather than from the messages: the header's fields are
+/// inlined.
 enum ClientJSON {
     static func object(_ header: ResponseHeader, _ fields: [(String, String)]) -> String {
         "{\((headerFields(header) + fields).map { "\"\($0)\":\($1)" }.joined(separator: ","))}"
@@ -11,7 +12,7 @@ enum ClientJSON {
         "{\(headerFields(header).map { "\"\($0)\":\($1)" }.joined(separator: ","))}"
     }
 
-    /// A header whose ids are hexadecimal texts, which are there even if they are zero.
+    /// A header with IDs as hexadecimal strings, present even if zero.
     static func hexHeader(_ header: ResponseHeader) -> String {
         var fields = [
             ("cluster_id", "\"\(String(header.clusterID, radix: 16))\""),

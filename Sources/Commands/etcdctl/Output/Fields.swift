@@ -6,8 +6,8 @@ protocol MessageField: CaseIterable, Sendable {
 
 /// The fields that commands write and read, under the names of etcd's definitions.
 ///
-/// Commands show replies as the member sent them, which the client's values do not keep. `Schema` has these names, too, but
-/// would have to be parsed at every start; `FieldsTests` compares the two.
+/// Commands print responses as the member sent them, which the client's values do not keep. `Schema` has these names,
+/// too, but would have to be parsed at every start; `FieldsTests` compares the two.
 enum Fields {
     // MARK: Keys
 
@@ -99,7 +99,7 @@ enum AlarmKind: UInt64 {
 enum AlarmAction: UInt64 { case get, activate, deactivate }
 enum DowngradeAction: UInt64 { case validate, enable, cancel }
 
-/// What a permission allows.
+/// A permission's type.
 enum PermissionKind: UInt64, CaseIterable {
     case read, write, readWrite
 

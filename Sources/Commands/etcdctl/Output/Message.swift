@@ -2,12 +2,12 @@ import EtcdCommandLine
 import EtcdMessages
 import EtcdWireFormat
 
-/// A reply as the member sent it.
+/// A response as the member sent it.
 struct Reply: Sendable {
     let method: EtcdMethod
     let bytes: [UInt8]
 
-    /// The reply's fields.
+    /// The response's fields.
     func message<Field>(_ type: Field.Type) throws -> Message<Field> { try Message(bytes) }
 
     var header: ResponseHeader {
@@ -15,7 +15,7 @@ struct Reply: Sendable {
     }
 }
 
-/// An encoded message, whose fields are asked for by name. A field that is not there is zero or empty.
+/// An encoded message with access to its fields by name. A missing field is zero or empty.
 struct Message<Field: MessageField> {
     private enum Value {
         case number(UInt64)
@@ -48,7 +48,7 @@ struct Message<Field: MessageField> {
     func flag(_ field: Field) -> Bool { number(field) != 0 }
     func has(_ field: Field) -> Bool { fields.contains { $0.number == field.rawValue } }
 
-    /// All values of a field that holds bytes, texts or messages.
+    /// All values of a repeated bytes, string or message field.
     func all(_ field: Field) -> [[UInt8]] { all(numbered: field.rawValue) }
 
     private func all(numbered field: Int) -> [[UInt8]] {
@@ -64,14 +64,14 @@ struct Message<Field: MessageField> {
         try all(field).map { bytes in try Message<Inner>(bytes) }
     }
 
-    /// The keys with their values in a field.
+    /// The key-value pairs in a field.
     func pairs(_ field: Field) throws -> [KeyValue] {
         try all(field).map { bytes in
             try bytes.withUnsafeBytes { bytes in try KeyValue(decoding: bytes) }
         }
     }
 
-    /// The header of a reply, which all of them have in the same field.
+    /// A response's header, which is the same field in all responses.
     var header: ResponseHeader {
         get throws {
             let bytes = all(numbered: Fields.RangeResponse.header.rawValue).last ?? []

@@ -3,12 +3,12 @@ import EtcdJSONMapping
 import EtcdMessages
 import EtcdWireFormat
 
-/// The forms in which `--write-out` has replies shown.
+/// The output formats of `--write-out`.
 enum OutputForm: String, CaseIterable, Sendable {
     case simple, fields, json, protobuf, table
 }
 
-/// Shows replies in the form that was asked for. As in etcd's `etcdctl`, not every reply has every form.
+/// Prints responses in the requested format. As in etcd's `etcdctl`, not every response supports every format.
 struct Output: Sendable {
     let form: OutputForm
     /// Whether keys, values and ids are shown in hexadecimal.
@@ -22,7 +22,8 @@ struct Output: Sendable {
         isHex = invocation[GlobalFlags.hex]
     }
 
-    /// Shows `reply`. A form without a closure of its own is refused; JSON and protobuf follow from the reply itself.
+    /// Prints `reply`. A format without a closure is rejected, except JSON and protobuf, which are derived from the
+    /// response.
     func show(
         _ reply: Reply, simple: () throws -> Void, fields: (() throws -> Void)? = nil,
         table: (() throws -> Table)? = nil,
@@ -39,7 +40,7 @@ struct Output: Sendable {
         StandardOutput.flush()
     }
 
-    /// That the form does not exist for what is to be shown.
+    /// The error for a format that the command does not support.
     var refusal: CommandFailure { CommandFailure(.badFeature, "\(form.rawValue) not supported as output format") }
 
     func plainJSON(_ reply: Reply) throws -> String {
@@ -66,12 +67,12 @@ struct Output: Sendable {
     func headerFields(_ header: ResponseHeader) {
         idField("ClusterID", header.clusterID)
         idField("MemberID", header.memberID)
-        // Only replies about keys and values have one.
+        // Only key-value responses have one.
         if header.revision > 0 { field("Revision", header.revision) }
         field("RaftTerm", header.raftTerm)
     }
 
-    /// All fields of a key, after the word `prefix`.
+    /// All fields of a key, their names prefixed with `prefix`.
     func pairFields(_ pair: KeyValue, prefix: String = "") {
         quotedField("\(prefix)Key", pair.key)
         field("\(prefix)CreateRevision", pair.createRevision)
@@ -86,7 +87,7 @@ struct Output: Sendable {
 
     // MARK: Keys and values
 
-    /// A key and its value, a line each.
+    /// A key and its value, one line each.
     func pair(_ key: some Collection<UInt8>, _ value: some Collection<UInt8>, valueOnly: Bool = false) {
         if !valueOnly { line(key) }
         line(value)

@@ -7,23 +7,23 @@ import NIOHTTP1
 enum Version2 {
     // MARK: Flags
 
-    private static let noSync = Flag("no-sync", nil, false, "talk to the given endpoints, which is always done")
-    private static let form = Flag("output", "o", "simple", "form of the output: simple, extended or json")
+    private static let noSync = Flag("no-sync", nil, false, "no effect: only the given endpoints are ever used")
+    private static let form = Flag("output", "o", "simple", "output format: simple, extended or json")
     private static let endpoints = Flag(
-        "endpoints", nil, ["http://127.0.0.1:2379", "http://127.0.0.1:4001"], "members to talk to")
-    private static let endpoint = Flag("endpoint", nil, [String](), "an older name of --endpoints")
-    private static let peers = Flag("peers", "C", [String](), "an older name of --endpoints")
-    private static let domain = Flag("discovery-srv", "D", "", "domain whose SRV records name the endpoints")
+        "endpoints", nil, ["http://127.0.0.1:2379", "http://127.0.0.1:4001"], "comma-separated member endpoints")
+    private static let endpoint = Flag("endpoint", nil, [String](), "former name of --endpoints")
+    private static let peers = Flag("peers", "C", [String](), "former name of --endpoints")
+    private static let domain = Flag("discovery-srv", "D", "", "DNS domain whose SRV records list the endpoints")
     private static let insecureDiscovery = Flag(
-        "insecure-discovery", nil, false, "take endpoints without TLS from the DNS, too")
-    private static let certificate = Flag("cert-file", nil, "", "file with the certificate that this client presents")
-    private static let key = Flag("key-file", nil, "", "file with the key of the certificate")
+        "insecure-discovery", nil, false, "also accept discovered endpoints without TLS")
+    private static let certificate = Flag("cert-file", nil, "", "TLS client certificate file")
+    private static let key = Flag("key-file", nil, "", "private key file for --cert-file")
     private static let trusted = Flag(
-        "ca-file", nil, "", "file with the certificates that servers' must go back to")
-    private static let user = Flag("username", "u", "", "name[:password] to log in with")
-    private static let timeout = Flag("timeout", nil, Duration.seconds(2), "how long a request may take")
+        "ca-file", nil, "", "CA file for verifying server certificates")
+    private static let user = Flag("username", "u", "", "name[:password] to authenticate with")
+    private static let timeout = Flag("timeout", nil, Duration.seconds(2), "timeout for each request")
     private static let totalTimeout = Flag(
-        "total-timeout", nil, Duration.seconds(5), "how long a command may take, except watch")
+        "total-timeout", nil, Duration.seconds(5), "timeout for the whole command, except watch")
 
     private static let flags: [AnyFlag] = [
         noSync.definition, form.definition, endpoints.definition, certificate.definition, key.definition,
@@ -34,12 +34,12 @@ enum Version2 {
     static let tool = Tool(root)
 
     private static let root = Command(
-        "etcdctl", "Talks to the version-2 API of an etcd cluster.",
+        "etcdctl", "Command-line client for etcd's v2 API.",
         commands: [
-            ls, get, write("set", "Writes a key", [swapValue, swapIndex]), write("mk", "Makes a key", [inOrder]),
-            write("update", "Writes a key that exists"), folder("mkdir", "Makes a folder", exists: "false"),
-            folder("setdir", "Makes a folder, or changes how long it lasts"),
-            folder("updatedir", "Changes how long a folder lasts", exists: "true"), remove, removeFolder, watch,
+            ls, get, write("set", "Writes a key", [swapValue, swapIndex]), write("mk", "Creates a key", [inOrder]),
+            write("update", "Updates an existing key"), folder("mkdir", "Creates a directory", exists: "false"),
+            folder("setdir", "Creates a directory or changes its TTL"),
+            folder("updatedir", "Changes a directory's TTL", exists: "true"), remove, removeFolder, watch,
             members, clusterHealth, version,
         ]
     ).with { $0.sharedFlags = flags }
@@ -48,7 +48,7 @@ enum Version2 {
         StandardOutput.write("etcdctl version: \(Control.version)\nAPI version: 2\n")
     }
 
-    /// The words as the other commands have them. The version-2 tool also takes a long flag with one dash, and `--version`.
+    /// Normalizes the words for the parser: the v2 tool also accepts long flags with one dash, and `--version`.
     static func usualForm(of words: [String]) -> [String] {
         if let first = words.first, ["--version", "-version", "-v"].contains(first) { return [version.name] }
         let all = flags + root.commands.flatMap(\.flags)
@@ -161,10 +161,10 @@ enum Version2 {
 
     // MARK: Reading
 
-    private static let sort = Flag("sort", nil, false, "in the order of the names")
-    private static let recursive = Flag("recursive", "r", false, "everything below the key, too")
-    private static let marksFolders = Flag("folders", "p", false, "write a slash behind folders")
-    private static let quorum = Flag("quorum", "q", false, "ask the quorum")
+    private static let sort = Flag("sort", nil, false, "sort by key")
+    private static let recursive = Flag("recursive", "r", false, "include everything below the key")
+    private static let marksFolders = Flag("folders", "p", false, "append a slash to directories")
+    private static let quorum = Flag("quorum", "q", false, "make a quorum read")
 
     private static func reading(_ key: String, _ invocation: Invocation) -> Version2Client.Request {
         Version2Client.Request(
@@ -176,7 +176,7 @@ enum Version2 {
     }
 
     private static let ls = command(
-        "ls", "[key]", "Lists a folder",
+        "ls", "[key]", "Lists a directory",
         flags: [sort.definition, recursive.definition, marksFolders.definition, quorum.definition]
     ) { invocation, client in
         let answer = try await client.keys(reading(invocation.arguments.first ?? "/", invocation))
@@ -202,11 +202,11 @@ enum Version2 {
         show(answer, invocation)
     }
 
-    private static let forever = Flag("forever", "f", false, "go on until Ctrl-C")
-    private static let afterIndex = Flag("after-index", nil, 0, "the change after this index")
+    private static let forever = Flag("forever", "f", false, "keep running until interrupted")
+    private static let afterIndex = Flag("after-index", nil, 0, "watch for changes after this index")
 
     private static let watch = command(
-        "watch", "<key>", "Waits for a change of a key",
+        "watch", "<key>", "Waits for a key to change",
         flags: [forever.definition, afterIndex.definition, recursive.definition]
     ) { invocation, client in
         let key = try key(invocation)
@@ -229,11 +229,11 @@ enum Version2 {
 
     // MARK: Writing
 
-    private static let ttl = Flag("ttl", nil, 0, "how many seconds it lasts; 0 is for ever")
-    private static let swapValue = Flag("swap-with-value", nil, "", "only if this is the present value").definition
-    private static let swapIndex = Flag("swap-with-index", nil, 0, "only if this is the index of the last change")
+    private static let ttl = Flag("ttl", nil, 0, "TTL in seconds; 0 means none")
+    private static let swapValue = Flag("swap-with-value", nil, "", "write only if the key has this value").definition
+    private static let swapIndex = Flag("swap-with-index", nil, 0, "write only if the key has this modified index")
         .definition
-    private static let inOrder = Flag("in-order", nil, false, "make a key with the next number in the folder <key>")
+    private static let inOrder = Flag("in-order", nil, false, "create an in-order key in the directory <key>")
         .definition
 
     private static func write(_ name: String, _ summary: String, _ flags: [AnyFlag] = []) -> Command {
@@ -266,12 +266,12 @@ enum Version2 {
         }
     }
 
-    private static let isFolder = Flag("dir", nil, false, "a folder, if it is empty")
-    private static let withValue = Flag("with-value", nil, "", "only if this is the present value")
-    private static let withIndex = Flag("with-index", nil, 0, "only if this is the index of the last change")
+    private static let isFolder = Flag("dir", nil, false, "also remove an empty directory")
+    private static let withValue = Flag("with-value", nil, "", "remove only if the key has this value")
+    private static let withIndex = Flag("with-index", nil, 0, "remove only if the key has this modified index")
 
     private static let remove = command(
-        "rm", "<key>", "Removes a key or a folder",
+        "rm", "<key>", "Removes a key or a directory",
         flags: [isFolder.definition, recursive.definition, withValue.definition, withIndex.definition]
     ) { invocation, client in
         var query: [(String, String)] = []
@@ -283,7 +283,7 @@ enum Version2 {
     }
 
     private static let removeFolder = command(
-        "rmdir", "<key>", "Removes a key or an empty folder"
+        "rmdir", "<key>", "Removes a key or an empty directory"
     ) { invocation, client in
         try await remove([("dir", "true")], invocation, client)
     }
@@ -299,7 +299,7 @@ enum Version2 {
     // MARK: Members
 
     private static let members = Command(
-        "member", "Shows who belongs to the cluster", commands: [listMembers])
+        "member", "Shows the cluster's membership", commands: [listMembers])
 
     private static let listMembers = command("list", "", "Shows all members") { invocation, client in
         guard invocation.arguments.isEmpty else {
@@ -322,7 +322,7 @@ enum Version2 {
     }
 
     private static let clusterHealth = command(
-        "cluster-health", "", "Says which members are well", flags: [forever.definition]
+        "cluster-health", "", "Checks the health of each member", flags: [forever.definition]
     ) { invocation, client in
         let members: [Version2Client.Members.Member]
         do {

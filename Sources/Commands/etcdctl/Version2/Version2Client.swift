@@ -4,11 +4,11 @@ import EtcdJSONMapping
 import EtcdPlainHTTP
 import NIOHTTP1
 
-/// The version-2 API as its commands use it: keys and members over HTTP.
+/// A client for the v2 API's keys and members, over HTTP.
 struct Version2Client: Sendable {
-    /// An answer about a key.
+    /// A response about a key.
     struct Response: Codable {
-        /// A key or a folder.
+        /// A key or a directory.
         struct Node: Codable {
             var key: String?
             var dir: Bool?
@@ -25,7 +25,7 @@ struct Version2Client: Sendable {
         var prevNode: Node?
     }
 
-    /// Why a request was refused.
+    /// An error response.
     struct Refusal: Codable {
         var errorCode: Int
         var message: String
@@ -35,7 +35,7 @@ struct Version2Client: Sendable {
         var description: String { "\(errorCode): \(message) (\(cause)) [\(index)]" }
     }
 
-    /// Who belongs to the cluster.
+    /// The member list.
     struct Members: Codable {
         struct Member: Codable {
             var id: String
@@ -52,7 +52,7 @@ struct Version2Client: Sendable {
     let credentials: Etcd.Credentials?
     let timeout: Duration
 
-    /// What a request is about.
+    /// An HTTP request.
     struct Request {
         var path: String
         var method = HTTPMethod.GET
@@ -62,7 +62,7 @@ struct Version2Client: Sendable {
         var isEndless = false
     }
 
-    /// Sends a request to the first endpoint that answers.
+    /// Sends a request to the first endpoint that responds.
     func send(_ request: Request) async throws(Version2Failure) -> PlainRequest.Reply {
         let late = Version2Failure(.serverError, EtcdError.deadlineExceeded.message)
         guard request.isEndless || timeout > .zero else { throw late }
@@ -86,7 +86,7 @@ struct Version2Client: Sendable {
             do {
                 return try await plain.send(tls: tls)
             } catch EtcdError.deadlineExceeded where request.method != .GET {
-                // The write may still be carried out, so no other member is asked.
+                // The write may still be applied, so it is not retried on another member.
                 throw late
             } catch let error where request.method != .GET && !(error is PlainRequest.NotSent) {
                 throw Version2Failure(.serverError, "\(error); the request may have been carried out")
@@ -99,7 +99,7 @@ struct Version2Client: Sendable {
             "client: etcd cluster is unavailable or misconfigured; \(reasons.joined(separator: "\n; "))\n")
     }
 
-    /// Asks for or changes a key.
+    /// Reads or changes a key.
     func keys(_ request: Request) async throws(Version2Failure) -> (response: Response, index: String) {
         var request = request
         let key = request.path.hasPrefix("/") ? request.path : "/\(request.path)"
@@ -122,7 +122,7 @@ struct Version2Client: Sendable {
         return list.members
     }
 
-    /// The reason in an answer, or its status.
+    /// The error in a response, or else its HTTP status.
     func refusal(_ reply: PlainRequest.Reply) -> Version2Failure {
         if let refusal = try? Etcd.Bytes(reply.body).decoded(as: Refusal.self) {
             return Version2Failure(.serverError, refusal.description)
@@ -149,9 +149,9 @@ struct Version2Client: Sendable {
     }
 }
 
-/// Why a command of the version-2 API ends.
+/// The failure of a v2 command.
 struct Version2Failure: Error {
-    /// Its codes are not those of the other commands.
+    /// The exit codes, which differ from those of the v3 commands.
     enum Code: Int32 {
         case badArguments = 1
         case badConnection = 2
