@@ -1,4 +1,4 @@
-// The first who comes gets the ticket; the others see who that was. It takes one transaction and no lock.
+// The first to arrive gets the ticket; the others see who has it. This takes one transaction and no lock.
 import EtcdClient
 
 let etcd = try Etcd("http://127.0.0.1:2379")

@@ -1,4 +1,4 @@
-// Writes a key, reads it, and follows its changes.
+// Writes a key, reads it, and watches its changes.
 import EtcdClient
 
 let etcd = try Etcd("http://127.0.0.1:2379")

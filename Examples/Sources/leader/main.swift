@@ -1,4 +1,4 @@
-// Of several schedulers one is at work. When it leaves, the next one takes over.
+// Only one of several schedulers runs at a time. When it resigns, the next one takes over.
 import EtcdClient
 
 let etcd = try Etcd("http://127.0.0.1:2379")
@@ -18,7 +18,7 @@ try await withThrowingTaskGroup(of: Void.self) { group in
                 try await Task.sleep(for: .seconds(1))
             }
         }
-        // The next one comes when there is a leader, and waits.
+        // Start the next candidate once there is a leader, so that it has to wait.
         for try await _ in etcd.leaders(of: "scheduler") { break }
     }
     try await group.waitForAll()

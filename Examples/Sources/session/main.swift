@@ -1,4 +1,4 @@
-// A key that is there as long as this program keeps its lease alive.
+// A key that exists as long as this program keeps its lease alive.
 import EtcdClient
 
 let etcd = try Etcd("http://127.0.0.1:2379")

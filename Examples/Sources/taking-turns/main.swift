@@ -1,4 +1,4 @@
-// Two workers that must not work at the same time, on whatever machines they are.
+// Two workers that must not run at the same time, even on different machines.
 import EtcdClient
 
 let etcd = try Etcd("http://127.0.0.1:2379")
@@ -7,7 +7,7 @@ try await withThrowingTaskGroup(of: Void.self) { group in
         group.addTask {
             try await etcd.withLock("report", timeout: .seconds(10)) { lock in
                 print("the report is being written")
-                // Whoever keeps the report can refuse a worker that lost the lock without noticing.
+                // The condition rejects a worker that has lost the lock without noticing.
                 try await etcd.transaction(if: [lock.isHeld], then: [.put("report/author", "worker \(worker)")])
                 print("the report is done")
             }

@@ -6,7 +6,7 @@ try await etcd.put("anna", "1000")
 try await etcd.put("ben", "1000")
 
 func transfer(_ amount: Int, from: String, to: String) async throws {
-    // Done again whenever another transfer came in between.
+    // Retried whenever it conflicts with another transfer.
     try await etcd.atomically { accounts in
         let source = Int(try await accounts.get(from)?.string ?? "") ?? 0
         let target = Int(try await accounts.get(to)?.string ?? "") ?? 0

@@ -7,14 +7,14 @@ public import EtcdClient
 ///     let settings = ConfigReader(provider: provider)
 ///     settings.int(forKey: "http.timeout", default: 30)       // the key /app/settings/http/timeout
 ///
-/// Values are text, read as `EnvironmentVariablesProvider` reads variables: numbers, `true` or `false`, lists with commas, bytes in
-/// Base64. They come from memory. While no member of etcd can be reached, those that were known last stay.
+/// Values are text, read as `EnvironmentVariablesProvider` reads variables: numbers, `true` or `false`, comma-separated
+/// lists, bytes in Base64. They come from memory. While no member of etcd is reachable, the last known values are kept.
 public struct EtcdProvider: Sendable {
     private let contents: Etcd.KeyCache
     private let prefix: String
     private let isSecret: @Sendable (String) -> Bool
 
-    /// Reads all settings below `prefix`, and follows them from then on.
+    /// Loads all settings under `prefix`, and watches them for changes.
     /// - Parameter isSecret: whether the value of a key must not be shown in logs.
     public init(
         _ etcd: Etcd, prefix: String, isSecret: @escaping @Sendable (_ key: String) -> Bool = { _ in false }
@@ -30,7 +30,7 @@ public struct EtcdProvider: Sendable {
         EtcdSettings(pairs: pairs, prefix: prefix, isSecret: isSecret)
     }
 
-    /// Hands `use` a stream of `value` after each change. Only the newest waits to be taken.
+    /// Passes `use` a stream of `value` after each change. Only the latest is buffered.
     private func following<Value: Sendable, Return: ~Copyable>(
         _ value: @escaping @Sendable (EtcdSettings) -> Value, _ use: (AsyncStream<Value>) async throws -> Return
     ) async throws -> Return {
@@ -41,7 +41,7 @@ public struct EtcdProvider: Sendable {
                 do {
                     for try await pairs in contents.updates { continuation.yield(value(settings(pairs))) }
                 } catch {
-                    // The cache logs a refusal and keeps trying, and the stream has no way to tell of it.
+                    // The cache logs a rejection and keeps retrying, and the stream has no way to report it.
                     repeat {
                         if contents.failure as? EtcdError == .closed { return }
                         try await Task.sleep(for: .seconds(1))
@@ -89,7 +89,7 @@ extension EtcdProvider: ConfigProvider {
     }
 }
 
-/// All settings as they were at one moment.
+/// A snapshot of all settings.
 struct EtcdSettings: ConfigSnapshot {
     static let name = "EtcdProvider"
 
@@ -111,11 +111,11 @@ struct EtcdSettings: ConfigSnapshot {
     }
 }
 
-/// A setting is not what the program needs.
+/// A setting cannot be converted to the requested type.
 public struct EtcdSettingError: Error, Hashable, Sendable, CustomStringConvertible {
     /// The key in etcd.
     public var key: String
-    /// What the program asked for.
+    /// The requested type.
     public var type: String
 
     public init(key: String, type: String) {

@@ -160,7 +160,7 @@ import X509
             (.init(certificate: .pem(own)), "TLS needs both certificate and key, or neither"),
             (
                 .init(certificate: .pem(own), key: .file(key)),
-                "the path of the given key is text in PEM; give it as .pem"
+                "the path of the given key contains PEM text; pass it as .pem"
             ),
             (
                 .init(certificate: .pem(own), key: .pem(key)),

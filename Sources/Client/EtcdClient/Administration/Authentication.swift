@@ -2,12 +2,12 @@ internal import EtcdMessages
 internal import EtcdWireFormat
 
 extension Etcd {
-    /// Users, roles and what they may do.
+    /// Manages users, roles and permissions.
     public var authentication: Authentication { Authentication(etcd: self) }
 }
 
 extension Etcd {
-    /// What a role may do with some keys.
+    /// A role's access to a key or range.
     public struct Permission: Hashable, Sendable {
         /// The kinds of access.
         public enum Access: Int, Sendable {
@@ -52,19 +52,19 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// Manages users and roles: ``Etcd/authentication``. Permissions are about whole keys: a namespace does not change them.
+    /// Manages users and roles: ``Etcd/authentication``. Permissions use full keys: a namespace does not apply to them.
     public struct Authentication: Sendable {
         let etcd: Etcd
 
-        // MARK: On and off
+        // MARK: Enabling and disabling
 
-        /// From now on, every request needs a user. There must be a user `root` with the role `root`.
+        /// Enables authentication. The user `root` must exist and have the role `root`.
         public func enable() async throws { _ = try await etcd.call(.authEnable) }
 
-        /// From now on, everyone may do everything.
+        /// Disables authentication, so that every client may do everything.
         public func disable() async throws { _ = try await etcd.call(.authDisable) }
 
-        /// Whether requests need a user.
+        /// Whether authentication is enabled.
         public func isEnabled() async throws -> Bool {
             try await etcd.call(.authStatus, isRepeatable: true).read { bytes throws(WireError) in
                 var isEnabled = false
@@ -78,7 +78,8 @@ extension Etcd {
 
         // MARK: Users
 
-        /// Adds a user. Without a password, only a certificate with this common name can log in.
+        /// Adds a user. Without a password, the user can authenticate only by a client certificate with this Common
+        /// Name.
         public func addUser(_ name: String, password: String?) async throws {
             _ = try await etcd.call(.userAdd) {
                 $0.string(1, name)
@@ -90,7 +91,7 @@ extension Etcd {
         /// Removes a user.
         public func deleteUser(_ name: String) async throws { try await send(.userDelete, name) }
 
-        /// Gives a user another password.
+        /// Changes a user's password.
         public func changePassword(of name: String, to password: String) async throws {
             try await send(.userChangePassword, name, password)
         }
@@ -101,17 +102,17 @@ extension Etcd {
         /// The roles of a user.
         public func roles(ofUser name: String) async throws -> [String] { try await names(.userGet, name) }
 
-        /// Gives a user a role.
+        /// Grants a role to a user.
         public func grant(role: String, toUser name: String) async throws { try await send(.userGrantRole, name, role) }
 
-        /// Takes a role from a user.
+        /// Revokes a role from a user.
         public func revoke(role: String, fromUser name: String) async throws {
             try await send(.userRevokeRole, name, role)
         }
 
         // MARK: Roles
 
-        /// Adds a role that may do nothing yet.
+        /// Adds a role without permissions.
         public func addRole(_ name: String) async throws { try await send(.roleAdd, name) }
 
         /// Removes a role.
@@ -120,7 +121,7 @@ extension Etcd {
         /// The names of all roles.
         public func roles() async throws -> [String] { try await names(.roleList) }
 
-        /// What a role may do.
+        /// A role's permissions.
         public func permissions(ofRole name: String) async throws -> [Permission] {
             try await etcd.call(.roleGet, isRepeatable: true) { $0.string(1, name) }.read { bytes throws(WireError) in
                 var permissions: [Permission] = []
@@ -136,7 +137,7 @@ extension Etcd {
             }
         }
 
-        /// Lets a role do something.
+        /// Grants a permission to a role.
         public func grant(_ permission: Permission, toRole name: String) async throws {
             _ = try await etcd.call(.roleGrantPermission) {
                 $0.string(1, name)
@@ -144,7 +145,7 @@ extension Etcd {
             }
         }
 
-        /// Takes back what a role may do with exactly `keys`.
+        /// Revokes a role's permission for exactly `keys`.
         public func revokePermission(to keys: KeyRange, fromRole name: String) async throws {
             _ = try await etcd.call(.roleRevokePermission) {
                 $0.string(1, name)

@@ -2,22 +2,22 @@ internal import EtcdMessages
 internal import EtcdWireFormat
 
 extension Etcd {
-    /// The members of the cluster.
+    /// Manages the cluster's membership.
     public var cluster: Cluster { Cluster(etcd: self) }
 }
 
 extension Etcd {
     /// A member of the cluster.
     public struct Member: Hashable, Sendable, Identifiable {
-        /// The member's number, which etcd's tools write in hexadecimal.
+        /// The member's ID, which etcd's tools print in hexadecimal.
         public internal(set) var id: UInt64 = 0
         /// The name; empty until the member has started.
         public internal(set) var name = ""
-        /// Where other members reach it.
+        /// The URLs at which other members reach it.
         public internal(set) var peerURLs: [String] = []
-        /// Where clients reach it; empty until it has started.
+        /// The URLs at which clients reach it; empty until it has started.
         public internal(set) var clientURLs: [String] = []
-        /// Whether it only learns and has no vote yet.
+        /// Whether it is a learner, which does not vote.
         public internal(set) var isLearner = false
 
         init(decoding bytes: UnsafeRawBufferPointer) throws(WireError) {
@@ -37,17 +37,17 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// Changes who belongs to the cluster: ``Etcd/cluster``.
+    /// Lists and changes the cluster's members: ``Etcd/cluster``.
     public struct Cluster: Sendable {
         let etcd: Etcd
 
-        /// All members. Without `linearizable`, it is what one member knows, even if there is no quorum.
+        /// All members. Without `linearizable`, it is one member's view, which needs no quorum.
         public func members(linearizable: Bool = true) async throws -> [Member] {
             let reply = try await etcd.call(.memberList, isRepeatable: true) { $0.bool(1, linearizable) }
             return try MemberList(decoding: reply).members
         }
 
-        /// Adds a member that will be reached at `peerURLs`. It has to be started next.
+        /// Adds a member with `peerURLs`. Start that member next.
         @discardableResult
         public func add(peerURLs: [String], isLearner: Bool = false) async throws -> Member {
             let reply = try await etcd.call(.memberAdd) {
@@ -55,15 +55,15 @@ extension Etcd {
                 $0.bool(2, isLearner)
             }
             guard let member = try MemberList(decoding: reply).added else {
-                throw EtcdError(.internal, "the reply names no member")
+                throw EtcdError(.internal, "the response contains no member")
             }
             return member
         }
 
-        /// Removes a member. It stops.
+        /// Removes a member, which then shuts down.
         public func remove(_ id: Member.ID) async throws { _ = try await etcd.call(.memberRemove) { $0.varint(1, id) } }
 
-        /// Says where a member is reached by the others from now on.
+        /// Changes a member's peer URLs.
         public func update(_ id: Member.ID, peerURLs: [String]) async throws {
             _ = try await etcd.call(.memberUpdate) {
                 $0.varint(1, id)
@@ -71,14 +71,14 @@ extension Etcd {
             }
         }
 
-        /// Gives a learner a vote.
+        /// Promotes a learner to a voting member.
         public func promote(_ id: Member.ID) async throws {
             _ = try await etcd.call(.memberPromote) { $0.varint(1, id) }
         }
     }
 }
 
-/// The members in the replies of the cluster's service.
+/// The members in a response of the Cluster service.
 struct MemberList {
     private(set) var added: Member?
     private(set) var members: [Member] = []
@@ -90,7 +90,8 @@ struct MemberList {
             var reader = WireReader(bytes)
             while let tag = try reader.next() {
                 switch tag.field {
-                // In the reply to an addition, the new member comes before the list; otherwise the list is the second field.
+                // In a `MemberAdd` response, the new member comes before the list; otherwise the list is the second
+                // field.
                 case 2: members.append(try Member(decoding: try reader.bytes(tag)))
                 case 3:
                     if added == nil { added = members.popLast() }

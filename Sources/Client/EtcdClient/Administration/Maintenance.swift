@@ -2,16 +2,16 @@ internal import EtcdMessages
 internal import EtcdWireFormat
 
 extension Etcd {
-    /// The upkeep of single members.
+    /// Maintenance operations: status, defragmentation, snapshots and alarms.
     public var maintenance: Maintenance { Maintenance(etcd: self) }
 }
 
 extension Etcd {
-    /// Something that keeps a member from working as it should, until it is taken back.
+    /// A condition that restricts the cluster until it is disarmed.
     public struct Alarm: Hashable, Sendable {
         /// The kinds of alarms.
         public enum Kind: Int, Sendable {
-            /// The store is at its quota.
+            /// The database has reached its quota.
             case noSpace = 1
             /// The member's data differs from the others'.
             case corrupt = 2
@@ -28,22 +28,22 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// A checksum over all keys and their history, by which members can be compared.
+    /// A hash of all keys and their history, for comparing members.
     public struct StoreHash: Hashable, Sendable {
         public internal(set) var hash: UInt32 = 0
-        /// The revision up to which it goes.
+        /// The highest revision that it covers.
         public internal(set) var revision = 0
-        /// The revision below which everything had been compacted. Only hashes with the same one can be compared.
+        /// The compact revision. Hashes are comparable only if it is the same.
         public internal(set) var compactRevision = 0
     }
 }
 
 extension Etcd {
-    /// Looks after members: ``Etcd/maintenance``. Where an endpoint is asked for, the call goes to that member alone.
+    /// Maintenance operations: ``Etcd/maintenance``. A method that takes an endpoint calls only that member.
     public struct Maintenance: Sendable {
         let etcd: Etcd
 
-        /// A client of one member. It lives as long as its call.
+        /// A client for one member, which lives as long as its call.
         private func member(at endpoint: Endpoint) throws -> Etcd {
             var configuration = etcd.engine.configuration
             configuration.endpoints = [endpoint]
@@ -51,19 +51,20 @@ extension Etcd {
             return try Etcd(configuration)
         }
 
-        /// How the member at `endpoint` is.
+        /// The status of the member at `endpoint`.
         public func status(of endpoint: Endpoint) async throws -> MemberStatus {
             try await member(at: endpoint).call(.status, isRepeatable: true).read(MemberStatus.init(decoding:))
         }
 
-        /// Gives free space in the database of the member at `endpoint` back to the system. The member may serve nothing meanwhile.
+        /// Defragments the database of the member at `endpoint`, returning free space to the file system. The member
+        /// may be unavailable meanwhile.
         public func defragment(_ endpoint: Endpoint) async throws {
             _ = try await member(at: endpoint).call(.defragment, timeout: .some(nil))
         }
 
-        /// The checksum of the store of the member at `endpoint`, up to `revision` or the newest.
+        /// The store hash of the member at `endpoint`, up to `revision` or the latest.
         public func hash(of endpoint: Endpoint, at revision: Int? = nil) async throws -> StoreHash {
-            // It reads the whole store.
+            // No timeout: it reads the whole store.
             let reply = try await member(at: endpoint).call(.hashKV, isRepeatable: true, timeout: .some(nil)) {
                 $0.int64(1, Int64(revision ?? 0))
             }
@@ -84,22 +85,22 @@ extension Etcd {
             }
         }
 
-        /// Lets another member lead. `endpoint` must be the present leader's.
+        /// Transfers leadership to `member`. `endpoint` must be the current leader's.
         public func moveLeader(from endpoint: Endpoint, to member: Member.ID) async throws {
             _ = try await self.member(at: endpoint).call(.moveLeader, isRepeatable: true) { $0.varint(1, member) }
         }
 
-        /// The steps of taking a cluster back to an earlier version.
+        /// The steps of a cluster downgrade.
         public enum DowngradeStep: Int, Sendable {
-            /// Says whether it is possible.
+            /// Checks whether the downgrade is possible.
             case validate = 0
-            /// Begins it: from then on, members of the earlier version can take the places of the present ones.
+            /// Starts the downgrade: members can then be replaced by those of the earlier version.
             case enable = 1
-            /// Ends it.
+            /// Cancels the downgrade.
             case cancel = 2
         }
 
-        /// Takes a step of a downgrade to `version`, such as `3.5.0`. Returns the version that the cluster has now.
+        /// Performs a step of a downgrade to `version`, such as `3.5.0`. Returns the current cluster version.
         @discardableResult
         public func downgrade(_ step: DowngradeStep, to version: String = "") async throws -> String {
             let reply = try await etcd.call(.downgrade) {
@@ -118,10 +119,10 @@ extension Etcd {
 
         // MARK: Alarms
 
-        /// All alarms that are raised.
+        /// All active alarms.
         public func alarms() async throws -> [Alarm] { try await alarms(action: 0) }
 
-        /// Takes an alarm back, once its cause is mended.
+        /// Disarms an alarm. Fix its cause first.
         public func disarm(_ alarm: Alarm) async throws { _ = try await alarms(action: 2, alarm) }
 
         private func alarms(action: UInt64, _ alarm: Alarm? = nil) async throws -> [Alarm] {

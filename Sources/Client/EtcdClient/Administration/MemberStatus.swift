@@ -1,30 +1,30 @@
 internal import EtcdWireFormat
 
 extension Etcd {
-    /// How a member is.
+    /// A member's status.
     public struct MemberStatus: Hashable, Sendable {
-        /// Who answered.
+        /// The response header, which identifies the member.
         public internal(set) var header = ResponseHeader()
         /// The version of the server.
         public internal(set) var version = ""
-        /// The size of the database's file, in bytes.
+        /// The size of the database file, in bytes.
         public internal(set) var databaseSize = 0
-        /// How much of it is in use. The rest is free for new data, or for ``Maintenance/defragment(_:)`` to give back.
+        /// The bytes in use. The rest is free for new data, or for ``Maintenance/defragment(_:)`` to reclaim.
         public internal(set) var databaseSizeInUse = 0
-        /// The size at which the member takes no more writes; 0 if it does not say so.
+        /// The database quota in bytes; 0 if the member does not report it.
         public internal(set) var databaseQuota = 0
-        /// The member that leads; 0 if there is none.
+        /// The leader's ID; 0 if there is no leader.
         public internal(set) var leader: UInt64 = 0
         public internal(set) var raftIndex: UInt64 = 0
         public internal(set) var raftTerm: UInt64 = 0
         public internal(set) var raftAppliedIndex: UInt64 = 0
-        /// What is wrong with it.
+        /// The errors that the member reports.
         public internal(set) var errors: [String] = []
         public internal(set) var isLearner = false
-        /// The version of the data's format, from etcd 3.6 on.
+        /// The storage version, from etcd 3.6 on.
         public internal(set) var storageVersion = ""
 
-        /// Whether the member that answered leads.
+        /// Whether the responding member is the leader.
         public var isLeader: Bool { leader != 0 && leader == header.memberID }
 
         init(decoding bytes: UnsafeRawBufferPointer) throws(WireError) {

@@ -10,12 +10,12 @@
     private let systemWrite = Darwin.write
 #endif
 
-/// A file that is written from its beginning, and on the disk when ``finish()`` returns.
+/// A file that is written sequentially, and is durable when ``finish()`` returns.
 final class OutputFile {
     private let path: String
     private let descriptor: Int32
 
-    /// Opens the file at `path`, which exists.
+    /// Opens the existing file at `path`.
     init(_ path: String) throws {
         self.path = path
         descriptor = open(path, O_WRONLY | O_TRUNC | O_CLOEXEC)
@@ -45,7 +45,7 @@ final class OutputFile {
         guard fsync(descriptor) == 0 else { throw Self.error("fsync", path) }
     }
 
-    /// Gives the file another name, in the place of what has it.
+    /// Renames the file, replacing any file at `target`.
     func move(to target: String) throws {
         guard rename(path, target) == 0 else { throw Self.error("rename", path) }
     }

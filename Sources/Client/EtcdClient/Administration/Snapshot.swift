@@ -7,14 +7,14 @@ internal import EtcdWireFormat
 #endif
 
 extension Etcd.Maintenance {
-    /// The whole store of one member, as it is now: a file for `etcdutl snapshot restore`, piece by piece. The last 32 bytes are
-    /// its checksum.
+    /// Streams a snapshot of one member in chunks: a file for `etcdutl snapshot restore`. The last 32 bytes are its
+    /// checksum.
     public func snapshot() -> Etcd.Snapshot {
         Snapshot(replies: ReplyStream(.snapshot, [], owner: etcd.owner))
     }
 
-    /// Saves the whole store of one member in a file, which appears at `path` once it is complete. `progress` is told the bytes
-    /// that have been written and those that are to come.
+    /// Saves a snapshot of one member to a file, which appears at `path` once it is complete. `progress` is called with
+    /// the bytes written and the bytes remaining.
     @discardableResult
     public func saveSnapshot(
         to path: String, progress: (_ written: Int, _ remaining: Int) -> Void = { _, _ in }
@@ -22,7 +22,7 @@ extension Etcd.Maintenance {
         let partial = path + ".part"
         guard FileManager.default.createFile(atPath: partial, contents: nil, attributes: [.posixPermissions: 0o600])
         else {
-            throw SnapshotError("\(partial) cannot be written")
+            throw SnapshotError("cannot create \(partial)")
         }
         do {
             let file = try OutputFile(partial)
@@ -35,8 +35,8 @@ extension Etcd.Maintenance {
                 progress(written, piece.remaining)
             }
             try file.finish()
-            // The database is whole pages, and its checksum follows.
-            guard written % 512 == 32 else { throw SnapshotError("the snapshot ended early, after \(written) bytes") }
+            // The database consists of whole pages, followed by its checksum.
+            guard written % 512 == 32 else { throw SnapshotError("the snapshot is truncated after \(written) bytes") }
             try file.move(to: path)
             return SavedSnapshot(size: written, version: version)
         } catch {
@@ -51,7 +51,7 @@ extension Etcd {
     public struct SavedSnapshot: Hashable, Sendable {
         /// The size of the file in bytes.
         public internal(set) var size: Int
-        /// The version of the data's format, from etcd 3.6 on.
+        /// The storage version, from etcd 3.6 on.
         public internal(set) var version: String
     }
 }
@@ -68,18 +68,18 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// A member's store on its way.
+    /// A member's snapshot, as a stream of chunks.
     public struct Snapshot: AsyncSequence, Sendable {
-        /// A piece of the file.
+        /// A chunk of the snapshot.
         public struct Piece: Sendable {
             public var bytes: [UInt8]
-            /// How many bytes are still to come, without the checksum.
+            /// The bytes remaining, excluding the checksum.
             public var remaining: Int
-            /// The version of the data's format, from etcd 3.6 on.
+            /// The storage version, from etcd 3.6 on.
             public var version = ""
         }
 
-        /// Gives the pieces one after the other.
+        /// Iterates over the chunks.
         public struct Iterator: AsyncIteratorProtocol {
             var replies: ReplyStream.Iterator
 

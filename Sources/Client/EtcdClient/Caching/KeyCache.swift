@@ -2,8 +2,9 @@ internal import Logging
 internal import Synchronization
 
 extension Etcd {
-    /// A copy of some keys in memory that follows the cluster: ``Etcd/cache(_:)``. While no member can be reached, it has what was
-    /// known last. When its watch ends, it reads the keys anew; ``failure`` and ``updates`` tell if it cannot.
+    /// An in-memory copy of a range of keys, kept current by a watch: ``Etcd/cache(_:)``. While no member is reachable,
+    /// it keeps the last known contents. When its watch ends, it reloads the keys; ``failure`` and ``updates`` report
+    /// if it cannot.
     public final class KeyCache: Sendable {
         private let storage: Storage
         private let follower: Task<Void, Never>
@@ -21,12 +22,13 @@ extension Etcd {
                             if case .changes = step { pause.reset() }
                         }
                     } catch {
-                        // Before the first answer it is the caller's to decide; afterwards the old contents are better than none.
+                        // Before the first load the caller gets the error; afterwards stale contents are better than
+                        // none.
                         if !storage.isFilled { return filled.finish(.failure(error)) }
                         storage.fail(error)
                         if error is CancellationError || EtcdError.closed ~= error { return }
                         etcd.engine.configuration.logger.log(
-                            level: Etcd.isWorthRetrying(error) ? .debug : .warning, "a cache is behind",
+                            level: Etcd.isWorthRetrying(error) ? .debug : .warning, "a key cache is out of date",
                             metadata: ["reason": "\(error)"])
                     }
                 } while (try? await etcd.backOff(&pause)) != nil
@@ -44,11 +46,11 @@ extension Etcd {
         /// The keys with their values.
         public var pairs: [Bytes: KeyValue] { storage.state.withLock(\.pairs) }
 
-        /// The revision up to which the copy has everything.
+        /// The revision up to which the cache is complete.
         public var revision: Int { storage.state.withLock(\.revision) }
 
-        /// Why the copy does not follow the cluster: its watch has ended, and the keys could not be read anew yet. It keeps trying
-        /// until the client is closed. A watch that only waits for a connection has not ended.
+        /// Why the cache is out of date: its watch has ended, and reloading has not succeeded yet. It retries until the
+        /// client is closed. A watch that is only waiting to reconnect has not ended.
         public var failure: (any Error)? { storage.state.withLock(\.failure) }
 
         /// Counts the changes of the contents. Unlike the revision, it does not repeat after the cluster was restored.
@@ -60,15 +62,15 @@ extension Etcd {
             return storage.state.withLock { $0.pairs[key] }
         }
 
-        /// The contents after each change, beginning with the present ones. Who takes long to look gets the newest.
+        /// The contents after each change, starting with the current ones. Slow consumers skip to the latest.
         ///
-        /// It waits through timeouts and elections. It throws ``EtcdError/closed`` when the client is closed, and the reason when the
-        /// cluster refuses to show the keys.
+        /// It waits through timeouts and elections. It throws ``EtcdError/closed`` when the client is closed, and the
+        /// cluster's error if that rejects the read.
         public var updates: Updates { Updates(cache: self) }
 
-        /// Gives the contents after each change.
+        /// The sequence of contents after each change.
         public struct Updates: AsyncSequence, Sendable {
-            /// Gives the contents one after the other.
+            /// Iterates over the contents.
             public struct Iterator: AsyncIteratorProtocol {
                 let cache: KeyCache
                 let feed: Feed<[Bytes: KeyValue]>
@@ -81,14 +83,14 @@ extension Etcd {
             public func makeAsyncIterator() -> Iterator { Iterator(cache: cache, feed: cache.storage.follow()) }
         }
 
-        /// What the cache and its follower share.
+        /// The state shared by the cache and its watching task.
         private final class Storage: Sendable {
             struct State {
                 var pairs: [Bytes: KeyValue] = [:]
                 var revision = 0
                 var generation = 0
                 var failure: (any Error)?
-                /// Pages of a new state that is not complete yet.
+                /// The pages of a reload in progress.
                 var incoming: [Bytes: KeyValue] = [:]
                 var observers: [WeakFeed] = []
             }
@@ -100,7 +102,7 @@ extension Etcd {
             let state = Mutex(State())
             var isFilled: Bool { state.withLock { $0.generation > 0 } }
 
-            /// Returns whether the contents are another state now.
+            /// Returns whether the contents changed.
             func take(_ step: Mirror.Step) -> Bool {
                 let (observers, pairs) = state.withLock { state -> ([WeakFeed], [Bytes: KeyValue]?) in
                     switch step {
@@ -124,7 +126,7 @@ extension Etcd {
                 return true
             }
 
-            /// The contents follow the cluster no more.
+            /// Records that the cache is out of date.
             func fail(_ error: any Error) {
                 let observers = state.withLock { state in
                     state.failure = error
@@ -149,6 +151,6 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// Keeps a copy of some keys in memory. Returns when it is filled.
+    /// Keeps an in-memory copy of `keys`. Returns once it is loaded.
     public func cache(_ keys: KeyRange) async throws -> KeyCache { try await KeyCache(self, keys) }
 }

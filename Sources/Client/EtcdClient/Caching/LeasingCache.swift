@@ -3,24 +3,24 @@ internal import EtcdWireFormat
 internal import Synchronization
 
 extension Etcd {
-    /// Reads from memory what no other program writes: ``Etcd/leasingCache(_:session:)``.
+    /// Serves linearizable reads from memory: ``Etcd/leasingCache(_:session:)``.
     ///
-    /// Whoever reads a key takes it into possession, by a key below `prefix` that is bound to a session. From then on, reads need no
-    /// member, and are as good as linearizable ones. Who wants to write a key that another one possesses asks for it back first. So all
-    /// programs that write such keys must do it through a leasing cache with the same prefix; that of etcd's own client is one, too.
-    /// It possesses up to 20,000 keys.
+    /// Reading a key makes the cache its owner, recorded by a key under `prefix` that is bound to a session. Later
+    /// reads need no member and are still linearizable. A writer first revokes the owner's claim, so every program that
+    /// writes these keys must use a leasing cache with the same prefix; that of etcd's Go client is compatible. A cache
+    /// owns up to 20,000 keys.
     public final class LeasingCache: Sendable {
         private struct Possession {
-            /// The session that it is bound to, which has a claim on its mark.
+            /// The session that it is bound to, which has claimed its ownership key.
             let holder: SessionKeys
-            /// The revision at which it was taken.
+            /// The revision at which it was acquired.
             var revision: Int
-            /// What the key is, unless a write has made that unsure.
+            /// The cached pair, unless a write has invalidated it.
             var pair: KeyValue?
-            /// Who said so.
+            /// The header of the response that it came from.
             var header: ResponseHeader
             var isSure = true
-            /// How many writes are under way, and how many there have been.
+            /// The number of writes in flight, and in total.
             var openWrites = 0
             var writes = 0
         }
@@ -30,10 +30,11 @@ extension Etcd {
             var possessions: [Bytes: Possession] = [:]
         }
 
-        /// What another program writes into the key of a possession that it asks for.
+        /// The value that another program writes to an ownership key to revoke it.
         private static let request: Bytes = "REVOKE"
 
-        /// Each possession costs a key, a watch and a task, some 5 kB here. Further keys are read from the cluster.
+        /// Each owned key costs an ownership key, a watch and a task, about 5 kB here. Further keys are read from the
+        /// cluster.
         private static let mostPossessions = 20_000
 
         private let etcd: Etcd
@@ -48,7 +49,7 @@ extension Etcd {
         }
 
         deinit {
-            // Nobody answers for the possessions any more.
+            // Nobody is left to honour revocations.
             if let session = state.withLock({ $0.session }) { etcd.spawn { _ = try? await session.close() } }
         }
 
@@ -61,7 +62,7 @@ extension Etcd {
             try await find(Bytes(key.etcdBytes)).pair
         }
 
-        /// The key, and who said last what it is.
+        /// The pair, and the header of the response that it came from.
         package func find(_ key: Bytes) async throws -> (pair: KeyValue?, header: ResponseHeader) {
             if let possession = state.withLock({ $0.possessions[key] }), possession.holder.end.value == nil {
                 return possession.isSure ? (possession.pair, possession.header) : try await refresh(key, possession)
@@ -75,7 +76,7 @@ extension Etcd {
                 result = try await holder.create(
                     own,
                     by: Transaction(
-                        // A key with a lease may end without anyone asking for it.
+                        // A key with a lease may expire without a revocation.
                         if: [.missing(own), .lease(key) == nil], then: [.get(key), .put(own, "", lease: holder.lease)],
                         else: [.get(key), .get(own)]))
             } catch {
@@ -98,10 +99,10 @@ extension Etcd {
             return (listing.first, listing.header)
         }
 
-        /// Reads a possession that this cache has written.
+        /// Reloads an owned key that this cache has written.
         private func refresh(_ key: Bytes, _ before: Possession) async throws -> (KeyValue?, ResponseHeader) {
             let (pair, header) = try await read(key)
-            // What was read is the newest if no write was under way meanwhile.
+            // The read is current if no write was in flight meanwhile.
             guard before.openWrites == 0, pair?.lease == nil else { return (pair, header) }
             state.withLock { state in
                 guard let now = state.possessions[key], now.revision == before.revision, now.writes == before.writes
@@ -113,7 +114,7 @@ extension Etcd {
             return (pair, header)
         }
 
-        /// Keeps a possession until another program asks for it, or it cannot be known whether one does.
+        /// Owns a key until another program revokes it, or a revocation could go unnoticed.
         private func keep(_ key: Bytes, _ possession: Possession) {
             let (holder, own, revision) = (possession.holder, mark(key), possession.revision)
             holder.claims.bind(own, to: revision)
@@ -129,14 +130,14 @@ extension Etcd {
             state.withLock { if $0.possessions[key]?.revision == revision { $0.possessions[key] = nil } }
         }
 
-        /// Lets go of a possession. Its mark is deleted in the background.
+        /// Gives up an owned key. Its ownership key is deleted in the background.
         private func giveUp(_ key: Bytes, _ possession: Possession) {
             forget(key, revision: possession.revision)
             let (holder, own, revision) = (possession.holder, mark(key), possession.revision)
             etcd.spawn { _ = try? await holder.delete(own, revision: revision, insisting: true) }
         }
 
-        /// The session that possessions are bound to. When it ends, all of them are lost.
+        /// The session that ownership is bound to. When it ends, all owned keys are lost.
         private func session() async throws -> Session {
             if let session = state.withLock({ $0.session }), session.isAlive { return session }
             let new = try await etcd.session(duration)
@@ -151,13 +152,13 @@ extension Etcd {
 
         // MARK: Writing
 
-        /// Writes a key, after whoever possesses it has given it back.
+        /// Writes a key, first revoking any other owner's claim.
         @discardableResult
         public func put(_ key: some BytesConvertible, _ value: some BytesConvertible) async throws -> Int {
             try await write(Bytes(key.etcdBytes), .put(key, value))
         }
 
-        /// Deletes a key, after whoever possesses it has given it back.
+        /// Deletes a key, first revoking any other owner's claim.
         @discardableResult
         public func delete(_ key: some BytesConvertible) async throws -> Int {
             try await write(Bytes(key.etcdBytes), .delete(key))
@@ -180,14 +181,15 @@ extension Etcd {
                         }
                     }
                 }
-                // Nobody possesses the key, or this cache since `revision`.
+                // The key has no owner, or this cache has owned it since `revision`.
                 let result: TransactionResult
                 do {
                     result = try await etcd.transaction(
                         if: [.createRevision(own) < revision + 1], then: [operation],
                         else: [.update(own, Self.request)])
                 } catch {
-                    // The write may still arrive, and would change the key behind this possession. A later one refuses it.
+                    // The write may still arrive and change the key behind the cache's back. Any later ownership makes
+                    // its condition fail.
                     if let possession { giveUp(key, possession) }
                     throw error
                 }
@@ -196,8 +198,9 @@ extension Etcd {
             }
         }
 
-        /// Does an operation of another program that writes `keys`, after whoever possesses one of them has given it back. Its keys are
-        /// the cluster's, while `keys` are those of this client. Returns the encoded reply to it, without a header.
+        /// Performs another program's operation that writes `keys`, first revoking their owners' claims. The operation
+        /// has the cluster's full keys, while `keys` are in this client's namespace. Returns the encoded response
+        /// without its header.
         package func perform(
             _ operation: RequestOp, writing keys: [KeyRange]
         ) async throws -> (reply: [UInt8], header: ResponseHeader) {
@@ -220,7 +223,7 @@ extension Etcd {
             }
         }
 
-        /// Lets go of what this cache possesses of `keys`.
+        /// Gives up those of `keys` that this cache owns.
         private func giveBack(_ keys: [KeyRange]) async throws {
             let own = state.withLock { state in
                 guard keys.allSatisfy(\.end.isEmpty) else {
@@ -231,7 +234,7 @@ extension Etcd {
             for (key, possession) in own.sorted(by: { $0.key < $1.key }) {
                 let (mark, revision) = (mark(key), possession.revision)
                 forget(key, revision: revision)
-                // The task that keeps the possession sees this, or the next request, and finishes the job.
+                // The task that keeps the ownership sees this, or the next revocation, and cleans up.
                 try await etcd.transaction(if: [.createRevision(mark) == revision], then: [.delete(mark)])
             }
         }
@@ -265,7 +268,7 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// A cache whose possessions are noted below `prefix`. After this program has died, others wait for `duration`.
+    /// A leasing cache that records ownership under `prefix`. If this program dies, writers wait up to `duration`.
     public func leasingCache(
         _ prefix: some BytesConvertible, session duration: Duration = Session.defaultDuration
     ) -> LeasingCache {

@@ -1,25 +1,25 @@
 extension Etcd {
-    /// Some keys as they are now, and then every change of them: ``Etcd/mirror(_:at:)``.
+    /// The current contents of a range, followed by every change: ``Etcd/mirror(_:at:)``.
     ///
-    /// Nothing is missed between the two. If the changes to come next have been compacted, after a long time without any member,
-    /// the keys are given anew. Any other end of the watch is thrown.
+    /// Nothing is missed between the two. If the next changes have been compacted, as after a long outage, the keys are
+    /// listed again. Any other end of the watch is thrown.
     public struct Mirror: AsyncSequence, Sendable {
-        /// A part of what there is to know.
+        /// A page of the listing, or a batch of changes.
         public enum Step: Sendable {
-            /// Some of the present keys. With the first page begins a new state, and with the last one it is complete.
+            /// A page of the listing. The first page starts a new state, and the last one completes it.
             case page([KeyValue], isFirst: Bool, isLast: Bool, revision: Int)
-            /// What happened since.
+            /// Changes since the listing.
             case changes(WatchBatch)
         }
 
-        /// Gives the steps one after the other.
+        /// Iterates over the steps.
         public struct Iterator: AsyncIteratorProtocol {
             private enum Position {
                 case listing(after: Bytes?, revision: Int?)
                 case watching(Watch.Batches.Iterator, after: Int)
             }
 
-            /// How many pairs a page has: what etcd's own client asks for.
+            /// The pairs per page, as in etcd's own client.
             static let pageSize = 1_000
 
             private let etcd: Etcd
@@ -75,7 +75,7 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// Gives some keys as they are, or were at `revision`, and then all changes.
+    /// Lists `keys`, as of now or `revision`, and then streams all changes.
     public func mirror(_ keys: KeyRange, at revision: Int? = nil) -> Mirror {
         Mirror(etcd: self, keys: keys, revision: revision)
     }

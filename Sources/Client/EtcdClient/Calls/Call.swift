@@ -3,31 +3,32 @@ internal import EtcdRPCClient
 internal import Logging
 internal import NIOCore
 
-/// A call with one request, over all its attempts. Belongs to the engine's owner, but for the beginning.
+/// A call with one request, across all its attempts. Confined to the engine's thread once it has started.
 final class Call: CallObserver, @unchecked Sendable {
-    /// Who gets the result.
+    /// The receiver of the result.
     private enum Caller {
         case task(UnsafeContinuation<[UInt8], any Error>)
         case function((Result<[UInt8], any Error>) -> Void)
     }
 
-    /// When it fails. A call that is answered by a stream only has to be sent by then.
+    /// When it times out. A server-streaming call only has to be sent by then.
     let deadline: NIODeadline
-    /// Whether it carries the token, and so waits for one. A login does not: etcd 3.4 would refuse it for an expired one.
+    /// Whether it carries the token, and so waits for one. A login does not: etcd 3.4 would reject it for an expired
+    /// token.
     var needsToken = true
-    /// Gets each reply of a call that is answered by a stream. From the first one on, the call is not made again.
+    /// Receives each response of a server-streaming call. After the first, the call is not retried.
     var streaming: (([UInt8]) -> Void)?
-    /// The place in the engine's list, while it is there, and the order in which it came.
+    /// Its index in the engine's list, while it is there, and its arrival order.
     var place: Int?
     var serial = 0
-    /// Since when it waits for a link or a token, if it does.
+    /// When it began waiting for a link or a token; nil if it is not waiting.
     private(set) var waitingSince: NIODeadline?
 
     private let path: String
-    /// What its head has besides the connection's fields.
+    /// Its metadata besides the connection's.
     private let fields: [(String, String)]
     private let request: [UInt8]
-    /// Whether its side stays open until the reply: etcd's proxy drops a renewal when that side ends.
+    /// Whether it delays its half-close until the response: etcd's proxy drops a renewal on half-close.
     private let staysOpen: Bool
     private let engine: Engine
     private var plan: RetryPlan
@@ -53,10 +54,10 @@ final class Call: CallObserver, @unchecked Sendable {
         self.engine = engine
     }
 
-    /// Begins the call; called once, before or after ``cancel()``.
+    /// Starts the call; called once, before or after ``cancel()``.
     func start(_ continuation: UnsafeContinuation<[UInt8], any Error>) { start(.task(continuation)) }
 
-    /// Begins the call. Its result goes to `completion`.
+    /// Starts the call. Its result goes to `completion`.
     func start(_ completion: @escaping (Result<[UInt8], any Error>) -> Void) { start(.function(completion)) }
 
     private func start(_ caller: Caller) {
@@ -104,7 +105,7 @@ final class Call: CallObserver, @unchecked Sendable {
             way.link.succeeded(since: began)
             if let reply = streaming == nil ? reply : [] { return end(.success(reply)) }
             plan.abandoned()
-            return fail(EtcdError(.internal, "the call ended without a reply"))
+            return fail(EtcdError(.internal, "the call ended without a response"))
         case .failed(let error), .unprocessed(let error):
             failure = error
             reply = nil
@@ -114,7 +115,7 @@ final class Call: CallObserver, @unchecked Sendable {
                 return fail(EtcdError(error.withKnownCode))
             }
             engine.configuration.logger.debug(
-                "asking again", metadata: ["method": "\(path)", "reason": "\(error.message)"])
+                "retrying a call", metadata: ["method": "\(path)", "reason": "\(error.message)"])
             if isRenewing { engine.login.expire(way.token) }
             guard pause == .zero else {
                 engine.after(pause.scaled(by: engine.surroundings.jitter(0.9...1.1))) { self.send(avoiding: way.link) }
@@ -125,14 +126,14 @@ final class Call: CallObserver, @unchecked Sendable {
         }
     }
 
-    /// Has the member probed if the answer is late.
+    /// Triggers a probe of the member if the response is late.
     func checkPace(_ now: NIODeadline) {
         guard let (_, way, began) = attempt, !hasStreamed, now - began >= way.link.patience else { return }
         way.link.isSlow(on: way.connection)
         if plan.isRepeatable { way.link.checkReads() }
     }
 
-    /// Whether it is stuck, and may be made again elsewhere.
+    /// Whether it is stuck and may be retried elsewhere.
     var shouldMove: Bool { plan.isRepeatable && !hasStreamed && attempt?.way.isForsaken == true }
 
     func move() {
@@ -141,7 +142,7 @@ final class Call: CallObserver, @unchecked Sendable {
         send(avoiding: link)
     }
 
-    /// Ends the attempt under way, on the server, too.
+    /// Cancels the current attempt, on the server too.
     private func abandon() {
         guard let (remote, way, _) = attempt.take() else { return }
         plan.abandoned()
@@ -150,9 +151,9 @@ final class Call: CallObserver, @unchecked Sendable {
         way.connection.flush()
     }
 
-    // MARK: Streams of replies
+    // MARK: Streamed responses
 
-    /// Lets the member wait before it sends more.
+    /// Applies back-pressure to the member.
     func pause() {
         isPaused = true
         if let attempt { attempt.way.connection.pause(attempt.remote) }
@@ -165,12 +166,12 @@ final class Call: CallObserver, @unchecked Sendable {
         way.connection.flush()
     }
 
-    // MARK: The end
+    // MARK: Completion
 
-    /// Whether the deadline counts at the moment.
+    /// Whether the deadline currently applies.
     var hasDeadline: Bool { streaming == nil || attempt == nil }
 
-    /// The time is up.
+    /// The deadline has passed.
     func expire() {
         if let token = attempt?.way.token {
             fail(.deadlineExceeded)
@@ -180,7 +181,7 @@ final class Call: CallObserver, @unchecked Sendable {
         fail(.unreached(engine.obstacles ?? failure?.message ?? "no endpoint answered"))
     }
 
-    /// The caller has given up.
+    /// Cancels the call.
     func cancel() {
         isCancelled = true
         abandon()
@@ -198,7 +199,7 @@ final class Call: CallObserver, @unchecked Sendable {
         end(.failure(error))
     }
 
-    /// Tells the caller the result.
+    /// Delivers the result to the caller.
     private func end(_ result: Result<[UInt8], any Error>) {
         guard let caller = caller.take() else { return }
         waitingSince = nil

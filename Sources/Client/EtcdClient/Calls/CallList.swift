@@ -1,10 +1,10 @@
 internal import NIOCore
 
-/// The calls of an engine that have no result yet. One timer serves them all, so that a call that is answered in time costs none.
+/// An engine's pending calls. They share one timer, so a call that completes in time needs none of its own.
 final class CallList {
-    /// How often calls are looked at while there are any.
+    /// How often pending calls are checked.
     private static let paceInterval = Link.leastPatience.scaled(by: 0.25)
-    /// Looking at all calls more often than this would cost more than punctual timeouts are worth.
+    /// Checking all calls more often would cost more than precise timeouts are worth.
     private static let precision = TimeAmount.milliseconds(2)
 
     private unowned let engine: Engine
@@ -30,12 +30,12 @@ final class CallList {
         last.place = place
     }
 
-    /// The calls for which `isMeant` holds, the oldest first.
+    /// The calls that satisfy `isMeant`, oldest first.
     private func each(where isMeant: (Call) -> Bool) -> [Call] {
         calls.filter(isMeant).sorted { $0.serial < $1.serial }
     }
 
-    /// Sends the calls that wait, and with `canMove` those that are stuck.
+    /// Sends the waiting calls, and with `canMove` moves the stuck ones.
     func goOn(canMove: Bool) {
         for call in each(where: { $0.waitingSince != nil || (canMove && $0.shouldMove) }) {
             if call.waitingSince != nil { call.send() } else { call.move() }
@@ -59,12 +59,12 @@ final class CallList {
         scheduleCheck(by: calls.lazy.filter(\.hasDeadline).map(\.deadline).min() ?? .distantFuture)
     }
 
-    /// Ends the calls that have waited for a link since `time`.
+    /// Fails the calls that have waited for a link since `time`.
     func expireWaiting(since time: NIODeadline) {
         for call in each(where: { $0.waitingSince.map { $0 <= time } ?? false }) { call.expire() }
     }
 
-    /// Ends the calls that wait for a token.
+    /// Fails the calls that wait for a token.
     func refuseWaiting(_ error: any Error) {
         for call in each(where: { $0.waitingSince != nil && $0.needsToken }) { call.fail(with: error) }
     }

@@ -1,7 +1,7 @@
 internal import EtcdMessages
 internal import NIOCore
 
-/// The replies to one request, as they come. The server sends no faster than they are taken.
+/// The responses of a server-streaming call, with back-pressure.
 package struct ReplyStream: AsyncSequence, Sendable {
     package struct Iterator: AsyncIteratorProtocol {
         let call: StreamedCall
@@ -9,7 +9,7 @@ package struct ReplyStream: AsyncSequence, Sendable {
         package mutating func next() async throws -> [UInt8]? { try await call.feed.next() }
     }
 
-    /// How many bytes of replies wait for the consumer before the server has to.
+    /// How many bytes of responses are buffered before the server is paused.
     static let bufferedBytes = 8 << 20
 
     private let call: StreamedCall
@@ -21,7 +21,7 @@ package struct ReplyStream: AsyncSequence, Sendable {
     package func makeAsyncIterator() -> Iterator { Iterator(call: call) }
 }
 
-/// The call behind a ``ReplyStream``, which changes nothing. It ends when nobody reads any more.
+/// The read-only call behind a ``ReplyStream``. It is cancelled when the last reader is gone.
 final class StreamedCall: Sendable {
     let feed = Feed<[UInt8]>(limit: ReplyStream.bufferedBytes)
     private let owner: EngineOwner

@@ -2,8 +2,8 @@ package import EtcdMessages
 package import EtcdWireFormat
 
 extension Etcd {
-    /// Makes a call and returns the reply's bytes.
-    /// - Parameter timeout: the longest time it may take; without one, the client's. That of ``timingOut(after:)`` goes before.
+    /// Makes a call and returns the encoded response.
+    /// - Parameter timeout: overrides the client's timeout, but not that of ``timingOut(after:)``.
     package func call(
         _ method: EtcdMethod, isRepeatable: Bool = false, timeout: Duration?? = .none,
         _ write: (inout WireWriter) -> Void = { _ in }
@@ -14,7 +14,7 @@ extension Etcd {
             method, writer.bytes, isRepeatable: isRepeatable, requiresLeader: requiresLeader, timeout: limit ?? timeout)
     }
 
-    /// Makes a call that is answered by a stream, and returns the bytes of each reply.
+    /// Makes a server-streaming call and returns each encoded response.
     package func replies(_ method: EtcdMethod, _ write: (inout WireWriter) -> Void) -> ReplyStream {
         var writer = WireWriter()
         write(&writer)
@@ -23,12 +23,12 @@ extension Etcd {
 }
 
 extension [UInt8] {
-    /// What `decode` reads in a reply. A reply that cannot be decoded is the server's fault.
+    /// Decodes a response. A malformed one is the server's fault.
     func read<Value>(_ decode: (UnsafeRawBufferPointer) throws(WireError) -> Value) throws -> Value {
         do {
             return try withUnsafeBytes { bytes throws(WireError) in try decode(bytes) }
         } catch {
-            throw EtcdError(.internal, "the reply makes no sense: \(error)")
+            throw EtcdError(.internal, "cannot decode the response: \(error)")
         }
     }
 }

@@ -2,51 +2,53 @@ public import Logging
 public import NIOCore
 
 extension Etcd {
-    /// How a client reaches its cluster.
+    /// A client's settings.
     ///
     ///     var configuration = Etcd.Configuration(endpoints: try Endpoint.list("https://one:2379,https://two:2379"))
     ///     configuration.tls = Etcd.TLS(trusting: .file("ca.pem"))
     ///     configuration.credentials = Etcd.Credentials(user: "root", password: password)
     ///     let etcd = try Etcd(configuration)
     public struct Configuration: Sendable {
-        /// The members to talk to. Requests go to all of them in turn.
+        /// The members' endpoints. Requests are balanced over them round-robin.
         public var endpoints: [Endpoint]
-        /// Settings for encrypted connections. An endpoint `https://…` needs none if the system trusts its certificate.
+        /// The TLS settings. An `https://` endpoint needs none if the system trusts its certificate.
         public var tls: TLS?
-        /// The user to log in as.
+        /// The user to authenticate as.
         public var credentials: Credentials?
-        /// A token to show instead of logging in, such as a JSON Web Token that was made elsewhere.
+        /// A token to send instead of logging in, such as an externally issued JSON Web Token.
         public var token: String?
-        /// Gives a token that was made elsewhere: before the first call, and whenever a member has refused the last one. It goes
-        /// before ``credentials``. What it throws, the calls that wait for it throw.
+        /// Supplies an externally issued token: before the first call, and whenever a member has rejected the last one.
+        /// It takes precedence over ``credentials``. If it throws, the calls waiting for it throw that error.
         public var tokenSource: (@Sendable () async throws -> String)?
-        /// How long a call may take, with all its retries, unless the call says otherwise. `nil` waits for ever.
+        /// The default timeout of a call, including retries. `nil` means no timeout.
         public var timeout: Duration? = .seconds(5)
-        /// How long one attempt to connect may take, with the name's lookup and the handshakes of TLS and HTTP/2. Zero is no limit.
+        /// The timeout of one connection attempt, including name resolution and the TLS and HTTP/2 handshakes. Zero
+        /// means no timeout.
         public var connectTimeout: Duration = .seconds(5)
-        /// After how long a silent connection with calls or watches gets a keepalive ping; never if zero. etcd's members close
-        /// connections that ping more often than every five seconds, and the interval is then doubled.
+        /// How long a connection with calls or watches may be silent before it gets a keepalive ping; zero disables
+        /// pings. etcd's members close connections that ping more often than every five seconds, and the interval is
+        /// then doubled.
         public var keepaliveInterval: Duration = .seconds(10)
-        /// How long the answer to a ping may take before the connection is closed.
+        /// The timeout of a keepalive ping, after which the connection is closed.
         public var keepaliveTimeout: Duration = .seconds(5)
         /// Whether connections without calls are pinged, too.
         package var keepsIdleConnectionsAlive = false
-        /// Whether members that have lost their leader end watches and renewals, so that the client moves them to a member that
-        /// has one. For other calls there is ``Etcd/requiringLeader()``.
+        /// Whether watches and lease keepalives require a leader: a member that has lost its leader ends them, and the
+        /// client moves them to another. For other calls, see ``Etcd/requiringLeader()``.
         public var requiresLeader = true
-        /// How often the endpoints are replaced by the cluster's list of members; never if `nil`.
+        /// How often the endpoints are refreshed from the cluster's member list; never if `nil`.
         public var synchronizationInterval: Duration?
-        /// How many bytes of events one watch may keep for a consumer that falls behind. Beyond it, the watch pauses on the
-        /// server, and later goes on where it was.
+        /// How many bytes of events a watch may buffer for a slow consumer. Beyond that, the watch is paused on the
+        /// server and later resumes where it left off.
         public var watchBufferBytes = 16 << 20
-        /// Where connections and retries are reported.
+        /// The logger for connections and retries.
         public var logger = Logger(label: "etcd.client")
-        /// The thread that the client's connections live on; one of the threads that all of SwiftNIO shares, unless you set it.
+        /// The event loop for the client's connections; by default, one of SwiftNIO's shared loops.
         public var eventLoop: (any EventLoop)?
 
         /// Called on the event loop when the last copy of the client is gone.
         package var ended: (@Sendable () -> Void)?
-        /// What the client has in place of the network and the clock.
+        /// Replaces the network and the clock.
         package var surroundings: (any Surroundings)?
 
         /// Settings for a cluster with these members.
@@ -61,7 +63,7 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// A user of etcd with the password.
+    /// An etcd user name and password.
     public struct Credentials: Hashable, Sendable {
         public var user: String
         public var password: String

@@ -7,22 +7,22 @@ extension Etcd {
         case idle
         /// No endpoint is ready, and not all have failed.
         case connecting
-        /// A member answers. It need not have a leader.
+        /// A member is reachable. It may have no leader.
         case ready
-        /// Every endpoint has failed, and the client goes on trying. Calls wait meanwhile, as long as their timeouts allow.
+        /// Every endpoint has failed, and the client keeps retrying. Calls wait meanwhile, up to their timeouts.
         case transientFailure(reason: String)
         /// The client is closed.
         case closed
     }
 
-    /// The state at the moment.
+    /// The current connection state.
     public var connectionState: ConnectionState { engine.states.current }
 
-    /// The present state, and then each later one until the client is closed. A slow reader gets the newest.
+    /// The current state, then each change until the client is closed. Slow consumers skip to the latest.
     public var connectionStates: AsyncStream<ConnectionState> { engine.states.changes }
 }
 
-/// The state of an engine's connections, for any thread.
+/// An engine's connection state, readable from any thread.
 final class ConnectionStates: Sendable {
     private struct Shared {
         var state = Etcd.ConnectionState.idle

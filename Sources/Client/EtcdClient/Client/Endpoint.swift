@@ -1,5 +1,5 @@
 extension Etcd {
-    /// Where a member of the cluster takes requests.
+    /// The client address of a member.
     public struct Endpoint: Hashable, Sendable, CustomStringConvertible {
         package enum Address: Hashable, Sendable {
             case host(String, port: Int)
@@ -8,17 +8,17 @@ extension Etcd {
             case process(InProcessMember)
         }
 
-        /// The port of etcd's clients.
+        /// etcd's default client port.
         static let defaultPort = 2379
 
         package let address: Address
-        /// Whether the connection is encrypted; nil leaves it to whether the client has settings for TLS.
+        /// Whether the connection uses TLS; if nil, it does when the client has TLS settings.
         package let isSecure: Bool?
         /// The endpoint as it was written.
         public let description: String
 
-        /// Reads `http://host:port`, `https://host:port`, `host:port`, `unix:///path` or `unixs:///path`. As in etcd's client,
-        /// `:port` means this machine, and the path of a URL is ignored.
+        /// Parses `http://host:port`, `https://host:port`, `host:port`, `unix:///path` or `unixs:///path`. As in etcd's
+        /// client, `:port` means this machine, and the path of a URL is ignored.
         public init(_ text: some StringProtocol) throws(ConfigurationError) {
             let text = Self.trimmed(text, of: \.isWhitespace)
             description = String(text)
@@ -29,10 +29,10 @@ extension Etcd {
             case "": isSecure = nil
             case "http", "unix": isSecure = false
             case "https", "unixs": isSecure = true
-            default: throw ConfigurationError("endpoint \"\(text)\": use http, https, unix or unixs")
+            default: throw ConfigurationError("endpoint \"\(text)\": the scheme must be http, https, unix or unixs")
             }
             guard !scheme.hasPrefix("unix") else {
-                guard !rest.isEmpty else { throw ConfigurationError("endpoint \"\(text)\" names no socket") }
+                guard !rest.isEmpty else { throw ConfigurationError("endpoint \"\(text)\" has no socket path") }
                 address = .socket(path: String(rest))
                 return
             }
@@ -44,7 +44,7 @@ extension Etcd {
             let isBare = rest.first != "[" && rest.count { $0 == ":" } > 1
             if !isBare, let colon = rest.lastIndex(of: ":"), !rest[colon...].contains("]") {
                 guard let number = Int(rest[rest.index(after: colon)...]), (1...65535).contains(number) else {
-                    throw ConfigurationError("endpoint \"\(text)\" has no port from 1 to 65535")
+                    throw ConfigurationError("endpoint \"\(text)\": the port must be a number from 1 to 65535")
                 }
                 port = number
                 host = colon == rest.startIndex ? "localhost" : rest[..<colon]
@@ -63,8 +63,8 @@ extension Etcd {
             description = "process:\(member.name)"
         }
 
-        /// The endpoints in a list such as `http://one:2379,http://two:2379`. They may be in double quotes, and empty ones are
-        /// left out.
+        /// Parses a list such as `http://one:2379,http://two:2379`. Entries may be in double quotes; empty ones are
+        /// skipped.
         public static func list(_ text: some StringProtocol) throws(ConfigurationError) -> [Endpoint] {
             var endpoints: [Endpoint] = []
             for part in text.split(separator: ",") {
@@ -80,16 +80,17 @@ extension Etcd {
             return rest
         }
 
-        /// The host, if it is no socket in the file system.
+        /// The host; nil for a Unix domain socket.
         package var host: String? { if case .host(let host, _) = address { host } else { nil } }
 
-        /// What the server's certificate must name. Of a socket, etcd's client takes the file's name, up to a colon.
+        /// The name that the server's certificate must have. For a socket, etcd's client uses the file name up to a
+        /// colon.
         package var serverName: String? {
             guard case .socket(let path) = address else { return host }
             return path.split(separator: "/").last.map { String($0.prefix { $0 != ":" }) }
         }
 
-        /// Host and port as requests carry them.
+        /// Host and port, for the `:authority` header.
         package var authority: String {
             switch address {
             case .host(let host, let port): host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
@@ -100,7 +101,7 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// What is wrong with a client's settings, and what to do about it.
+    /// An invalid client configuration, with advice on fixing it.
     public struct ConfigurationError: Error, Hashable, Sendable, CustomStringConvertible {
         public let description: String
 

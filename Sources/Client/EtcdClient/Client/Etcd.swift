@@ -7,14 +7,14 @@ internal import NIOPosix
 ///     try await etcd.put("greeting", "hello")
 ///     print(try await etcd.get("greeting")?.value ?? "nothing")
 ///
-/// It connects when it is first used, to all endpoints, and lives until the last copy of the value is gone or ``close()`` is
+/// It connects to all endpoints on first use, and lives until the last copy of the value is gone or ``close()`` is
 /// called. All copies share their connections. Any task may use it.
 public struct Etcd: Sendable {
     let owner: EngineOwner
     var keyspace: Namespace
-    /// How long a call may take, where it is not the client's timeout.
+    /// Overrides the client's timeout.
     var limit: Duration??
-    /// What reads must not be behind; see ``ordered()``.
+    /// The lowest revision that reads may return; see ``ordered()``.
     var floor: RevisionFloor?
     /// See ``requiringLeader()``.
     var requiresLeader = false
@@ -35,13 +35,13 @@ public struct Etcd: Sendable {
         keyspace = Namespace()
     }
 
-    /// A client of the members at `endpoints`, such as `http://one:2379,http://two:2379`.
+    /// A client for the members at `endpoints`, such as `http://one:2379,http://two:2379`.
     public init(_ endpoints: String) throws(ConfigurationError) {
         try self.init(Configuration(endpoints: try Endpoint.list(endpoints)))
     }
 
-    /// The same client, which sees only keys that begin with `prefix`, and sees them without it. Locks, queues and everything
-    /// else that is built on keys stays under the prefix, too.
+    /// The same client, restricted to the keys under `prefix`, which it sees without the prefix. Locks, queues and
+    /// everything else built on keys stay under the prefix, too.
     ///
     ///     let settings = etcd.namespace("/app/settings/")
     ///     try await settings.put("colour", "blue")       // writes /app/settings/colour
@@ -51,7 +51,7 @@ public struct Etcd: Sendable {
         return copy
     }
 
-    /// The same client, whose calls may take this long, with all their retries. `nil` waits for ever.
+    /// The same client with another timeout for its calls, including retries. `nil` means no timeout.
     ///
     ///     let pair = try await etcd.timingOut(after: .milliseconds(200)).get("greeting")
     public func timingOut(after limit: Duration?) -> Etcd {
@@ -60,24 +60,24 @@ public struct Etcd: Sendable {
         return copy
     }
 
-    /// The same client, whose calls fail at once with ``EtcdError/noLeader`` if no member has a leader, where they would wait for
-    /// an election. A write that fails so has not happened.
+    /// The same client, whose calls fail at once with ``EtcdError/noLeader`` if no member has a leader, instead of
+    /// waiting for an election. A write that fails this way was not applied.
     public func requiringLeader() -> Etcd {
         var copy = self
         copy.requiresLeader = true
         return copy
     }
 
-    /// From now on, calls go to `endpoints`. Those under way end where they are. An empty list changes nothing.
+    /// Replaces the endpoints. Calls in flight finish on their connections. An empty list changes nothing.
     public func setEndpoints(_ endpoints: [Endpoint]) {
         let engine = engine
         engine.post(.run { engine.use(endpoints) })
     }
 
-    /// Replaces the endpoints by those that the members of the cluster name.
+    /// Replaces the endpoints with the members' client URLs.
     public func synchronizeEndpoints() async throws { try await engine.synchronizeEndpoints() }
 
-    /// Ends what is under way with ``EtcdError/closed`` and closes all connections.
+    /// Fails everything in flight with ``EtcdError/closed`` and closes all connections.
     public func close() async {
         let engine = engine
         await withUnsafeContinuation { continuation in
@@ -90,7 +90,7 @@ public struct Etcd: Sendable {
     }
 }
 
-/// Closes the connections when nobody can use them any more.
+/// Closes the connections when the last reference is gone.
 final class EngineOwner: Sendable {
     let engine: Engine
 

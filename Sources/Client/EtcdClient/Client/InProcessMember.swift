@@ -1,7 +1,7 @@
 package import EtcdRPCClient
 package import NIOCore
 
-/// A member that lives in this process, as clients know it.
+/// The client's handle to a member in this process.
 package final class InProcessMember: Hashable, Sendable {
     package let name: String
     private let connecting:
@@ -9,8 +9,8 @@ package final class InProcessMember: Hashable, Sendable {
             _ loop: any EventLoop, _ connected: @escaping (any CallConnection) -> Void, _ lost: @escaping () -> Void
         ) -> Void
 
-    /// A member to which `connect` makes connections. It calls back on the event loop that it gets: when the member serves, and when it
-    /// has stopped.
+    /// A member that `connect` connects to. It calls back on the given event loop when the member is serving, and when
+    /// it has stopped.
     package init(
         name: String,
         connect:

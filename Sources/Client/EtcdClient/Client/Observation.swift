@@ -2,8 +2,8 @@ internal import EtcdMessages
 internal import Metrics
 internal import Tracing
 
-/// What a client reports of its calls: a counter and a timer for each method, and a span for each call. Without a backend for metrics
-/// and traces, both cost next to nothing.
+/// A client's instrumentation: a counter and a timer for each method, and a span for each call. Without a metrics or
+/// tracing backend, both cost next to nothing.
 final class Observation: Sendable {
     private struct Instruments {
         let seconds: Metrics.Timer
@@ -20,7 +20,8 @@ final class Observation: Sendable {
     private let isMeasured: Bool
     private let tracer: (any Tracer)?
 
-    /// Reports to `metrics`, which a program chooses before it makes a client, and to `tracer` or, at each call, the program's.
+    /// Reports to `metrics`, which must be chosen before the client is created, and to `tracer`, or else to the global
+    /// tracer at the time of each call.
     init(metrics: any MetricsFactory = MetricsSystem.factory, tracer: (any Tracer)? = nil) {
         self.tracer = tracer
         isMeasured = !(metrics is NOOPMetricsHandler)

@@ -1,8 +1,8 @@
 #if Lifecycle
     public import ServiceLifecycle
 
-    /// A client needs nobody to run it. As a service it closes its connections when the program shuts down, after those that use
-    /// it: list it before them.
+    /// A client does not need to be run. As a service it closes its connections at graceful shutdown; list it before
+    /// the services that use it, so that it closes after them.
     extension Etcd: Service {
         public func run() async throws {
             try? await gracefulShutdown()

@@ -1,5 +1,5 @@
-// Inside this module, types are called by their short names. Outside they are members of ``Etcd``, so that importing the module adds
-// no `Lock`, `Session` or `Operation` to a program that has its own.
+// Inside this module, types go by their short names. Outside they are members of ``Etcd``, so that importing the module
+// adds no `Lock`, `Session` or `Operation` to a program that has its own.
 typealias Alarm = Etcd.Alarm
 typealias Authentication = Etcd.Authentication
 typealias Barrier = Etcd.Barrier

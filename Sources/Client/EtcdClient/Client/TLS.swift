@@ -2,40 +2,40 @@ internal import EtcdTLS
 package import NIOCore
 
 extension Etcd {
-    /// Settings for encrypted connections. A new connection reads the files again if they have changed, so that renewed
-    /// certificates need no restart. See <doc:Encryption>.
+    /// TLS settings. A new connection reloads the files if they have changed, so that renewed certificates need no
+    /// restart. See <doc:Encryption>.
     public struct TLS: Sendable {
         /// Certificates or a key, in PEM.
         public enum Material: Hashable, Sendable {
-            /// The contents of a file.
+            /// The path of a PEM file.
             case file(String)
-            /// The text itself.
+            /// PEM text.
             case pem(String)
         }
 
-        /// The certificates that the servers' must go back to; the system's if `nil`.
+        /// The CA certificates for verifying servers; the system's if `nil`.
         public var trusted: Material?
-        /// The certificate that the client presents, followed by those between it and its authority.
+        /// The client certificate, followed by any intermediate CAs.
         public var certificate: Material?
-        /// The key of ``certificate``.
+        /// The private key of ``certificate``.
         public var key: Material?
-        /// The name that the servers' certificates must have, if it is not the endpoint's.
+        /// The name to verify in the servers' certificates, instead of the endpoint's host.
         public var serverName: String?
-        /// Whether the servers' certificates are checked. Without it, anyone on the way can read and change everything.
+        /// Whether server certificates are verified. Turning it off allows man-in-the-middle attacks.
         public var verifiesServers = true
 
         private let client = ClientTLS()
 
-        /// Settings that trust `trusted`, or what the system trusts.
+        /// Settings that trust `trusted`, or else the system's CAs.
         public init(trusting trusted: Material? = nil, certificate: Material? = nil, key: Material? = nil) {
             self.trusted = trusted
             self.certificate = certificate
             self.key = key
         }
 
-        /// Prepares an attempt to connect to `host`, or to `localhost` if that is nil. It may read files, so it is not for an
-        /// event loop.
-        /// - Returns: what makes, on the event loop, the first handlers of each socket's pipeline.
+        /// Prepares a connection attempt to `host`, or to `localhost` if that is nil. It may read files, so do not call
+        /// it on an event loop.
+        /// - Returns: a closure that creates the first handlers of each socket's pipeline, on the event loop.
         package func dialling(
             host: String?, protocols: [String] = ["h2"]
         ) throws -> @Sendable () throws -> [any ChannelHandler] {
@@ -46,10 +46,10 @@ extension Etcd {
             func path(_ material: Material?, _ name: String) throws -> String {
                 switch material {
                 case nil: return ""
-                // To the settings an empty path is no file, and the system's CAs would be trusted.
+                // The settings treat an empty path as unset, and would trust the system's CAs.
                 case .file(""): throw TLSError.settings("the path of \(name) is empty")
                 case .file(let path) where Material.isText(path):
-                    throw TLSError.settings("the path of \(name) is text in PEM; give it as .pem")
+                    throw TLSError.settings("the path of \(name) contains PEM text; pass it as .pem")
                 case .file(let path): return path
                 case .pem(let text):
                     texts[name] = text
@@ -66,13 +66,13 @@ extension Etcd {
             return try client.dialling(name, settings: settings, texts: texts, protocols: protocols)
         }
 
-        /// What `error` says, as one line in Go's words; nil if it is not an error of TLS.
+        /// `error` as one line in Go's wording; nil if it is not a TLS error.
         package static func reason(_ error: any Error) -> String? { ClientTLS.Failure(error)?.description }
     }
 }
 
 extension Etcd.TLS: CustomReflectable {
-    /// The settings, without what was read from them.
+    /// The settings, without the loaded certificates and keys.
     public var customMirror: Swift.Mirror {
         Swift.Mirror(
             self,
@@ -84,7 +84,7 @@ extension Etcd.TLS: CustomReflectable {
 }
 
 extension Etcd.TLS.Material: CustomStringConvertible, CustomDebugStringConvertible, CustomReflectable {
-    /// The path of a file. Text is never shown, because a key may be in any of it.
+    /// The path of a file. PEM text is never shown, because it may contain a key.
     public var description: String {
         switch self {
         case .file(let path): Self.isText(path) ? "file(<redacted>)" : "file(\(path.debugDescription))"

@@ -1,10 +1,10 @@
 internal import NIOCore
 
-/// The pauses between attempts that fail, which grow and vary as in gRPC's "Connection Backoff Protocol".
+/// Exponential backoff with jitter, as in gRPC's "Connection Backoff Protocol".
 struct Backoff {
     /// A restarted member is back in a fraction of a second, where gRPC would begin with a whole one.
     static let first = TimeAmount.milliseconds(50)
-    /// What has lasted so long has worked, and the next attempt needs no pause.
+    /// A connection that lasted this long counts as having worked, which resets the backoff.
     static let lasting = TimeAmount.seconds(1)
 
     private let longest: TimeAmount

@@ -1,4 +1,4 @@
-/// Chooses the link of each call, in turn among the best that there are.
+/// Picks the link for each call, round-robin among the healthiest.
 struct Balancer {
     /// All links, in the order of their endpoints.
     var links: [Link] = [] {
@@ -6,10 +6,10 @@ struct Balancer {
     }
     private var position = 0
 
-    /// Whether any link has nothing against it.
+    /// Whether any link is healthy and usable.
     var hasGoodLink: Bool { links.contains { $0.standing == .good && $0.isUsable } }
 
-    /// The link whose turn it is. Nil if a call had better wait. `avoided` is taken only if no other is as good.
+    /// The next link; nil if the call should wait. `avoided` is picked only if no other is as good.
     mutating func next(avoiding avoided: Link? = nil) -> Link? {
         var best: Int?
         for step in links.indices {

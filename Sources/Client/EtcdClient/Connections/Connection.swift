@@ -4,17 +4,17 @@ internal import NIOCore
 
 /// One HTTP/2 connection over a wire, with its keepalive. It does not reconnect.
 final class Connection: CallConnection, WireUser {
-    /// What its owner hears.
+    /// The events that its owner receives.
     enum Event {
-        /// The server's SETTINGS have come. Only now may calls begin.
+        /// The server's SETTINGS have arrived. Only now may calls start.
         case ready
-        /// It takes no new calls, and goes on with those that it has.
+        /// It accepts no new calls, but finishes those in flight.
         case draining
-        /// The member has shown that it works, on a connection that is forsaken.
+        /// A forsaken connection has made progress, so the member works.
         case heard
-        /// It is being pinged, which a proxy may answer for a member that is frozen.
+        /// It is silent and being pinged. A proxy may acknowledge the ping for a frozen member.
         case quiet
-        /// It has not answered ``Connection/checkLife(within:)``.
+        /// It has failed ``Connection/checkLife(within:)``.
         case forsaken
         case ended(EtcdMessages.EtcdError)
     }
@@ -28,22 +28,22 @@ final class Connection: CallConnection, WireUser {
         var isForIdle: Bool
     }
 
-    /// How many acknowledgements may wait for a server that asks for them and does not read.
+    /// How many acknowledgements may queue up for a server that causes them and does not read.
     private static let unreadAcknowledgements = 10_000
 
-    /// How often etcd's members allow a ping.
+    /// The shortest ping interval that etcd's members allow.
     private static let checkInterval = TimeAmount.seconds(5)
 
-    /// Nil after the end.
+    /// Nil once closed.
     var tell: ((Connection, Event) -> Void)?
-    /// Whether what can move had better be on another connection.
+    /// Whether calls and streams that can move should go to another connection.
     var isForsaken = false {
         didSet { if isForsaken, !oldValue { forsakenAt = surroundings.now } }
     }
     private var forsakenAt = NIODeadline.distantPast
-    /// How often its member has been found well after it was doubted or silent.
+    /// How often its member has recovered from being doubted or silent.
     var recoveries = 0
-    /// Whether it is forsaken for a member that answers and does not serve, and not for its own silence.
+    /// Whether it is forsaken because its member responds but does not serve, rather than for being silent.
     var isOnlyDoubted = false
     private(set) var lastHeard: NIODeadline
     let began: NIODeadline
@@ -90,7 +90,7 @@ final class Connection: CallConnection, WireUser {
     func pause(_ call: RemoteCall) { session.pause(call) }
     func resume(_ call: RemoteCall) { session.resume(call) }
 
-    /// Sends what has been written. While the server's bytes are being read, that happens at their end.
+    /// Sends buffered output. During a read, that is deferred until the read ends.
     func flush() {
         guard isOpen, !isReading, let wire else { return }
         if let output = session.takeOutput() {
@@ -108,18 +108,18 @@ final class Connection: CallConnection, WireUser {
         if check == nil { scheduleKeepalive() }
     }
 
-    /// Takes no new calls, and closes after the last one.
+    /// Accepts no new calls, and closes after the last one.
     func drain() {
         session.refuse(EtcdMessages.EtcdError(.unavailable, "the connection has been replaced"))
         flush()
     }
 
-    /// Closes the connection; calls under way fail with `error`.
+    /// Closes the connection; calls in flight fail with `error`.
     func close(_ error: EtcdMessages.EtcdError) {
         guard let wire = wire.take() else { return }
         wire.close()
         check.take()?.cancel()
-        // The owner first, so that the calls that are made again go elsewhere.
+        // Notify the owner first, so that retries go elsewhere.
         tell.take()?(self, .ended(error))
         session.lost(error)
     }
@@ -144,7 +144,8 @@ final class Connection: CallConnection, WireUser {
         isReading = false
         if wire?.isWritable == true { acknowledgementsRead = session.acknowledgements }
         guard session.acknowledgements - acknowledgementsRead <= Self.unreadAcknowledgements else {
-            return close(EtcdMessages.EtcdError(.unavailable, "the server sends pings and does not read"))
+            return close(
+                EtcdMessages.EtcdError(.unavailable, "the server sends pings but does not read the acknowledgements"))
         }
         flush()
     }
@@ -171,7 +172,7 @@ final class Connection: CallConnection, WireUser {
         }
     }
 
-    /// Finds out soon whether a connection that takes no calls, and thus no probe, still works.
+    /// Pings a connection that accepts no calls, and thus no probe, to learn soon whether it still works.
     func checkLife(within patience: TimeAmount) {
         let (now, heard) = (surroundings.now, lastHeard)
         guard !isForsaken, now - lastCheck >= Self.checkInterval, now - heard >= patience else { return }
@@ -188,7 +189,7 @@ final class Connection: CallConnection, WireUser {
     /// Whether the server has sent anything since the connection was forsaken.
     var isHeardAgain: Bool { lastHeard > forsakenAt }
 
-    /// Gives the server something to answer.
+    /// Pings the server to elicit a response.
     func nudge() {
         guard surroundings.now - lastCheck >= Self.checkInterval else { return }
         lastCheck = surroundings.now
@@ -201,7 +202,7 @@ final class Connection: CallConnection, WireUser {
         check = surroundings.schedule(in: keepalive.timeout) { [self] in
             check = nil
             guard lastHeard == heard else { return scheduleKeepalive() }
-            close(EtcdMessages.EtcdError(.unavailable, "the server has not answered a keepalive ping"))
+            close(EtcdMessages.EtcdError(.unavailable, "keepalive ping timed out"))
         }
         session.ping()
         flush()

@@ -4,7 +4,7 @@ internal import NIOCore
 
 /// One attempt to connect to an endpoint, at all its addresses. The first connection that is ready wins (RFC 8305).
 final class Dial {
-    /// How long an address has before the next one is tried beside it, as the RFC recommends.
+    /// How long an address has before the next one is tried in parallel, as the RFC recommends.
     private static let headStart = TimeAmount.milliseconds(250)
 
     private let endpoint: Endpoint
@@ -18,7 +18,7 @@ final class Dial {
     private var nextRoute: ScheduledWork?
     private var deadline: ScheduledWork?
 
-    /// Begins the attempt. `done` is called once and later, unless it is cancelled.
+    /// Starts the attempt. `done` is called once, asynchronously, unless the attempt is cancelled.
     init(
         _ endpoint: Endpoint, _ configuration: Configuration, _ keepalive: Connection.Keepalive,
         _ surroundings: any Surroundings, done: @escaping (Result<Connection, EtcdMessages.EtcdError>) -> Void
@@ -28,10 +28,10 @@ final class Dial {
         self.keepalive = keepalive
         self.surroundings = surroundings
         self.done = done
-        // For the name, TCP, TLS and the server's SETTINGS together.
+        // Covers name resolution, TCP, TLS and the server's SETTINGS.
         if configuration.connectTimeout > .zero {
             deadline = surroundings.schedule(in: TimeAmount(configuration.connectTimeout)) { [self] in
-                note("no answer within the connect timeout")
+                note("no response within the connect timeout")
                 fail()
             }
         }

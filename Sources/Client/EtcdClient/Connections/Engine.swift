@@ -4,10 +4,10 @@ internal import Logging
 internal import NIOCore
 internal import Synchronization
 
-/// Everything of a client that is under way: links to the endpoints, calls, watches and renewals. It has no clock, thread or socket
-/// but its ``Surroundings``. One thread owns it; what others want of it goes through ``post(_:)``.
+/// A client's live state: links to the endpoints, calls, watches and renewals. It has no clock, thread or socket except
+/// through its ``Surroundings``. One thread owns it; other threads use ``post(_:)``.
 final class Engine: @unchecked Sendable {
-    /// What other threads ask for.
+    /// A request from another thread.
     enum Order {
         case start(Call, UnsafeContinuation<[UInt8], any Error>)
         case cancel(Call)
@@ -16,7 +16,7 @@ final class Engine: @unchecked Sendable {
 
     private struct Inbox {
         var orders: [Order] = []
-        /// Whether the owner is going to look into it.
+        /// Whether the owner is already scheduled to read it.
         var isNoticed = false
     }
 
@@ -27,12 +27,12 @@ final class Engine: @unchecked Sendable {
     private let inbox = Mutex(Inbox())
 
     private var balancer = Balancer()
-    /// Links to former endpoints that finish their calls.
+    /// Links to former endpoints that are finishing their calls.
     private var retired: [Link] = []
     private var hadGoodLink = false
     private var streams: [LastingStream] = []
     private var synchronization: ScheduledWork?
-    /// Whether ``linksChanged()`` is at work, and whether there is news for it.
+    /// Whether ``linksChanged()`` is running, and whether it has to run again.
     private var change = (isHandled: false, isNew: false)
     private(set) var isClosed = false
 
@@ -46,7 +46,7 @@ final class Engine: @unchecked Sendable {
         self.surroundings = surroundings
     }
 
-    /// Has `order` carried out by the owner, after all that were posted before.
+    /// Runs `order` on the engine's thread, after all earlier ones.
     func post(_ order: Order) {
         let isFirst = inbox.withLock { inbox in
             inbox.orders.append(order)
@@ -71,7 +71,7 @@ final class Engine: @unchecked Sendable {
         flush()
     }
 
-    /// Does `body` later, unless the client is closed by then, and sends what it has written.
+    /// Runs `body` after `delay`, unless the client is closed by then, and flushes.
     @discardableResult
     func after(_ delay: TimeAmount, _ body: @escaping () -> Void) -> ScheduledWork {
         surroundings.schedule(in: delay) { [weak self] in
@@ -81,21 +81,21 @@ final class Engine: @unchecked Sendable {
         }
     }
 
-    /// Sends what calls have written.
+    /// Flushes all connections.
     func flush() {
         for link in balancer.links { link.connection?.flush() }
     }
 
     // MARK: Links
 
-    /// How many endpoints calls go to in turn.
+    /// The number of endpoints that calls rotate over.
     var endpointCount: Int { balancer.links.isEmpty ? configuration.endpoints.count : balancer.links.count }
 
     var hasUsableLink: Bool { balancer.links.contains(where: \.isUsable) }
     var hasGoodLink: Bool { balancer.hasGoodLink }
     var hasBriskLink: Bool { balancer.links.contains(where: \.isBrisk) }
 
-    /// From now on, calls go to `endpoints`. Links to those that stay are kept.
+    /// Replaces the endpoints, keeping the links to those that remain.
     func use(_ endpoints: [Endpoint]) {
         guard !isClosed, !endpoints.isEmpty else { return }
         let old = balancer.links
@@ -112,7 +112,7 @@ final class Engine: @unchecked Sendable {
         for link in links where !old.contains(where: { $0 === link }) {
             if configuration.tls != nil, link.endpoint.isSecure == false {
                 configuration.logger.warning(
-                    "the endpoint's scheme turns TLS off, though the client has settings for it",
+                    "TLS is configured, but the endpoint's scheme disables it",
                     metadata: ["endpoint": "\(link.endpoint)"])
             }
             link.begin()
@@ -121,9 +121,9 @@ final class Engine: @unchecked Sendable {
         linksChanged()
     }
 
-    /// Where the next call goes, with the token that it will carry; nil if it has to wait for ``linksChanged()``.
+    /// The link for the next call, with the token that it will carry; nil if it has to wait for ``linksChanged()``.
     func nextWay(needsToken: Bool = true, avoiding avoided: Link? = nil) -> Way? {
-        // The first thing that needs a connection makes them all.
+        // The first use connects to all endpoints.
         if balancer.links.isEmpty { connectFirst() }
         guard !needsToken || login.isDone(), let link = balancer.next(avoiding: avoided),
             let connection = link.connection
@@ -132,7 +132,7 @@ final class Engine: @unchecked Sendable {
     }
 
     private func connectFirst() {
-        // Whoever asks is not among those that wait yet.
+        // The caller is not among the waiting calls yet.
         let before = change
         change.isHandled = true
         use(configuration.endpoints)
@@ -140,7 +140,7 @@ final class Engine: @unchecked Sendable {
         publishState()
     }
 
-    /// Lets go on what waits, and moves what is stuck, if there is a way now.
+    /// Resumes waiting calls and streams, and moves stuck ones, if a link is available now.
     func linksChanged() {
         change.isNew = true
         guard !change.isHandled, !isClosed else { return }
@@ -165,7 +165,7 @@ final class Engine: @unchecked Sendable {
         states.set(links.allSatisfy { $0.failure != nil } ? .transientFailure(reason: obstacles ?? "") : .connecting)
     }
 
-    /// What is wrong with each endpoint, if anything is known.
+    /// Each endpoint's last error, if there is any.
     var obstacles: String? {
         let reasons = balancer.links.compactMap { link in link.failure.map { "\(link.endpoint): \($0.message)" } }
         return reasons.isEmpty ? login.failure?.message : reasons.sorted().joined(separator: "; ")
@@ -197,9 +197,9 @@ final class Engine: @unchecked Sendable {
         }
     }
 
-    // MARK: The end
+    // MARK: Closing
 
-    /// Fails everything that is under way and closes all connections.
+    /// Fails everything in flight and closes all connections.
     func close() {
         guard !isClosed else { return }
         isClosed = true
@@ -214,26 +214,26 @@ final class Engine: @unchecked Sendable {
     }
 }
 
-/// Where a call is under way.
+/// The link and connection that carry a call.
 struct Way {
     let link: Link
     let connection: any CallConnection
     /// The generation of the token that it carries.
     let token: Int
 
-    /// Whether what can move had better go elsewhere.
+    /// Whether calls and streams that can move should go elsewhere.
     var isForsaken: Bool { (connection as? Connection)?.isForsaken ?? false }
 
     var recoveries: Int { (connection as? Connection)?.recoveries ?? 0 }
 
-    /// Takes a forsaken connection into use again, if it answers and nothing speaks against its member any more.
+    /// Uses a forsaken connection again, if it responds and its member is healthy again.
     func forgiveIfWell() {
         guard let connection = connection as? Connection, connection.isHeardAgain, link.standing == .good, link.isUsable
         else { return }
         connection.isForsaken = false
     }
 
-    /// Tells the link what a failure says of its member.
+    /// Updates the link's health after a failed call.
     func note(_ error: EtcdMessages.EtcdError, _ ending: RemoteCall.Ending) {
         let isOfMember = error.is(.noLeader) || error.is(.notSupportedForLearner) || error.is(.stopped)
         if isOfMember || (ending == .http && error.code == .unavailable) {
@@ -244,13 +244,13 @@ struct Way {
     }
 }
 
-/// The field by which a call asks a member without a leader to refuse it.
+/// The require-leader metadata, which makes a member without a leader reject the call.
 let leaderRequirement = [("hasleader", "true")]
 
 extension EtcdMessages.EtcdError {
-    /// Whether it has the text of `known`. Codes differ between etcd's versions, and its proxy loses them.
+    /// Whether it has the message of `known`. Codes differ between etcd's versions, and its proxy loses them.
     func `is`(_ known: Self) -> Bool { message == known.message }
 
-    /// The error with the code that belongs to its text, if a proxy has lost that.
+    /// The error with the code that belongs to its message, if a proxy has lost that.
     var withKnownCode: Self { code == .unknown ? Self.all.first(where: `is`) ?? self : self }
 }

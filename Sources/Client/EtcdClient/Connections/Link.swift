@@ -3,60 +3,60 @@ internal import EtcdRPCClient
 internal import Logging
 internal import NIOCore
 
-/// The way to one endpoint: its connection, which is made anew whenever it is lost, and what the member behind it is good for.
+/// One endpoint's connection, which reconnects whenever it is lost, and the health of the member behind it.
 final class Link {
-    /// How much a link is worth, from the best to the worst.
+    /// A link's health, from best to worst.
     enum Standing: Comparable {
         case good
-        /// A call takes long, and a probe is under way.
+        /// A call is late, and a probe is in flight.
         case slow
-        /// The member answers, and does not serve: it has no leader or is a learner, or a proxy answers in its place.
+        /// The member responds but does not serve: it has no leader or is a learner, or a proxy responds in its place.
         case doubted
-        /// The first probe of a connection is under way.
+        /// The connection's first probe is in flight.
         case untried
-        /// The member has not answered a probe. Another connection is being made beside this one.
+        /// A probe has timed out. A second connection is being opened alongside this one.
         case silent
     }
 
-    /// A member that is gone for long is asked again this often. gRPC's two minutes would outlast every lease.
+    /// The longest backoff. gRPC's two minutes would outlast every lease.
     private static let longestPause = TimeAmount.seconds(5)
-    /// How long a member nearby may take to answer: far more than it needs, and far less than a lease lasts.
+    /// The response timeout for a nearby member: far more than it needs, and far less than a lease lasts.
     static let leastPatience = TimeAmount.milliseconds(500)
-    /// The most that it gets while another member serves briskly.
+    /// The cap on the timeout while another member responds quickly.
     private static let patienceWithChoice = TimeAmount.milliseconds(750)
-    /// More than any network takes.
+    /// The longest timeout: more than any network needs.
     private static let mostPatience = TimeAmount.seconds(8)
-    /// How long a doubted member is left alone before the first probe.
+    /// The delay before a doubted member's first probe.
     private static let doubtPause = TimeAmount.milliseconds(250)
 
     let endpoint: Endpoint
     private(set) var connection: (any CallConnection)?
     private(set) var standing = Standing.untried
-    /// Whether it is new, and worth a moment's wait before a doubted member gets a call.
+    /// Whether it is new, and worth a short wait before a call goes to a doubted member.
     private(set) var isPromising = true
-    /// What was last wrong with it.
+    /// Its last error.
     private(set) var failure: EtcdMessages.EtcdError?
-    /// How long its answers have lately taken, with a margin.
+    /// The adaptive timeout: its recent response time, with a margin.
     private var learnedPatience = leastPatience
 
     private let engine: Engine
     private var keepalive: Connection.Keepalive
-    /// All connections that are open: the present one, and those that finish their calls.
+    /// All open connections: the current one, and those that are draining.
     private var open: [Connection] = []
     private var dial: Dial?
     private var redial: ScheduledWork?
     private var backoff = Backoff(longest: longestPause)
     private var probe: Probe?
-    /// The end of the patience with a probe, or the time of the next one.
+    /// Fires when a probe times out, or when the next one is due.
     private var probeTimer: ScheduledWork?
-    /// The read that shows whether the member keeps up, while it has no answer, and when the last one began.
+    /// The pending read that shows whether the member keeps up, and when the last one started.
     private var read: (probe: ReadProbe, token: Int, timer: ScheduledWork?)?
     private var lastRead = NIODeadline.distantPast
     private var probeBackoff = Backoff(longest: longestPause)
     private var lastProbe = NIODeadline.distantPast
-    /// Whether a long patience has been confirmed by a second probe.
+    /// Whether a second probe has confirmed a long timeout.
     private var isPatienceSure = false
-    /// Whether the present connection has answered a call.
+    /// Whether the current connection has served a call.
     private var hasServed = false
     /// Whether it has been worse than slow since it was last good.
     private var isIll = false
@@ -73,16 +73,16 @@ final class Link {
             isForIdle: settings.keepsIdleConnectionsAlive)
     }
 
-    /// After how long a missing answer means something.
+    /// How long a response may take before it counts as late.
     var patience: TimeAmount {
         learnedPatience > Self.patienceWithChoice && engine.hasBriskLink ? Self.patienceWithChoice : learnedPatience
     }
 
-    /// Whether it is good, and answers as a member nearby does.
+    /// Whether it is good, and responds as quickly as a nearby member.
     var isBrisk: Bool { standing == .good && isUsable && learnedPatience <= Self.patienceWithChoice }
-    /// Whether calls can go this way, if there is no better one.
+    /// Whether it can carry calls if there is no better link.
     var isUsable: Bool { standing <= .doubted && connection?.isUsable == true }
-    /// Whether nothing is left of a link that is retired.
+    /// Whether it is retired and all its connections are closed.
     var isGone: Bool { isRetired && open.isEmpty }
 
     // MARK: Connections
@@ -113,7 +113,7 @@ final class Link {
             case .success(let new):
                 new.tell = heard
                 open.append(new)
-                // A member far away takes long for everything.
+                // A slow handshake predicts slow responses.
                 learnedPatience = min(max(learnedPatience, (surroundings.now - new.began) * 2), Self.mostPatience)
                 adopt(new)
             case .failure(let error): failed(error)
@@ -121,7 +121,7 @@ final class Link {
         }
     }
 
-    /// Ends the pause before the next attempt, since no other link is left.
+    /// Skips the backoff, since no other link is left.
     func hurry() { if redial != nil { connect() } }
 
     private func adopt(_ new: any CallConnection) {
@@ -134,7 +134,8 @@ final class Link {
         new.setMetadata(engine.login.metadata)
         read?.probe.restart(over: new)
         engine.configuration.logger.debug("connected", metadata: ["endpoint": "\(endpoint)"])
-        // Where there is a choice, no write is the first to find out that a proxy has no member behind it.
+        // With other endpoints to choose from, probe first, so that a write is never what finds a proxy without a
+        // member.
         let isTrusted = standing == .good || (engine.endpointCount == 1 && old == nil) || !(new is Connection)
         if isTrusted { rate(.good) } else { standing = .untried }
         old?.drain()
@@ -144,7 +145,7 @@ final class Link {
     private func failed(_ error: EtcdMessages.EtcdError) {
         guard !isRetired else { return }
         engine.configuration.logger.debug(
-            "no connection", metadata: ["endpoint": "\(endpoint)", "reason": "\(error.message)"])
+            "no connection", metadata: ["endpoint": "\(endpoint)", "reason": "connection failed"])
         connectLater()
         rate(connection == nil ? .untried : standing, error)
     }
@@ -164,7 +165,7 @@ final class Link {
             guard sender === connection else { return }
             let hasWorked = letGo(sender)
             if hasWorked { connect() } else { connectLater() }
-            // A GOAWAY says nothing against the member.
+            // A GOAWAY does not mean that the member is unhealthy.
             rate(hasWorked && standing == .good ? .good : .untried, failure)
         case .ended(let error):
             open.removeAll { $0 === sender }
@@ -174,14 +175,14 @@ final class Link {
         }
     }
 
-    /// The present connection takes no more calls. Returns whether it has worked.
+    /// Stops using the current connection. Returns whether it had worked.
     private func letGo(_ old: Connection) -> Bool {
         connection = nil
         endProbe()
         if old.hasPingedTooOften {
             keepalive.interval = keepalive.interval * 2
             engine.configuration.logger.warning(
-                "the server refuses so many keepalive pings; their interval is doubled",
+                "the server rejected too many keepalive pings; doubling their interval",
                 metadata: ["endpoint": "\(endpoint)"])
         }
         let hasWorked = hasServed || (standing <= .slow && surroundings.now - old.began >= Backoff.lasting)
@@ -194,26 +195,26 @@ final class Link {
     private func rate(_ new: Standing, _ reason: EtcdMessages.EtcdError? = nil) {
         if new != standing {
             engine.configuration.logger.debug(
-                "a link's standing changes", metadata: ["endpoint": "\(endpoint)", "standing": "\(new)"])
+                "an endpoint's health changed", metadata: ["endpoint": "\(endpoint)", "standing": "\(new)"])
         }
         standing = new
         failure = reason
         isPromising = false
         if let present = connection as? Connection {
-            // One late answer may have been an outage, and must not make the link slow to notice the next.
+            // One late response may have been an outage, and must not make the link slow to notice the next.
             if new == .good, learnedPatience > Self.leastPatience, !isPatienceSure {
                 isPatienceSure = true
                 probeTimer = surroundings.schedule(in: Self.doubtPause, sendProbe)
             }
             if new > .slow { forsakeAll(isOnlyDoubted: new == .doubted) } else { present.isForsaken = false }
-            // After a GOAWAY, streams go on where no probe can follow.
+            // After a GOAWAY, streams continue on a connection that cannot be probed.
             for one in open where new == .good && one.isOnlyDoubted {
                 (one.isForsaken, one.isOnlyDoubted) = (false, false)
                 if one !== present { one.recoveries += 1 }
             }
             if new == .good, isIll { present.recoveries += 1 }
             if new != .slow { isIll = new != .good }
-            // The connection that was to replace it is not needed.
+            // The replacement connection is not needed.
             if new != .silent {
                 dial.take()?.cancel()
                 redial.take()?.cancel()
@@ -229,7 +230,7 @@ final class Link {
         }
     }
 
-    /// A call has been answered on `sender`.
+    /// A call on `sender` got a response.
     func served(on sender: any CallConnection) { if sender === connection { hasServed = true } }
 
     /// A call that began at `time` has succeeded. A link that was slow may be fast again.
@@ -238,12 +239,12 @@ final class Link {
         learnedPatience = min(learnedPatience, max(Self.leastPatience, (surroundings.now - time) * 4))
     }
 
-    /// A call on `sender` has waited for longer than it should.
+    /// A call on `sender` is late.
     func isSlow(on sender: any CallConnection) {
         guard let sender = sender as? Connection else { return }
         if sender !== connection { sender.checkLife(within: patience) }
         if connection == nil, !sender.isForsaken {
-            // No probe can speak for the member.
+            // There is no connection to probe the member on.
             sender.isForsaken = true
             engine.linksChanged()
         }
@@ -253,19 +254,19 @@ final class Link {
         sendProbe()
     }
 
-    /// A stream on `sender` has lasted for another `interval`. A member that is cut off from its peers still sends bytes, so only
-    /// a probe shows whether it has news.
+    /// A stream on `sender` has lasted for another `interval`. A member that is cut off from its peers still sends
+    /// bytes, so only a probe shows whether it is up to date.
     func review(on sender: any CallConnection, after interval: TimeAmount) {
         if engine.endpointCount > 1, (surroundings.now - lastProbe) * 2 >= interval { isSlow(on: sender) }
     }
 
-    /// A call on `sender` was refused for a reason that the next one would meet, too.
+    /// A call on `sender` was rejected for a reason that would also affect the next one.
     func doubt(on sender: any CallConnection, _ reason: EtcdMessages.EtcdError) {
         guard sender === connection, standing == .good, engine.endpointCount > 1 else { return }
         probed(reason)
     }
 
-    /// Ends the pause between two probes.
+    /// Probes a doubted member now, skipping the backoff.
     func probeIfDoubted() { if standing == .doubted, probe == nil { sendProbe() } }
 
     private func sendProbe() {
@@ -282,7 +283,7 @@ final class Link {
         probe.send()
     }
 
-    /// A member that sends other things meanwhile is only busy. A probe that is lost behind a proxy is followed by another.
+    /// A member that sends other data meanwhile is only busy. Probe again, since a proxy may have lost this one.
     private func awaitProbe(on connection: Connection, _ time: TimeAmount) {
         let before = connection.progress
         probeTimer = surroundings.schedule(in: time) { [self] in
@@ -292,13 +293,13 @@ final class Link {
             awaitProbe(on: connection, patience)
             guard standing != .silent else { return }
             connectLater()
-            rate(.silent, EtcdMessages.EtcdError(.unavailable, "it does not answer"))
+            rate(.silent, EtcdMessages.EtcdError(.unavailable, "the member does not respond"))
         }
     }
 
     private func probed(_ objection: EtcdMessages.EtcdError?) {
         endProbe()
-        // A member without a leader is still the best of one.
+        // With one endpoint, even a member without a leader is the best choice.
         guard let objection, engine.endpointCount > 1 else {
             probeBackoff.reset()
             return rate(.good)
@@ -314,7 +315,7 @@ final class Link {
 
     // MARK: A member that falls behind
 
-    /// Finds out whether the member still applies the log, unless that was asked within `interval`.
+    /// Checks that the member still applies the log, at most once per `interval`.
     func checkReads(of key: [UInt8] = [0], after interval: TimeAmount = ReadProbe.timeout) {
         guard engine.endpointCount > 1, read == nil, standing <= .slow, surroundings.now >= lastRead + interval,
             let connection = connection as? Connection, connection.isUsable
@@ -334,17 +335,18 @@ final class Link {
             awaitRead(patience)
             guard let connection else { return }
             isSlow(on: connection)
-            // After a restore, etcd waits for ever with an old token, so the next token gets its own chance.
+            // After a restore, etcd hangs on an old token, so try again with each new token.
             guard standing == .doubted, read?.token != engine.login.generation else { return }
             read?.token = engine.login.generation
             read?.probe.restart(over: connection)
         }
     }
 
-    /// The objection to a member that has answered a probe of `time`, and not the read long before it. The way to it is not the cause.
+    /// An error if the member has responded to a probe sent at `time` but not to a much older read, which rules out the
+    /// network as the cause.
     private func lag(knownAt time: NIODeadline) -> EtcdMessages.EtcdError? {
         guard let read, time - read.probe.began >= ReadProbe.timeout else { return nil }
-        return EtcdMessages.EtcdError(.unavailable, "it does not keep up with the cluster")
+        return EtcdMessages.EtcdError(.unavailable, "the member lags behind the cluster")
     }
 
     private func endRead() {
@@ -353,9 +355,9 @@ final class Link {
         timer?.cancel()
     }
 
-    // MARK: The end
+    // MARK: Closing
 
-    /// Makes no other connection, and ends those that it has after their last calls.
+    /// Stops reconnecting, and drains the open connections.
     func retire() {
         isRetired = true
         isPromising = false
@@ -370,7 +372,7 @@ final class Link {
         }
     }
 
-    /// Ends all connections and makes no other.
+    /// Closes all connections and stops reconnecting.
     func close() {
         retire()
         for one in open { one.close(.canceled) }

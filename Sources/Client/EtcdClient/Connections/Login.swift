@@ -2,25 +2,25 @@ internal import EtcdMessages
 internal import EtcdWireFormat
 internal import NIOCore
 
-/// The token that a client's calls carry, and how the next one is had.
+/// Holds the token that a client's calls carry, and renews it.
 final class Login {
     private enum State: Equatable {
         case missing
         case underWay
-        /// Empty where calls need none.
+        /// Empty if calls need no token.
         case known(String)
     }
 
-    /// How long one attempt may take, unless calls may take longer. Checking a password takes a tenth of a second.
+    /// The timeout of one attempt, unless that of calls is longer. Checking a password takes a tenth of a second.
     private static let patience = Duration.seconds(5)
-    /// A cluster that is back is asked again this soon.
+    /// The longest backoff, so that a recovered cluster is noticed soon.
     private static let longestPause = TimeAmount.milliseconds(500)
 
     private unowned let engine: Engine
     private var state: State
     private var backoff = Backoff(longest: longestPause)
     private var lastFetch = NIODeadline.distantPast
-    /// Counts the tokens, so that a late refusal of an old one costs no login.
+    /// Counts the tokens, so that a late rejection of an old one triggers no login.
     private(set) var generation = 0
     /// Why the last attempt failed, if another one may succeed.
     private(set) var failure: EtcdError?
@@ -31,12 +31,12 @@ final class Login {
         state = settings.token.map { .known($0) } ?? (settings.canRenewToken ? .missing : .known(""))
     }
 
-    /// What goes with every call.
+    /// The metadata for every call.
     var metadata: [(String, String)] {
         if case .known(let token) = state, !token.isEmpty { [("token", token)] } else { [] }
     }
 
-    /// Whether calls can begin. If not, it begins to log in.
+    /// Whether calls can start. If not, it starts logging in.
     func isDone() -> Bool {
         if case .known = state { return true }
         guard state == .missing else { return false }
@@ -45,14 +45,14 @@ final class Login {
         return false
     }
 
-    /// A member has refused the token of `generation`.
+    /// A member has rejected the token of `generation`.
     func expire(_ generation: Int) {
         guard generation == self.generation, case .known = state, engine.configuration.canRenewToken else { return }
         state = .missing
     }
 
-    /// Something with the token of `generation` has had no answer. After a restore, etcd waits for ever with a token that is ahead of
-    /// its log, so another one is fetched while this one stays in use.
+    /// A call with the token of `generation` has timed out. After a restore, etcd hangs on a token that is ahead of its
+    /// log, so another is fetched while this one stays in use.
     func suspect(_ generation: Int) {
         guard generation == self.generation, !metadata.isEmpty, engine.configuration.canRenewToken,
             engine.surroundings.now - lastFetch >= TimeAmount(Self.patience)
@@ -67,7 +67,7 @@ final class Login {
         let settings = engine.configuration
         let limit = max(settings.timeout ?? .zero, Self.patience)
         if let source = settings.tokenSource {
-            // It is called by the engine's owner again.
+            // It is called back on the engine's thread.
             nonisolated(unsafe) let done = done
             engine.spawn { [engine] in
                 let result: Result<String, any Error>
@@ -89,10 +89,10 @@ final class Login {
         failure = nil
         switch result {
         case .success(let token): use(token)
-        // The user is only needed once users are turned on.
+        // Credentials are needed only once authentication is enabled.
         case .failure(EtcdError.authenticationNotEnabled): use("")
         case .failure(let error as EtcdError) where Etcd.isWorthRetrying(error):
-            // Whoever waits has a timeout of their own.
+            // The waiting calls have their own timeouts.
             failure = error
             engine.after(backoff.next(engine.surroundings)) { [self] in
                 state = .missing

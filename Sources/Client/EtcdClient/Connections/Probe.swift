@@ -1,11 +1,11 @@
 internal import EtcdMessages
 internal import EtcdRPCClient
 
-/// Asks whether a member would serve calls, by gRPC's health check. Unlike a ping, that reaches the member behind a proxy, and no
-/// member limits how often it may come.
+/// Checks whether a member would serve calls, with gRPC's health check. Unlike a ping, it reaches the member behind a
+/// proxy, and members do not limit its rate.
 final class Probe: CallObserver {
     private static let path = "/grpc.health.v1.Health/Check"
-    /// The reply of a member that does not serve for the moment, as while it defragments.
+    /// The response of a member that is temporarily not serving, as during defragmentation.
     private static let notServing: [UInt8] = [8, 2]
 
     private let connection: any CallConnection
@@ -13,7 +13,7 @@ final class Probe: CallObserver {
     private var reply: [UInt8] = []
     private var answered: ((_ objection: EtcdMessages.EtcdError?) -> Void)?
 
-    /// A probe that tells `answered` what speaks against the member, if anything.
+    /// A probe that calls `answered` with the reason why the member is unhealthy, or nil.
     init(over connection: any CallConnection, answered: @escaping (_ objection: EtcdMessages.EtcdError?) -> Void) {
         self.connection = connection
         self.answered = answered
@@ -39,9 +39,11 @@ final class Probe: CallObserver {
         var objection: EtcdMessages.EtcdError?
         switch outcome {
         case .succeeded:
-            if reply == Self.notServing { objection = EtcdMessages.EtcdError(.unavailable, "it is not serving") }
+            if reply == Self.notServing {
+                objection = EtcdMessages.EtcdError(.unavailable, "the member is not serving")
+            }
         case .unprocessed(let error): objection = error
-        // Any other refusal, such as that of a proxy without the method, comes from somebody who answers.
+        // Any other error, such as that of a proxy without the method, shows that the server responds.
         case .failed(let error):
             if error.code == .unavailable || error.is(.notSupportedForLearner) { objection = error }
         }

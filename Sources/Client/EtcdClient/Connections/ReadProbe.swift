@@ -3,13 +3,13 @@ internal import EtcdRPCClient
 internal import EtcdWireFormat
 internal import NIOCore
 
-/// Asks whether a member keeps up with the log, by a linearizable read that is repeated until it is answered. One whose disk hangs,
-/// or whose messages to its peers are lost, has a leader and passes every health check.
+/// Checks that a member keeps up with the log, by repeating a linearizable read until it gets a response. A member
+/// whose disk hangs, or whose messages to its peers are lost, has a leader and passes every health check.
 ///
-/// Members wait for the log before they look at permissions, so a refusal is an answer, too. It never carries the token of a proxy's
-/// client, with which a member might wait for ever.
+/// Members wait for the log before they check permissions, so a rejection counts as a response. The read never carries
+/// the token of a proxy's client, on which a member might hang.
 final class ReadProbe: CallObserver {
-    /// Longer than most elections, and short enough for a call to be made again elsewhere within its five seconds.
+    /// Longer than most elections, and short enough for a call to be retried elsewhere within its five seconds.
     static let timeout = TimeAmount.milliseconds(1_500)
 
     let began: NIODeadline
@@ -40,7 +40,7 @@ final class ReadProbe: CallObserver {
         connection.flush()
     }
 
-    /// Asks again, with the present token of `new`. The time since the first attempt still counts.
+    /// Retries with the current token of `new`. The time since the first attempt still counts.
     func restart(over new: any CallConnection) {
         let answered = answered
         cancel()

@@ -1,22 +1,22 @@
 package import NIOCore
 
-/// All that a client's engine has of the world: time, chance, threads and sockets. ``Network`` is the real one, and the simulator
-/// has its own.
+/// An engine's only access to time, randomness, threads and sockets. ``Network`` is the real one; the simulator has its
+/// own.
 ///
-/// One thread owns the engine, and everything calls back on it. Only `now`, `unixNanoseconds`, `jitter` and `execute` may be used
-/// from others.
+/// One thread owns the engine, and all callbacks run on it. Only `now`, `unixNanoseconds`, `jitter` and `execute` may
+/// be used from other threads.
 package protocol Surroundings: AnyObject, Sendable {
     var now: NIODeadline { get }
     var unixNanoseconds: Int64 { get }
-    /// Where the client's own tasks run, if not where all others do.
+    /// The executor for the client's own tasks; nil for the default.
     var taskExecutor: (any TaskExecutor)? { get }
 
-    /// A random factor for a pause.
+    /// A random factor for a delay.
     func jitter(_ range: ClosedRange<Double>) -> Double
-    /// Runs `body` on the engine's thread, after all that was given before.
+    /// Runs `body` on the engine's thread, after everything submitted earlier.
     func execute(_ body: @escaping @Sendable () -> Void)
     func schedule(at time: NIODeadline, _ body: @escaping () -> Void) -> ScheduledWork
-    /// Finds the addresses of `endpoint` in the order in which they are to be tried, and calls back later.
+    /// Resolves `endpoint` to addresses, in the order to try them, and calls back asynchronously.
     func findRoutes(to endpoint: Etcd.Endpoint, _ found: @escaping (Result<[any Route], EtcdError>) -> Void)
 }
 
@@ -26,7 +26,7 @@ extension Surroundings {
     }
 }
 
-/// Work that waits for its time.
+/// A cancellable timer.
 package struct ScheduledWork {
     package let cancel: () -> Void
 
@@ -35,16 +35,16 @@ package struct ScheduledWork {
 
 /// One address of an endpoint.
 package protocol Route {
-    /// Begins to connect. `user` hears of it later, never within this call.
+    /// Starts connecting. `user` is always called back asynchronously.
     func dial(for user: any WireUser) -> any Wire
 }
 
-/// A stream of bytes in both directions.
+/// A bidirectional byte stream.
 package protocol Wire: AnyObject {
-    /// Whether the other side takes what is written.
+    /// Whether the peer keeps up with what is written.
     var isWritable: Bool { get }
     func write(_ bytes: ByteBuffer)
-    /// Ends it. Its user hears nothing more.
+    /// Closes it, without further callbacks.
     func close()
 }
 
@@ -52,8 +52,8 @@ package protocol WireUser: AnyObject {
     /// Bytes can be written from now on.
     func opened()
     func received(_ bytes: ByteBuffer)
-    /// No more bytes are there for the moment.
+    /// No more bytes are available for now.
     func readEnded()
-    /// The wire is gone, or never came to be. Without a reason, the other side has closed it.
+    /// The wire has closed or failed to open. Without a reason, the peer closed it.
     func closed(reason: String?)
 }

@@ -1,20 +1,20 @@
 extension Etcd {
-    /// A barrier that one program holds while others wait in front of it.
+    /// A barrier that one program holds while others wait for its release.
     public struct Barrier: Sendable {
         let etcd: Etcd
         let key: String
 
-        /// Closes the barrier. Throws ``BarrierError/held`` if it is closed.
+        /// Holds the barrier. Throws ``BarrierError/held`` if it is already held.
         public func hold() async throws {
             guard try await etcd.transaction(if: [.missing(key)], then: [.put(key, "")]).succeeded else {
                 throw BarrierError.held
             }
         }
 
-        /// Opens the barrier for all who wait.
+        /// Releases the barrier and all its waiters.
         public func release() async throws { try await etcd.delete(key) }
 
-        /// Returns when the barrier is open.
+        /// Waits until the barrier is released.
         public func wait() async throws {
             let listing = try await etcd.list(.key(key))
             guard let pair = listing.first else { return }
@@ -24,7 +24,7 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// A barrier that opens when a number of programs stand in front of it, and lets none go on afterwards before all are done.
+    /// A barrier that blocks entering until a number of programs have arrived, and blocks leaving until all are done.
     public struct DoubleBarrier: Sendable {
         let session: Session
         let name: String
@@ -38,9 +38,10 @@ extension Etcd {
             return read
         }
 
-        /// Returns when all have entered. Who comes after them, before the last has left, gets ``BarrierError/full``.
+        /// Waits until all have entered. A program that arrives after them, before the last has left, gets
+        /// ``BarrierError/full``.
         ///
-        /// It waits for as long as the session lives. Whenever it throws, it no longer counts as present.
+        /// It waits as long as the session lives. If it throws, the program no longer counts as entered.
         public func enter() async throws -> Entry {
             try Task.checkCancellation()
             let key = session.keys.uniqueKey(below: name + "/waiters")
@@ -52,7 +53,7 @@ extension Etcd {
                 let (turn, seen, _) = try await Turn.enter(session, key: key, value: "", looking: all, retrying: true)
                 do {
                     let present = seen.filter { $0.key.starts(with: (name + "/waiters").utf8) }
-                    // Those who came later do not count, or all who come at once would be refused.
+                    // Later arrivals do not count, or simultaneous arrivals would all be rejected.
                     let place = present.count { $0.createRevision <= turn.revision }
                     let opening = seen.first { $0.key == Bytes(ready) }?.modRevision ?? 0
                     let isOccupied = opening < turn.revision && present.contains { $0.createRevision < opening }
@@ -67,7 +68,7 @@ extension Etcd {
         }
 
         private func open(by turn: Turn) async throws {
-            // An attempt that comes late must not open the barrier for a later round.
+            // A delayed attempt must not open the barrier for a later round.
             _ = try await etcd.retrying {
                 try await etcd.transaction(
                     if: [turn.isHeld, .modRevision(ready) < turn.revision], then: [.put(ready, "")])
@@ -83,14 +84,14 @@ extension Etcd {
             }
         }
 
-        /// A program's place behind the barrier.
+        /// A program's entry into the barrier.
         public struct Entry: Sendable {
             let barrier: DoubleBarrier
             let turn: Turn
-            /// The revision at which the barrier opened. Who came later belongs to another round.
+            /// The revision at which the barrier opened. Later arrivals belong to another round.
             let opening: Int
 
-            /// Returns when all are done. If it throws, this program counts as done.
+            /// Waits until all are done. If it throws, this program counts as done.
             public func leave() async throws {
                 do {
                     try await barrier.session.whileAlive { try await waitForOthers() }
@@ -114,7 +115,7 @@ extension Etcd {
                         of: .key(oldest.key == key ? newest.key : oldest.key), after: listing.header.revision,
                         leavingOut: .writes)
                 }
-                // The last one tidies up.
+                // The last one cleans up.
                 _ = try await etcd.retrying {
                     try await etcd.transaction(
                         if: [turn.isHeld, .modRevision(barrier.ready) == opening],
@@ -127,17 +128,17 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// Why a barrier does not do what was asked.
+    /// A barrier's errors.
     public enum BarrierError: Error, Hashable, Sendable {
-        /// It is closed already.
+        /// The barrier is already held.
         case held
-        /// As many programs as it is for have entered.
+        /// The double barrier already has all its participants.
         case full
     }
 }
 
 extension Etcd {
-    /// The barrier that `key` stands for.
+    /// The barrier at `key`.
     public func barrier(_ key: String) -> Barrier { Barrier(etcd: self, key: key) }
 }
 

@@ -1,10 +1,10 @@
 internal import Synchronization
 
-/// Which keys of a session are in use by one of its tasks. The cluster cannot tell these tasks apart, so they take turns here.
+/// Tracks which of a session's keys its tasks are using. The cluster cannot tell these tasks apart, so they queue here.
 final class Claims: Sendable {
     private struct Waiter {
         let latch = Latch<Void>()
-        /// Whether it wants the key, and not only to know that it is free.
+        /// Whether it claims the key, rather than only waiting for it to be free.
         let takes: Bool
     }
 
@@ -27,10 +27,10 @@ final class Claims: Sendable {
         }
     }
 
-    /// Claims `key` after all who asked before.
+    /// Claims `key`, first come, first served.
     func claim(_ key: Bytes) async throws { try await wait(Waiter(takes: true), for: key) }
 
-    /// Returns when all who have asked for `key` so far have released it.
+    /// Waits until all earlier claimants have released `key`.
     func waitUntilFree(_ key: Bytes) async throws { try await wait(Waiter(takes: false), for: key) }
 
     private func wait(_ waiter: Waiter, for key: Bytes) async throws {
@@ -55,10 +55,10 @@ final class Claims: Sendable {
         }
     }
 
-    /// Notes that the claim is about the key that was created at `revision`.
+    /// Binds the claim to the key created at `revision`.
     func bind(_ key: Bytes, to revision: Int) { claims.withLock { $0[key]?.revision = revision } }
 
-    /// Notes whether the key that was created at `revision` leads an election.
+    /// Records whether the key that was created at `revision` leads an election.
     func setLeads(_ leads: Bool, _ key: Bytes, revision: Int) {
         claims.withLock { if $0[key]?.revision == revision { $0[key]?.leads = leads } }
     }
@@ -66,7 +66,8 @@ final class Claims: Sendable {
     /// The revision at which `key` was created, if it leads an election.
     func leadingRevision(of key: Bytes) -> Int? { claims.withLock { $0[key]?.leads == true ? $0[key]?.revision : nil } }
 
-    /// Hands `key` to the next who waits, if the claim is bound to `revision`. So a second release does not end a later claim.
+    /// Passes `key` to the next waiter, if the claim is bound to `revision`, so that a second release cannot end a
+    /// later claim.
     func release(_ key: Bytes, revision: Int? = nil) {
         let woken = claims.withLock { claims -> [Waiter] in
             guard claims[key]?.revision == revision, var rest = claims.removeValue(forKey: key)?.waiters else {

@@ -3,30 +3,30 @@ extension Etcd {
     public struct Leadership: Sendable {
         let turn: Turn
 
-        /// The key that stands for the leader.
+        /// The leader's key.
         public var key: String { turn.key }
-        /// A number that grows with each leader, as ``Lock/fencingToken`` does.
+        /// A number that increases with each leader, like ``Lock/fencingToken``.
         public var fencingToken: Int { turn.revision }
-        /// Holds as long as this program leads; for transactions.
+        /// A transaction condition that holds while this program is the leader.
         public var isHeld: Condition { turn.isHeld }
 
-        /// Tells those who observe the leader another value.
+        /// Publishes a new value to the election's observers.
         public func proclaim(_ value: some BytesConvertible) async throws {
             let result = try await turn.session.etcd.transaction(
                 if: [isHeld], then: [.put(key, value, lease: turn.session.lease)])
             guard result.succeeded else { throw LeaseLostError(lease: turn.session.lease) }
         }
 
-        /// Lets the next candidate lead. It survives failures as ``Lock/unlock()`` does.
+        /// Gives up the leadership to the next candidate. It survives failures as ``Lock/unlock()`` does.
         public func resign() async throws { try await turn.leave() }
     }
 }
 
 extension Etcd.Session {
-    /// Stands for election and returns when it is won. `value` tells others who leads. It survives failures as
-    /// ``lock(_:timeout:)`` does.
+    /// Campaigns in an election and returns once elected. `value` identifies the leader to observers. It survives
+    /// failures as ``lock(_:timeout:)`` does.
     ///
-    /// The candidate is the session: if that leads already, the call proclaims `value` and returns the same leadership.
+    /// The candidate is the session: if it already leads, the call proclaims `value` and returns the same leadership.
     public func campaign(_ election: String, value: some Etcd.BytesConvertible) async throws -> Etcd.Leadership {
         let (key, value) = (key(in: election), Bytes(value.etcdBytes))
         if isAlive, let revision = keys.claims.leadingRevision(of: Bytes(key)) {
@@ -35,7 +35,7 @@ extension Etcd.Session {
                 try await present.proclaim(value)
                 return present
             } catch is LeaseLostError {
-                // Somebody has deleted the key.
+                // The key has been deleted.
                 try await present.resign()
             }
         }
@@ -46,7 +46,7 @@ extension Etcd.Session {
 }
 
 extension Etcd {
-    /// Waits until this program leads, and does `body` then. The leadership ends with it.
+    /// Waits until this program is elected, runs `body`, and then resigns.
     ///
     ///     try await etcd.withLeadership("scheduler", value: hostName) { _ in try await schedule() }
     ///
@@ -59,25 +59,25 @@ extension Etcd {
         return try await withSession(duration) { try await body(try await $0.campaign(election, value: value)) }
     }
 
-    /// The present leader's key with its value, or nil if nobody leads.
+    /// The current leader's key and value, or nil if there is no leader.
     public func leader(of election: String) async throws -> KeyValue? {
         try await read(.oldest(below: election + "/")).first
     }
 
-    /// Follows who leads: the present leader, and each later one or later value. Who takes long to look gets the newest. After
-    /// its first answer it survives timeouts, elections and compactions.
+    /// Observes an election: the current leader, then each new leader or value. Slow consumers skip to the latest.
+    /// After its first response it survives timeouts, elections and compactions.
     public func leaders(of election: String) -> Leaders { Leaders(etcd: self, election: election) }
 }
 
 extension Etcd {
-    /// The leaders of an election, one after the other: ``Etcd/leaders(of:)``.
+    /// The successive leaders of an election: ``Etcd/leaders(of:)``.
     public struct Leaders: AsyncSequence, Sendable {
-        /// Gives the leaders.
+        /// Iterates over the leaders.
         public struct Iterator: AsyncIteratorProtocol {
             let etcd: Etcd
             let election: String
             private var hasAnswer = false
-            /// The leader that was given last.
+            /// The leader last returned.
             private var last: KeyValue?
 
             init(etcd: Etcd, election: String) {

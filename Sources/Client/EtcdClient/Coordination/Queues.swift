@@ -1,13 +1,13 @@
 extension Etcd {
-    /// A queue that programs share: each element is taken by one of them, the oldest first. If taking one fails for want of an
-    /// answer, the element may be gone.
+    /// A distributed FIFO queue: each element goes to one consumer. If a dequeue fails without a response, the element
+    /// may be lost.
     public struct Queue: Sendable {
         let etcd: Etcd
         let name: String
 
         /// Adds an element at the end.
         public func enqueue(_ value: some BytesConvertible) async throws {
-            // The key is called after the time, which others may have, too.
+            // The key is named after the time, which may collide with another producer's.
             var time = etcd.unixNanoseconds
             while try await !etcd.transaction(
                 if: [.missing("\(name)/\(time)")], then: [.put("\(name)/\(time)", value)]
@@ -16,21 +16,21 @@ extension Etcd {
             }
         }
 
-        /// Takes the first element, and waits for one if there is none.
+        /// Removes and returns the first element, waiting if the queue is empty.
         public func dequeue() async throws -> Bytes { try await etcd.takeFirst(below: name + "/", by: .modRevision) }
     }
 }
 
 extension Etcd {
-    /// A queue that programs share: each element is taken by one of them, that of the lowest number first.
+    /// A distributed priority queue: each element goes to one consumer, the lowest priority number first.
     public struct PriorityQueue: Sendable {
         let etcd: Etcd
         let name: String
 
-        /// Adds an element behind all others of its priority.
+        /// Adds an element after all others of the same priority.
         public func enqueue(_ value: some BytesConvertible, priority: UInt16) async throws {
             let prefix = "\(name)/\(Self.padded(Int(priority), 5))"
-            // Every addition writes this key, by which others see that theirs came too late.
+            // Every enqueue writes this key, so that concurrent ones detect the conflict.
             let mark = "__" + prefix
             while true {
                 var last = Read(.prefix(prefix))
@@ -40,7 +40,7 @@ extension Etcd {
                 let listing = try await etcd.read(last)
                 let number = listing.first.flatMap { Int($0.key.string.split(separator: "/").last ?? "") } ?? -1
                 guard number < .max else {
-                    throw EtcdError(.outOfRange, "the last key below \(prefix) leaves no number for another element")
+                    throw EtcdError(.outOfRange, "the sequence numbers under \(prefix) are exhausted")
                 }
                 let result = try await etcd.transaction(
                     if: [.modRevision(mark) < listing.header.revision + 1],
@@ -49,7 +49,7 @@ extension Etcd {
             }
         }
 
-        /// Takes the element of the lowest number, and waits for one if there is none.
+        /// Removes and returns the element with the lowest priority number, waiting if the queue is empty.
         public func dequeue() async throws -> Bytes { try await etcd.takeFirst(below: name + "/", by: .key) }
 
         private static func padded(_ number: Int, _ length: Int) -> String {
@@ -60,10 +60,10 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// The queue with this name, which programs with etcd's own client share.
+    /// The queue with this name, compatible with that of etcd's own client.
     public func queue(_ name: String) -> Queue { Queue(etcd: self, name: name) }
 
-    /// The queue with priorities with this name, which programs with etcd's own client share.
+    /// The priority queue with this name, compatible with that of etcd's own client.
     public func priorityQueue(_ name: String) -> PriorityQueue { PriorityQueue(etcd: self, name: name) }
 
     /// Deletes the first key with `prefix` and returns its value. Waits for one if there is none.
@@ -75,7 +75,8 @@ extension Etcd {
         while true {
             if let pair = listing.first {
                 try Task.checkCancellation()
-                // Someone else may have been faster. A cancellation must not lose an element that has been taken.
+                // Another consumer may have been faster. A cancellation must not lose an element that was already
+                // removed.
                 let result = try await shielded {
                     try await transaction(if: [.unchanged(pair)], then: [.delete(pair.key)])
                 }

@@ -1,29 +1,29 @@
 extension Etcd {
     /// A lock that many may hold for reading, or one for writing: ``Session/readWriteLock(_:)``.
     ///
-    /// All are served in the order in which they came, so readers cannot starve a writer. For the same reason, a task that holds the
-    /// lock must not ask for it again. Programs with `RWMutex` of etcd's own client share it by the same name. Do not use that name
-    /// for a plain lock, too: readers do not wait for one.
+    /// Waiters are served in arrival order, so readers cannot starve a writer. For the same reason, the lock is not
+    /// reentrant. Programs with `RWMutex` of etcd's own client share it by the same name. Do not use that name for a
+    /// plain lock, too: readers do not wait for one.
     ///
     /// Waiting and unlocking survive failures as those of ``Session/lock(_:timeout:)`` do.
     public struct ReadWriteLock: Sendable {
         /// What the lock is held for.
         public enum Access: Sendable {
-            /// Together with other readers.
+            /// Shared with other readers.
             case reading
-            /// Alone.
+            /// Exclusive.
             case writing
         }
 
         let session: Session
         let name: String
 
-        /// Waits for the lock and takes it. After `timeout` it gives up and throws ``EtcdError/deadlineExceeded``.
+        /// Acquires the lock, waiting if necessary. After `timeout` it throws ``EtcdError/deadlineExceeded``.
         public func lock(for access: Access, timeout: Duration? = nil) async throws -> Lock {
             Lock(turn: try await Turn.take(session, key: key(access), behind: rivals(access), timeout: timeout))
         }
 
-        /// Takes the lock if that needs no waiting; otherwise returns nil.
+        /// Acquires the lock if it can without waiting; otherwise returns nil.
         public func tryLock(for access: Access) async throws -> Lock? {
             try await Turn.takeIfFree(session, key: key(access), behind: rivals(access)).map(Lock.init)
         }
@@ -42,7 +42,7 @@ extension Etcd.Session {
 }
 
 extension Etcd {
-    /// Does `body` while it holds a ``ReadWriteLock``, in all else as ``withLock(_:timeout:session:_:)``.
+    /// Runs `body` while holding a ``ReadWriteLock``; otherwise like ``withLock(_:timeout:session:_:)``.
     ///
     ///     let report = try await etcd.withReadWriteLock("reports", for: .reading) { _ in try await readReport() }
     nonisolated(nonsending) public func withReadWriteLock<Result>(

@@ -1,21 +1,22 @@
 internal import Synchronization
 
-/// Creates and deletes the keys of a session so that none stays behind while it lives, whatever becomes of requests and answers.
+/// Creates and deletes a session's keys so that none leaks while the session lives, even if requests or responses are
+/// lost or delayed.
 ///
-/// A key is created and deleted only by the task that has claimed it. A deletion names the revision of the creation, and the
-/// claim lasts until that key is known to be gone, so a deletion that arrives late does nothing. A creation that arrives late
-/// cannot be refused by any condition, so a key whose creation had no answer is watched, and deleted if it appears unclaimed.
+/// Only the task that has claimed a key creates and deletes it. A deletion names the create revision, and the claim
+/// lasts until the key is known to be gone, so a delayed deletion does nothing. No condition can reject a delayed
+/// creation, so a key whose creation got no response is watched, and deleted if it appears unclaimed.
 ///
-/// Background tasks hold this and not the ``Etcd/Session``, which ends when its user lets go of it.
+/// Background tasks hold this rather than the ``Etcd/Session``, which ends when its user releases it.
 final class SessionKeys: Sendable {
-    /// How many keys are watched for a late creation. Each needs a request that was sent and never answered; beyond this, the
-    /// oldest is given up, which is the least likely to arrive.
+    /// The limit of keys watched for a delayed creation, each from a request that got no response. Beyond it the oldest
+    /// is dropped, which is the least likely to arrive.
     static let mostSweepers = 1_024
 
     let etcd: Etcd
     let lease: LeaseID
     let claims = Claims()
-    /// Why the session is over.
+    /// Why the session ended.
     let end = Latch<any Error>()
     private let sweepers = Mutex<[(key: Bytes, task: Task<Void, Never>)]>([])
     private let lastNumber = Mutex(0)
@@ -25,7 +26,7 @@ final class SessionKeys: Sendable {
         self.lease = lease
     }
 
-    /// Does `body`, and cancels it and throws if the session ends before.
+    /// Runs `body`; if the session ends first, cancels it and throws.
     nonisolated(nonsending) func whileAlive<Result>(
         _ body: nonisolated(nonsending) () async throws -> Result
     ) async throws -> Result {
@@ -33,7 +34,7 @@ final class SessionKeys: Sendable {
         return try await cancelling(upon: { [end] in try? await end.wait() }, body)
     }
 
-    /// A key below `name` that nobody else has, which begins with the time as those of etcd's own recipes do.
+    /// A unique key under `name`. It starts with the time, like those of etcd's own recipes.
     func uniqueKey(below name: String) -> String {
         let number = lastNumber.withLock { number in
             number += 1
@@ -55,11 +56,11 @@ final class SessionKeys: Sendable {
         }
     }
 
-    /// Whether a write that failed with `error` is sure not to happen.
+    /// Whether a write that failed with `error` will certainly not be applied.
     static func isRefusal(_ error: any Error) -> Bool { (error as? EtcdError)?.mayHaveHappened == false }
 
-    /// Deletes the claimed `key` if it was created at `revision`, and releases the claim. It tries until that is done or the
-    /// session is over. A refusal is thrown and the claim stays, unless it is `insisting`.
+    /// Deletes the claimed `key` if it was created at `revision`, and releases the claim. It retries until that
+    /// succeeds or the session ends. Unless `insisting`, a rejection is thrown and the claim stays.
     func delete(_ key: Bytes, revision: Int, insisting: Bool) async throws {
         let deletion = Transaction(if: [.createRevision(key) == revision], then: [.delete(key)])
         do {
@@ -70,7 +71,7 @@ final class SessionKeys: Sendable {
             }
             claims.release(key, revision: revision)
         } catch is LeaseLostError {
-            // The key ends with the lease, and the claim stays so that nobody takes over a key that may still be deleted.
+            // The key expires with the lease. The claim stays, so that nobody reuses a key that may still be deleted.
         }
     }
 

@@ -1,29 +1,29 @@
 extension Etcd {
-    /// How transactions that run at the same time may see each other.
+    /// The isolation level of ``Etcd/atomically(_:_:)``.
     public enum Isolation: Sendable {
-        /// All reads are of one revision, and neither what was read nor what is written has changed since.
+        /// All reads are at one revision, and the commit fails if a key that was read or is written has changed since.
         case serializableSnapshot
-        /// All reads are of one revision, and what was read has not changed since.
+        /// All reads are at one revision, and the commit fails if a key that was read has changed since.
         case serializable
-        /// What was read has not changed since, but reads may be of different revisions.
+        /// The commit fails if a key that was read has changed since, but reads may be at different revisions.
         case repeatableReads
-        /// Reads give what was written at some time.
+        /// Reads see committed values; conflicts go unchecked.
         case readCommitted
     }
 }
 
 extension Etcd {
-    /// The keys as one attempt of a transaction sees them: ``Etcd/atomically(_:_:)``. Writes reach etcd when the attempt ends.
+    /// One attempt's view of the keys in ``Etcd/atomically(_:_:)``. Writes are buffered until the attempt commits.
     public final class TransactionalMemory {
         private let etcd: Etcd
         private let isolation: Isolation
-        /// What was read, nil for keys that did not exist.
+        /// The read set; nil for keys that did not exist.
         private var reads: [Bytes: KeyValue?]
         private var writes: [Bytes: Operation] = [:]
         private var written: [Bytes: Bytes?] = [:]
-        /// The revision of the first read, at which all others read, too.
+        /// The revision of the first read, which all later reads use.
         private var revision: Int?
-        /// What the last attempt found at its end, which saves reading it again.
+        /// The values that the last failed commit returned, which saves reading them again.
         private var known: [Bytes: KeyValue?]
 
         init(_ etcd: Etcd, _ isolation: Isolation, known: (revision: Int, pairs: [Bytes: KeyValue?])? = nil) {
@@ -34,14 +34,14 @@ extension Etcd {
             reads = [:]
         }
 
-        /// The value of a key, or nil if it does not exist. What this attempt has written is seen, too.
+        /// The value of a key, or nil if it does not exist. It reflects this attempt's own writes.
         nonisolated(nonsending) public func get(_ key: some BytesConvertible) async throws -> Bytes? {
             let key = Bytes(key.etcdBytes)
             if let value = written[key] { return value }
             return try await pair(key)?.value
         }
 
-        /// The revision of the last change of a key, before this attempt.
+        /// The mod revision of a key, before this attempt.
         nonisolated(nonsending) public func revision(of key: some BytesConvertible) async throws -> Int? {
             try await pair(Bytes(key.etcdBytes))?.modRevision
         }
@@ -69,7 +69,7 @@ extension Etcd {
                 return pair
             }
             var read = Read(.key(key))
-            // Where revisions may differ, an old one costs another attempt at worst.
+            // Where revisions may differ, a stale read costs another attempt at worst.
             if hasOneRevision { read.revision = revision } else { read.consistency = .serializable }
             let listing = try await etcd.read(read)
             revision = revision ?? listing.header.revision
@@ -77,7 +77,7 @@ extension Etcd {
             return listing.first
         }
 
-        /// Writes everything, unless others were faster. Returns nil if it went well, and otherwise what the keys are now.
+        /// Commits the writes. Returns nil on success, or the keys' current values on a conflict.
         nonisolated(nonsending) func commit() async throws -> (revision: Int, pairs: [Bytes: KeyValue?])? {
             var conditions: [Condition] = []
             let keys = reads.keys.sorted()
@@ -98,7 +98,7 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// Reads and writes keys as if nobody else did: `body` is done again until nothing has come in between.
+    /// Runs `body` as one atomic transaction (software transactional memory), retrying it on every conflict.
     ///
     ///     try await etcd.atomically { keys in
     ///         let balance = Int(try await keys.get("anna")?.string ?? "") ?? 0

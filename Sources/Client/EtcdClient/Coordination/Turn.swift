@@ -1,23 +1,23 @@
-/// A place in the line of those who want the same thing: a key below a common prefix, bound to a session. The oldest key has
-/// its turn. Locks, elections and double barriers are built on it, with the keys of etcd's own client, so that programs of both
-/// take turns.
+/// A position in a wait queue: a key under a common prefix, bound to a session. The oldest key has its turn. Locks,
+/// elections and double barriers are built on it, with the same keys as etcd's own client, so that the two
+/// interoperate.
 struct Turn: Sendable {
     let session: Session
     let key: String
-    /// The revision at which the key was created. Whoever has the turn later has a higher one.
+    /// The key's create revision. Later turns have higher ones.
     let revision: Int
 
     private var etcd: Etcd { session.etcd }
 
-    /// Holds in transactions as long as the place is taken.
+    /// A transaction condition that holds while the key exists.
     var isHeld: Condition { .createRevision(key) == revision }
 
-    /// Takes the place `key`, which the caller has claimed, and returns what `look` reads at that moment. If it throws, the claim
-    /// is released. With `retrying` it survives what is worth it.
+    /// Creates `key`, which the caller has claimed, and returns what `look` reads at that revision. If it throws, the
+    /// claim is released. With `retrying`, transient errors are retried.
     static func enter(
         _ session: Session, key: String, value: Bytes, looking look: Read, retrying: Bool
     ) async throws -> (turn: Turn, seen: [KeyValue], earlier: KeyValue?) {
-        // The second time it finds what the first time did.
+        // A retry finds the key that the first attempt created.
         let creation = Transaction(
             if: [.missing(key)], then: [.put(key, value, lease: session.lease), .read(look)],
             else: [.get(key), .read(look)])
@@ -36,8 +36,8 @@ struct Turn: Sendable {
         return (turn, result.results.last?.pairs ?? [], earlier)
     }
 
-    /// Takes the place `key` and waits until no older key has the prefix `rivals`, for as long as the session lives. If it throws,
-    /// the place is left. An election's key gets `value` even if it was there already.
+    /// Creates `key` and waits, while the session lives, until no older key has the prefix `rivals`. If it throws, it
+    /// leaves the queue. An election's key gets `value` even if it already existed.
     static func take(
         _ session: Session, key: String, behind rivals: String, value: Bytes? = nil, timeout: Duration? = nil
     ) async throws -> Turn {
@@ -59,7 +59,7 @@ struct Turn: Sendable {
         }
     }
 
-    /// Takes the place `key` if no older key has the prefix `rivals`.
+    /// Takes the turn with `key` if no older key has the prefix `rivals`.
     static func takeIfFree(_ session: Session, key: String, behind rivals: String) async throws -> Turn? {
         try Task.checkCancellation()
         return try await session.keys.whileAlive {
@@ -89,26 +89,27 @@ struct Turn: Sendable {
         while true {
             let (found, revision) = try await readWhileHeld(previous)
             guard let next = found.first else { return }
-            // Everyone waits for the one in front alone, so that a free lock does not wake them all.
+            // Each waiter watches only its predecessor, so that a release does not wake them all.
             try await etcd.waitForChange(of: .key(next.key), after: revision, leavingOut: .writes)
         }
     }
 
-    /// What `read` finds, and at which revision. Throws if the place is gone.
+    /// The result of `read` and its revision. Throws if the key is gone.
     func readWhileHeld(_ read: Read) async throws -> (pairs: [KeyValue], revision: Int) {
         let result = try await etcd.retrying { try await etcd.transaction(if: [isHeld], then: [.read(read)]) }
         guard result.succeeded else { throw LeaseLostError(lease: session.lease) }
         return (result.results.flatMap(\.pairs), result.revision)
     }
 
-    /// Leaves the line, or gives up the turn. It returns when that is done or the session is lost, and goes on if it is cancelled.
+    /// Leaves the queue or gives up the turn. Returns when that is done or the session is lost; if cancelled, continues
+    /// in the background.
     func leave() async throws {
         let (keys, key, revision) = (session.keys, Bytes(key), revision)
         keys.claims.setLeads(false, key, revision: revision)
         try await etcd.shielded(goingOn: true) { try await keys.delete(key, revision: revision, insisting: false) }
     }
 
-    /// Leaves where nobody could try again: it goes on in the background until it is done or the session is lost.
+    /// Leaves when no caller could retry: it continues in the background until that is done or the session is lost.
     func abandon() async {
         let (keys, key, revision) = (session.keys, Bytes(key), revision)
         await etcd.regardless(goingOn: true) { try await keys.delete(key, revision: revision, insisting: true) }
@@ -126,6 +127,6 @@ extension Read {
 }
 
 extension Session {
-    /// The session's key in the line of a lock or an election.
+    /// The session's key in the queue of a lock or an election.
     func key(in name: String) -> String { "\(name)/\(lease)" }
 }

@@ -3,26 +3,26 @@ internal import NIOCore
 
 /// Uses a ``ForwardedExchange``, on the client's event loop.
 package protocol ForwardedExchangeUser: AnyObject {
-    /// Whether there is anything to ask for.
+    /// Whether there is anything to send.
     var needsStream: Bool { get }
-    /// A new stream is there, on which nothing has been asked yet.
+    /// A new stream has opened, and nothing has been sent on it yet.
     func opened()
     func received(_ message: [UInt8])
-    /// A stream has ended for this reason. Another one will come.
+    /// A stream has ended for this reason. Another will be opened.
     func failed(_ error: EtcdClient.EtcdError)
 }
 
-/// Requests and replies of many programs on one stream, which is opened anew at another member whenever it is lost.
+/// The requests and responses of many programs on one stream, which is reopened at another member whenever it is lost.
 package final class ForwardedExchange: LastingStreamUser {
     private let fields: [(String, String)]
     private let method: EtcdMethod
     private let forwarder: Forwarder
     private unowned let user: any ForwardedExchangeUser
-    /// How many requests on the stream have no reply. Each gets one.
+    /// The number of requests awaiting their response.
     private var unanswered = 0
     private lazy var stream = LastingStream(method, fields: fields, engine: forwarder.engine, user: self)
 
-    /// Exchanges messages for `user` on streams whose heads have `fields`.
+    /// Exchanges messages for `user` on streams with the metadata `fields`.
     package init(
         _ method: EtcdMethod, fields: [(String, String)], over forwarder: Forwarder, for user: any ForwardedExchangeUser
     ) {
@@ -32,7 +32,7 @@ package final class ForwardedExchange: LastingStreamUser {
         self.user = user
     }
 
-    /// Opens the stream if it is needed and not there.
+    /// Opens the stream if it is needed and not open.
     package func open() { stream.open() }
     /// Writes `message`, if there is a stream. ``flush()`` sends it.
     package func send(_ message: [UInt8]) {

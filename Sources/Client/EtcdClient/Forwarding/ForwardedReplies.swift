@@ -1,18 +1,18 @@
 package import EtcdMessages
 internal import NIOCore
 
-/// Gets what a ``ForwardedReplies`` brings, on the client's event loop.
+/// Receives the responses of a ``ForwardedReplies``, on the client's event loop.
 package protocol ForwardedRepliesReceiver: AnyObject {
     func received(reply: [UInt8])
-    /// The call is over, without an error if that is nil.
+    /// The call has ended; `error` is nil on success.
     func finished(_ error: EtcdClient.EtcdError?)
 }
 
-/// A call of another program that is answered by a stream.
+/// A server-streaming call forwarded for another program.
 package final class ForwardedReplies {
     private let call: Call
 
-    /// Makes the call. Its head has `fields` besides the connection's.
+    /// Starts the call, adding `fields` to the connection's metadata.
     package init(
         _ method: EtcdMethod, _ request: [UInt8], fields: [(String, String)], over forwarder: Forwarder,
         to receiver: any ForwardedRepliesReceiver
@@ -22,17 +22,17 @@ package final class ForwardedReplies {
         call.start { [weak receiver] result in
             switch result {
             case .success: receiver?.finished(nil)
-            // A cancellation is the receiver's own doing.
+            // The receiver itself caused any cancellation.
             case .failure(let error): if let error = error as? EtcdError { receiver?.finished(error) }
             }
         }
         forwarder.flush()
     }
 
-    /// Lets the member wait before it sends more.
+    /// Applies back-pressure to the member.
     package func pause() { call.pause() }
-    /// Lets the member go on.
+    /// Lifts the back-pressure.
     package func resume() { call.resume() }
-    /// Whoever asked has given up.
+    /// Cancels the call.
     package func cancel() { call.cancel() }
 }

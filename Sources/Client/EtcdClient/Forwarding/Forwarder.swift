@@ -2,11 +2,12 @@ package import EtcdMessages
 package import NIOCore
 internal import NIOPosix
 
-/// Passes the calls of other programs on to the cluster, as they are: etcd's proxy is built on it. Belongs to the client's event loop.
+/// Forwards other programs' calls to the cluster unchanged; the gRPC proxy is built on it. Confined to the client's
+/// event loop.
 package final class Forwarder: @unchecked Sendable {
-    /// How often a read is tried before whoever asked hears of the failure. It will try again itself.
+    /// The attempts for a read before the caller gets the error. The caller will retry too.
     private static let attempts = 5
-    /// How long a call waits for a member that can be reached. A restarted one is back by then.
+    /// How long a call waits for a reachable member. A restarted one is back by then.
     private static let patience = TimeAmount.seconds(3)
     private static let checkInterval = TimeAmount.milliseconds(500)
 
@@ -26,16 +27,16 @@ package final class Forwarder: @unchecked Sendable {
 
     package let eventLoop: any EventLoop
 
-    /// How many members calls go to in turn.
+    /// The number of endpoints that calls rotate over.
     package var endpointCount: Int { engine.endpointCount }
 
-    /// Sends what has been forwarded since the last time.
+    /// Sends what has been forwarded since the last flush.
     package func flush() { engine.flush() }
 
-    /// Makes a call with one reply. Its head has `fields` besides the connection's.
+    /// Makes a unary call, adding `fields` to the connection's metadata.
     /// - Parameters:
-    ///   - isRepeatable: whether it changes nothing, so that another member may be asked.
-    ///   - deadline: when whoever asked stops waiting.
+    ///   - isRepeatable: whether it changes nothing, so that it may be retried on another member.
+    ///   - deadline: the caller's deadline.
     @discardableResult
     package func call(
         _ method: EtcdMethod, _ request: [UInt8], fields: [(String, String)], isRepeatable: Bool,
@@ -56,10 +57,10 @@ package final class Forwarder: @unchecked Sendable {
     }
 }
 
-/// A call that is under way.
+/// A call in flight.
 package struct ForwardedCall {
     let call: Call
 
-    /// Whoever asked has given up.
+    /// Cancels the call.
     package func cancel() { call.cancel() }
 }

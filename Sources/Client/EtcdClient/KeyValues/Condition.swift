@@ -1,7 +1,7 @@
 internal import EtcdMessages
 
 extension Etcd {
-    /// What must hold for a transaction to do the one thing and not the other.
+    /// A comparison that decides which branch of a transaction runs.
     ///
     ///     .value("state") == "idle"
     ///     .version("runs") < 10
@@ -34,7 +34,7 @@ extension Etcd {
     public struct ComparedValue: Sendable {
         let keys: KeyRange
 
-        /// The value of `key`. A missing key has none, and fulfils no condition.
+        /// The value of `key`. For a missing key, every comparison is false.
         public static func value(_ key: some BytesConvertible) -> ComparedValue { ComparedValue(keys: .key(key)) }
 
         /// The value of each of `keys`.
@@ -60,12 +60,12 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// A number that etcd keeps for a key, or for all keys of a range, in a ``Condition``. It is 0 for a missing key.
+    /// The version or a revision of a key, or of all keys of a range, in a ``Condition``. It is 0 for a missing key.
     public struct ComparedNumber: Sendable {
         let target: Compare.Target
         let keys: KeyRange
 
-        /// How often `key` was written since its creation.
+        /// The version of `key`: the number of writes since its creation.
         public static func version(_ key: some BytesConvertible) -> ComparedNumber { .version(ofAll: .key(key)) }
         /// The revision at which `key` was created.
         public static func createRevision(_ key: some BytesConvertible) -> ComparedNumber {
@@ -75,7 +75,7 @@ extension Etcd {
         public static func modRevision(_ key: some BytesConvertible) -> ComparedNumber {
             .modRevision(ofAll: .key(key))
         }
-        /// How often each of `keys` was written since its creation.
+        /// The version of each of `keys`.
         public static func version(ofAll keys: KeyRange) -> ComparedNumber {
             ComparedNumber(target: .version, keys: keys)
         }
@@ -111,7 +111,7 @@ extension Etcd {
     public struct ComparedLease: Sendable {
         let keys: KeyRange
 
-        /// The lease that `key` ends with.
+        /// The lease that `key` is attached to.
         public static func lease(_ key: some BytesConvertible) -> ComparedLease { ComparedLease(keys: .key(key)) }
 
         public static func == (one: ComparedLease, lease: LeaseID?) -> Condition { one.compared(.equal, lease) }

@@ -19,7 +19,7 @@ extension Etcd {
         try await get(key)?.value.decoded(as: type)
     }
 
-    /// Keys with their values, in the order of the keys.
+    /// The pairs in a range, in key order.
     public func list(
         _ keys: KeyRange, limit: Int? = nil, at revision: Int? = nil, consistency: Read.Consistency = .linearizable
     ) async throws -> Listing {
@@ -30,7 +30,7 @@ extension Etcd {
         return try await self.read(read)
     }
 
-    /// How many keys there are.
+    /// The number of keys in a range.
     public func count(_ keys: KeyRange) async throws -> Int {
         var read = Read(keys)
         read.content = .count
@@ -47,7 +47,7 @@ extension Etcd {
 
     // MARK: Writing
 
-    /// Writes one key. It ends with `lease`, if there is one.
+    /// Writes one key, attached to `lease` if there is one.
     @discardableResult
     public func put(
         _ key: some BytesConvertible, _ value: some BytesConvertible, lease: LeaseID? = nil,
@@ -65,7 +65,7 @@ extension Etcd {
         try await put(key, try Bytes(json: value), lease: lease)
     }
 
-    /// Writes the value of a key that exists, and leaves its lease as it is.
+    /// Updates the value of an existing key, keeping its lease.
     @discardableResult
     public func update(
         _ key: some BytesConvertible, _ value: some BytesConvertible, returningPrevious: Bool = false
@@ -76,7 +76,7 @@ extension Etcd {
             ))
     }
 
-    /// Attaches a key that exists to `lease`, or to none, and leaves its value as it is.
+    /// Attaches an existing key to `lease`, or detaches it, keeping its value.
     @discardableResult
     public func attach(_ key: some BytesConvertible, to lease: LeaseID?) async throws -> PutResult {
         try await put(PutRequest(keyspace.full(key.etcdBytes), nil, lease: lease, previous: false))
@@ -93,7 +93,7 @@ extension Etcd {
         try await delete(.key(key), returningPrevious: returningPrevious)
     }
 
-    /// Deletes some keys.
+    /// Deletes a range of keys.
     @discardableResult
     public func delete(_ keys: KeyRange, returningPrevious: Bool = false) async throws -> DeleteResult {
         let reply = try await call(.deleteRange) {
@@ -104,7 +104,7 @@ extension Etcd {
 
     // MARK: Transactions
 
-    /// Does `operations` together if all `conditions` hold, and otherwise `alternatives`.
+    /// Atomically runs `operations` if all `conditions` hold, and otherwise `alternatives`.
     ///
     ///     let result = try await etcd.transaction(
     ///         if: [.missing("owner")], then: [.put("owner", "me", lease: lease)], else: [.get("owner")])
@@ -115,25 +115,26 @@ extension Etcd {
         try await commit(Transaction(if: conditions, then: operations, else: alternatives))
     }
 
-    /// Carries out `transaction`.
+    /// Commits `transaction`.
     @discardableResult
     public func commit(_ transaction: Transaction) async throws -> TransactionResult {
         guard transaction.isReadOnly else { return try await commit(transaction, isRepeatable: false) }
         if transaction.operations.isEmpty, transaction.alternatives.isEmpty,
             let keys = transaction.conditions.first?.keys
         {
-            // etcd takes a transaction without operations for serializable, and a member that lags may say that a lost lock is held.
+            // etcd treats a transaction without operations as serializable, so a lagging member could report a lost
+            // lock as held.
             var read = Read(.key(keys.start))
             read.content = .count
             var result = try await commit(Transaction(if: transaction.conditions, then: [.read(read)]))
             result.results = []
             return result
         }
-        // One that only reads can be asked again, like any read.
+        // A read-only transaction can be retried like any read.
         return try await inOrder(\.header) { try await commit(transaction, isRepeatable: true) }
     }
 
-    /// Carries out `transaction`, more than once if it is repeatable and an answer is lost.
+    /// Commits `transaction`. If it is repeatable, it is retried when a response is lost.
     func commit(_ transaction: Transaction, isRepeatable: Bool) async throws -> TransactionResult {
         let reply = try await call(.txn, isRepeatable: isRepeatable) {
             transaction.request(in: keyspace).encode(into: &$0)
@@ -143,7 +144,7 @@ extension Etcd {
 
     // MARK: History
 
-    /// Forgets what keys were before `revision`. With `waiting`, the call ends when the space is free for new writes.
+    /// Compacts the history before `revision`. With `waiting`, it returns once the space is free for new writes.
     public func compact(at revision: Int, waiting: Bool = false) async throws {
         _ = try await call(.compact, timeout: waiting ? .some(nil) : .none) {
             CompactionRequest(revision: Int64(revision), physical: waiting).encode(into: &$0)
@@ -152,7 +153,7 @@ extension Etcd {
 }
 
 extension Etcd.Transaction {
-    /// Whether it changes nothing, whatever holds.
+    /// Whether neither branch writes.
     fileprivate var isReadOnly: Bool {
         (operations + alternatives).allSatisfy {
             switch $0.kind {

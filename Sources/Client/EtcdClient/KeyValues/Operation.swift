@@ -1,7 +1,7 @@
 internal import EtcdMessages
 
 extension Etcd {
-    /// One of the things that a transaction does.
+    /// An operation in a transaction.
     public struct Operation: Sendable {
         enum Kind: Sendable {
             case read(Read)
@@ -15,13 +15,13 @@ extension Etcd {
         /// Reads one key.
         public static func get(_ key: some BytesConvertible) -> Operation { .read(Read(.key(key))) }
 
-        /// Reads some keys.
+        /// Reads a range of keys.
         public static func list(_ keys: KeyRange) -> Operation { .read(Read(keys)) }
 
         /// Reads with all of etcd's options.
         public static func read(_ read: Read) -> Operation { Operation(kind: .read(read)) }
 
-        /// Writes one key. It ends with `lease`, if there is one.
+        /// Writes one key, attached to `lease` if there is one.
         public static func put(
             _ key: some BytesConvertible, _ value: some BytesConvertible, lease: LeaseID? = nil,
             returningPrevious: Bool = false
@@ -32,7 +32,7 @@ extension Etcd {
                     previous: returningPrevious))
         }
 
-        /// Writes the value of a key that exists, and leaves its lease as it is.
+        /// Updates the value of an existing key, keeping its lease.
         public static func update(
             _ key: some BytesConvertible, _ value: some BytesConvertible, returningPrevious: Bool = false
         ) -> Operation {
@@ -42,7 +42,7 @@ extension Etcd {
                     previous: returningPrevious))
         }
 
-        /// Attaches a key that exists to `lease`, or to none, and leaves its value as it is.
+        /// Attaches an existing key to `lease`, or detaches it, keeping its value.
         public static func attach(_ key: some BytesConvertible, to lease: LeaseID?) -> Operation {
             Operation(kind: .put(key: key.etcdBytes, value: nil, lease: lease, keepsLease: false, previous: false))
         }
@@ -52,12 +52,12 @@ extension Etcd {
             .delete(.key(key), returningPrevious: returningPrevious)
         }
 
-        /// Deletes some keys.
+        /// Deletes a range of keys.
         public static func delete(_ keys: KeyRange, returningPrevious: Bool = false) -> Operation {
             Operation(kind: .delete(keys, previous: returningPrevious))
         }
 
-        /// A transaction inside the transaction.
+        /// A nested transaction.
         public static func transaction(_ transaction: Transaction) -> Operation {
             Operation(kind: .transaction(transaction))
         }
@@ -78,7 +78,7 @@ extension Etcd {
 }
 
 extension PutRequest {
-    /// A write of `key`; without a value it keeps the present one.
+    /// A put of `key`; without a value it keeps the current one.
     init(_ key: [UInt8], _ value: [UInt8]?, lease: LeaseID?, keepsLease: Bool = false, previous: Bool) {
         self.init(key: key, value: value ?? [], lease: lease?.rawValue ?? 0)
         ignoreValue = value == nil

@@ -2,7 +2,7 @@ internal import EtcdMessages
 internal import EtcdWireFormat
 
 extension Etcd {
-    /// A read of some keys, with everything that etcd lets one ask.
+    /// A range request with all of etcd's options.
     ///
     ///     var newest = Etcd.Read(.prefix("/jobs/"))
     ///     newest.order = .descending(by: .createRevision)
@@ -14,42 +14,42 @@ extension Etcd {
             case key, version, createRevision, modRevision, value
         }
 
-        /// The order of the answer.
+        /// The sort order.
         public enum Order: Sendable {
             case ascending(by: Field)
             case descending(by: Field)
         }
 
-        /// What is read of each key.
+        /// What the read returns.
         public enum Content: Sendable {
             /// Keys with their values.
             case pairs
-            /// Keys alone.
+            /// Only the keys.
             case keys
-            /// Nothing but the number of keys.
+            /// Only the number of keys.
             case count
         }
 
-        /// How fresh the answer is.
+        /// The consistency of a read.
         public enum Consistency: Sendable {
-            /// It has every write that was acknowledged before the read began.
+            /// It sees every write that was acknowledged before the read began.
             case linearizable
-            /// It is what the asked member knows, which may be old. It needs no quorum, so that it is answered when there is none.
+            /// It sees one member's local state, which may be stale. It needs no quorum, so it also works without one.
             case serializable
         }
 
         /// The keys.
         public var keys: KeyRange
-        /// The revision at which to read; the newest if `nil`.
+        /// The revision at which to read; the latest if `nil`.
         public var revision: Int?
-        /// The most pairs to return; all if `nil`.
+        /// The maximum number of pairs to return; all if `nil`.
         public var limit: Int?
         public var order = Order.ascending(by: .key)
         public var content = Content.pairs
         public var consistency = Consistency.linearizable
-        /// Leaves out keys that were last changed at other revisions.
+        /// Returns only keys whose mod revision is in this range.
         public var modified: ClosedRange<Int>?
-        /// Leaves out keys that were created at other revisions.
+        /// Returns only keys whose create revision is in this range.
         public var created: ClosedRange<Int>?
 
         /// A read of `keys`.
@@ -63,7 +63,7 @@ extension Etcd {
             request.revision = Int64(revision ?? 0)
             request.limit = Int64(limit ?? 0)
             switch order {
-            // It is the order of the store, which needs no sorting.
+            // The store is already in this order.
             case .ascending(by: .key): break
             case .ascending(by: let field): (request.sortOrder, request.sortTarget) = (.ascend, field.target)
             case .descending(by: let field): (request.sortOrder, request.sortTarget) = (.descend, field.target)
@@ -71,7 +71,7 @@ extension Etcd {
             request.serializable = consistency == .serializable
             request.keysOnly = content == .keys
             request.countOnly = content == .count
-            // A bound of 0 means none to etcd, and no key has such a revision.
+            // To etcd a bound of 0 means no bound, and no key has that revision.
             request.minModRevision = Int64(modified?.lowerBound ?? 0)
             request.maxModRevision = Int64(modified.map { $0.upperBound == .max ? 0 : $0.upperBound } ?? 0)
             request.minCreateRevision = Int64(created?.lowerBound ?? 0)
@@ -94,15 +94,15 @@ extension Read.Field {
 }
 
 extension Etcd {
-    /// The keys that a read found.
+    /// The result of a read.
     public struct Listing: Sendable, RandomAccessCollection {
-        /// Who answered. ``ResponseHeader/revision`` is the store's when it did.
+        /// The response header. Its revision is the store's at the time of the response.
         public internal(set) var header = ResponseHeader()
-        /// The pairs in the order asked for.
+        /// The pairs in the requested order.
         public internal(set) var pairs: [KeyValue] = []
-        /// How many keys there are, with those that the limit left out.
+        /// The number of keys in the range, including those beyond the limit.
         public internal(set) var totalCount = 0
-        /// Whether the limit left keys out.
+        /// Whether there are more keys beyond the limit.
         public internal(set) var hasMore = false
 
         public var startIndex: Int { 0 }

@@ -1,8 +1,9 @@
 internal import Synchronization
 
-/// The newest revision that a client has seen: nothing older is shown to it.
+/// The highest revision that a client has seen; its reads return nothing older.
 final class RevisionFloor: Sendable {
-    /// How often each endpoint is asked, as in etcd's own client: other calls take turns, too, and members catch up meanwhile.
+    /// How often each endpoint is tried, as in etcd's own client: other calls also advance the round-robin, and members
+    /// catch up meanwhile.
     static let rounds = 5
 
     private let revision = Mutex(0)
@@ -13,32 +14,34 @@ final class RevisionFloor: Sendable {
 }
 
 extension Etcd {
-    /// All members that were asked are behind what the client has seen already.
+    /// Every member that was tried is behind a revision that the client has already seen.
     public struct StaleAnswerError: Error, Hashable, Sendable, CustomStringConvertible {
-        public var description: String { "the members that answer are behind what this client has read before" }
+        public var description: String {
+            "every member that responded is behind a revision that this client has already read"
+        }
     }
 }
 
 extension Etcd {
-    /// The same client, whose reads never go back in time: a serializable read that finds a member behind what was read before asks
-    /// the next one, and throws ``StaleAnswerError`` when all are.
+    /// The same client, with monotonic reads: a serializable read that finds a member behind an earlier read tries the
+    /// next member, and throws ``StaleAnswerError`` if all are behind.
     public func ordered() -> Etcd {
         var copy = self
         copy.floor = floor ?? RevisionFloor()
         return copy
     }
 
-    /// What `ask` finds on the first member that is not behind.
+    /// The result of `ask` on the first member that is not behind.
     func inOrder<Answer>(_ header: KeyPath<Answer, ResponseHeader>, _ ask: () async throws -> Answer) async throws
         -> Answer
     {
         guard let floor else { return try await ask() }
-        // Reads that run at the same time have no order: only what was seen before this one began counts.
+        // Concurrent reads are unordered: only what was seen before this one began counts.
         let least = floor.value
         var pause = Backoff(longest: Etcd.longestPause)
         for round in 0..<RevisionFloor.rounds {
             if round > 0 { try await backOff(&pause) }
-            // Calls go to the endpoints in turn.
+            // Calls rotate over the endpoints.
             for _ in engine.configuration.endpoints {
                 let answer = try await ask()
                 let revision = answer[keyPath: header].revision

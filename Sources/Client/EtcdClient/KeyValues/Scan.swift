@@ -1,10 +1,10 @@
 extension Etcd {
-    /// Any number of keys as they were at one revision, in their order: ``Etcd/scan(_:at:content:)``.
+    /// Any number of keys at one revision, in key order: ``Etcd/scan(_:at:content:)``.
     ///
-    /// They are read page by page as the loop goes on. If the revision is compacted meanwhile, the loop throws
+    /// They are read page by page during iteration. If the revision is compacted meanwhile, the loop throws
     /// ``EtcdError/compacted``: it never mixes revisions.
     public struct Scan: AsyncSequence, Sendable {
-        /// Gives the pairs one after the other.
+        /// Iterates over the pairs.
         public struct Iterator: AsyncIteratorProtocol {
             let etcd: Etcd
             var read: Read
@@ -25,14 +25,14 @@ extension Etcd {
             }
         }
 
-        /// The pairs of the first page. Nothing is known of their size yet, and each may have a megabyte and a half.
+        /// The size of the first page. The pairs' sizes are unknown yet, and each may be 1.5 MiB.
         static let firstPageSize = 16
-        /// The most pairs of a page, as in etcd's own client. etcd limits a reply by pairs and not by bytes.
+        /// The largest page, as in etcd's own client. etcd limits a response by pairs, not bytes.
         static let largestPageSize = 1_000
-        /// The bytes that a page should have: enough to make its round trip cheap.
+        /// The target page size in bytes: enough to amortize the round trip.
         static let pageBytes = 4 << 20
 
-        /// How many pairs to ask for, if they are as large as the largest of the last page.
+        /// How many pairs to request, if they are as large as the largest of the last page.
         static func pageSize(after pairs: [KeyValue]) -> Int {
             let largest = pairs.reduce(1) { Swift.max($0, $1.key.count + $1.value.count) }
             return Swift.max(1, Swift.min(pageBytes / largest, pairs.count * 4, largestPageSize))
@@ -40,7 +40,7 @@ extension Etcd {
 
         /// The revision of all pairs. A watch from the next one on sees every later change.
         public let revision: Int
-        /// How many keys there are.
+        /// The number of keys in the range.
         public var totalCount: Int { first.totalCount }
         let etcd: Etcd
         let read: Read
@@ -53,8 +53,8 @@ extension Etcd {
     ///
     ///     for try await pair in try await etcd.scan(.prefix("/users/")) { print(pair.key) }
     ///
-    /// It holds the first page and the present one. A page has 1,000 pairs at most, and about 4 MB if its values are no larger than
-    /// those before.
+    /// It keeps the first and the current page in memory. A page has 1,000 pairs at most, and about 4 MB if its values
+    /// are no larger than those before.
     public func scan(_ keys: KeyRange, at revision: Int? = nil, content: Read.Content = .pairs) async throws -> Scan {
         var read = Read(keys)
         read.revision = revision
@@ -68,11 +68,11 @@ extension Etcd {
 }
 
 extension KeyRange {
-    /// What is left of a range behind `key`.
+    /// The rest of the range after `key`.
     func after(_ key: Bytes) -> KeyRange { .range(key.array + [0], to: end) }
 }
 
 extension Listing {
-    /// The revision that was read. The header has the store's, and etcd takes a revision below 1 for the newest.
+    /// The revision that was read. The header has the store's, and to etcd a revision below 1 means the latest.
     func revision(asked: Int?) -> Int { asked.flatMap { $0 > 0 ? $0 : nil } ?? header.revision }
 }

@@ -2,21 +2,21 @@ internal import EtcdMessages
 internal import EtcdWireFormat
 
 extension Etcd {
-    /// Several operations that happen together or not at all, chosen by conditions.
+    /// An atomic if-then-else over keys.
     ///
     ///     let transfer = Etcd.Transaction(
     ///         if: [.value("anna") == "100", .value("ben") == "50"],
     ///         then: [.put("anna", "70"), .put("ben", "80")],
     ///         else: [.get("anna"), .get("ben")])
     public struct Transaction: Sendable {
-        /// All of them must hold.
+        /// The conditions, all of which must hold.
         public var conditions: [Condition]
-        /// What happens if they do.
+        /// The operations to run if they hold.
         public var operations: [Operation]
-        /// What happens if one does not.
+        /// The operations to run otherwise.
         public var alternatives: [Operation]
 
-        /// A transaction that does `operations` if all `conditions` hold, and otherwise `alternatives`.
+        /// A transaction that runs `operations` if all `conditions` hold, and otherwise `alternatives`.
         public init(if conditions: [Condition] = [], then operations: [Operation], else alternatives: [Operation] = [])
         {
             self.conditions = conditions
@@ -34,16 +34,16 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// What a transaction did.
+    /// The result of a transaction.
     public struct TransactionResult: Sendable {
-        /// What one of its operations did.
+        /// The result of one operation.
         public enum Result: Sendable {
             case read(Listing)
             case put(PutResult)
             case delete(DeleteResult)
             indirect case transaction(TransactionResult)
 
-            /// The pairs that were read, or that were there before a write.
+            /// The pairs that were read, or the previous pairs of a write.
             public var pairs: [KeyValue] {
                 switch self {
                 case .read(let listing): listing.pairs
@@ -54,7 +54,7 @@ extension Etcd {
             }
         }
 
-        /// Who answered. ``ResponseHeader/revision`` is that of the writes.
+        /// The response header. ``ResponseHeader/revision`` is that of the writes.
         public internal(set) var header = ResponseHeader()
         /// Whether all conditions held.
         public internal(set) var succeeded = false

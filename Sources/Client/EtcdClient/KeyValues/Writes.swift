@@ -1,11 +1,11 @@
 internal import EtcdWireFormat
 
 extension Etcd {
-    /// What a write of one key did.
+    /// The result of a put.
     public struct PutResult: Sendable {
-        /// Who answered. ``ResponseHeader/revision`` is that of the write.
+        /// The response header. ``ResponseHeader/revision`` is that of the write.
         public internal(set) var header = ResponseHeader()
-        /// What the key was before, if that was asked for and it existed.
+        /// The previous pair, if it was requested and the key existed.
         public internal(set) var previous: KeyValue?
 
         /// The revision of the write.
@@ -25,13 +25,13 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// What a deletion did.
+    /// The result of a deletion.
     public struct DeleteResult: Sendable {
-        /// Who answered. ``ResponseHeader/revision`` is that of the deletion, if there was anything to delete.
+        /// The response header. ``ResponseHeader/revision`` is that of the deletion, if there was anything to delete.
         public internal(set) var header = ResponseHeader()
-        /// How many keys are gone.
+        /// The number of deleted keys.
         public internal(set) var count = 0
-        /// What they were, if that was asked for.
+        /// The deleted pairs, if they were requested.
         public internal(set) var previous: [KeyValue] = []
 
         init(decoding bytes: UnsafeRawBufferPointer, in keyspace: Namespace) throws(WireError) {

@@ -3,11 +3,11 @@ internal import EtcdWireFormat
 internal import NIOCore
 
 extension Etcd {
-    /// Makes a lease that lasts for `duration`, in whole seconds, unless it is renewed.
+    /// Grants a lease with a TTL of `duration`, rounded up to whole seconds.
     public func grantLease(_ duration: Duration, id: LeaseID? = nil) async throws -> Lease {
         let (seconds, rest) = duration.components
-        // Made twice, a lease that the server numbers only leaves one that nobody uses. A chosen number would be refused as taken,
-        // or come back to life after it was revoked.
+        // With an ID from the server, a retry only leaves an unused lease. A chosen ID would be rejected as taken, or
+        // revive a revoked lease.
         let reply = try await call(.leaseGrant, isRepeatable: (id?.rawValue ?? 0) == 0) {
             $0.int64(1, seconds + (rest > 0 ? 1 : 0))
             $0.int64(2, id?.rawValue ?? 0)
@@ -15,8 +15,8 @@ extension Etcd {
         return try reply.read(Lease.init(decoding:))
     }
 
-    /// Ends a lease and deletes its keys. ``EtcdError/leaseNotFound`` says that it is gone, which may be the work of an attempt whose
-    /// answer was lost.
+    /// Revokes a lease and deletes its keys. ``EtcdError/leaseNotFound`` means that it is gone, possibly through an
+    /// earlier attempt whose response was lost.
     public func revokeLease(_ lease: LeaseID) async throws {
         _ = try await call(.leaseRevoke, isRepeatable: true) { $0.int64(1, lease.rawValue) }
     }
@@ -28,7 +28,7 @@ extension Etcd {
         } catch EtcdError.leaseNotFound {}
     }
 
-    /// Renews a lease once. Returns how long it lasts from now on.
+    /// Renews a lease once. Returns its new TTL.
     @discardableResult
     public func renewLease(_ lease: LeaseID) async throws -> Duration {
         let reply = try await call(.leaseKeepAlive, isRepeatable: true) { $0.int64(1, lease.rawValue) }
@@ -37,7 +37,7 @@ extension Etcd {
         return renewed.duration
     }
 
-    /// What is left of a lease, and with `keys` what is attached to it.
+    /// A lease's remaining TTL and, with `keys`, its attached keys.
     public func leaseStatus(_ lease: LeaseID, keys: Bool = false) async throws -> LeaseStatus {
         let reply = try await call(.leaseTimeToLive, isRepeatable: true) {
             $0.int64(1, lease.rawValue)
@@ -86,7 +86,7 @@ extension Etcd {
         return LeaseRenewals(subscription: LeaseSubscription(lease, duration: duration, from: start, owner: owner))
     }
 
-    /// Makes a lease and keeps it alive. It counts from when it was asked for, since the answer may have been long on its way.
+    /// Grants a lease and keeps it alive. Its TTL counts from the request, since the response may have been delayed.
     func keptLease(_ duration: Duration) async throws -> (Lease, LeaseRenewals) {
         var start = engine.surroundings.now
         let lease = try await grantLease(duration)
@@ -98,15 +98,15 @@ extension Etcd {
         return (lease, LeaseRenewals(subscription: subscription))
     }
 
-    /// Does `body` with a lease that is kept alive meanwhile and revoked afterwards, with all keys that were attached to it.
+    /// Runs `body` with a lease that is kept alive meanwhile and revoked afterwards, which deletes its keys.
     ///
     ///     try await etcd.withLease(.seconds(10)) { lease in
     ///         try await etcd.put("workers/7", "busy", lease: lease.id)
     ///         try await work()
     ///     }
     ///
-    /// `body` runs on the caller's actor, in a child task. If the lease is lost before it ends, that task is cancelled and the call
-    /// throws ``LeaseLostError``.
+    /// `body` runs on the caller's actor, in a child task. If the lease is lost before it ends, that task is cancelled
+    /// and the call throws ``LeaseLostError``.
     nonisolated(nonsending) public func withLease<Result>(
         _ duration: Duration = .seconds(60), _ body: nonisolated(nonsending) (Lease) async throws -> Result
     ) async throws -> Result {
@@ -119,14 +119,14 @@ extension Etcd {
         } catch {
             outcome = .failure(error)
         }
-        // If it fails, the lease ends by itself.
+        // If this fails, the lease expires anyway.
         await regardless { try await endLease(lease.id) }
         return try outcome.get()
     }
 }
 
 extension LeaseRenewals {
-    /// Waits until they end, and returns why; nil if the task is cancelled.
+    /// Waits until the renewals end, and returns the error; nil if the task is cancelled.
     func failure() async -> (any Error)? {
         do {
             for try await _ in self {}

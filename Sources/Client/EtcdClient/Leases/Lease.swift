@@ -2,11 +2,11 @@ internal import EtcdWireFormat
 internal import NIOCore
 
 extension Etcd {
-    /// A lease: keys that are attached to it are deleted when it ends.
+    /// A lease: its attached keys are deleted when it expires or is revoked.
     public struct Lease: Hashable, Sendable, Identifiable {
-        /// The lease's number, by which keys are attached.
+        /// The lease's ID.
         public var id: LeaseID
-        /// How long it lasts unless it is renewed. The server may grant more than was asked for.
+        /// The TTL. The server may grant more than was requested.
         public var duration: Duration
 
         init(decoding bytes: UnsafeRawBufferPointer) throws(WireError) {
@@ -25,13 +25,13 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// What is left of a lease.
+    /// A lease's TTL and keys.
     public struct LeaseStatus: Hashable, Sendable {
-        /// How long it still lasts, in whole seconds and so zero in its last one; nil if it does not exist.
+        /// The remaining TTL in whole seconds, and so zero during the last one; nil if the lease does not exist.
         public internal(set) var remaining: Duration? = .zero
-        /// How long it was granted for.
+        /// The granted TTL.
         public internal(set) var granted = Duration.zero
-        /// The keys that end with it, if they were asked for. In a namespace, only those that are in it.
+        /// The attached keys, if they were requested. In a namespace, only those inside it.
         public internal(set) var keys: [Bytes] = []
 
         init(decoding bytes: UnsafeRawBufferPointer, in keyspace: Namespace) throws(WireError) {
@@ -40,7 +40,7 @@ extension Etcd {
                 switch tag.field {
                 case 3:
                     let seconds = try reader.int64(tag)
-                    // etcd says -1 for a lease that it does not have.
+                    // etcd returns -1 for an unknown lease.
                     remaining = seconds >= 0 ? .seconds(seconds) : nil
                 case 4: granted = .seconds(try reader.int64(tag))
                 case 5:
@@ -54,10 +54,10 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// The lease is gone, and with it all keys that were attached: it was revoked, or nobody could renew it in time.
+    /// The lease and its keys are gone: it was revoked, or could not be renewed in time.
     public struct LeaseLostError: Error, Hashable, Sendable, CustomStringConvertible {
         public var lease: LeaseID
-        /// Whether no member has answered in time, as opposed to one saying that the lease is gone.
+        /// Whether no member responded in time, as opposed to one reporting that the lease is gone.
         package var wasUnreachable = false
 
         public init(lease: LeaseID) {
@@ -67,17 +67,17 @@ extension Etcd {
         public static func == (one: Self, other: Self) -> Bool { one.lease == other.lease }
         public func hash(into hasher: inout Hasher) { hasher.combine(lease) }
 
-        public var description: String { "lease \(lease) is gone" }
+        public var description: String { "lease \(lease) has expired or was revoked" }
     }
 }
 
 extension Etcd {
-    /// Keeps a lease alive while the value exists, and gives the time that is left after each renewal. It throws
-    /// ``LeaseLostError`` when the lease is gone.
+    /// Keeps a lease alive while the value exists, and yields the TTL after each renewal. It throws ``LeaseLostError``
+    /// when the lease is gone.
     public struct LeaseRenewals: AsyncSequence, Sendable {
         public typealias Element = Duration
 
-        /// Gives the renewals one after the other.
+        /// Iterates over the renewals.
         public struct Iterator: AsyncIteratorProtocol {
             let subscription: LeaseSubscription
 
@@ -95,7 +95,7 @@ extension Etcd {
     }
 }
 
-/// Renews a lease as long as someone needs it.
+/// Renews a lease for as long as this object lives.
 final class LeaseSubscription: Sendable {
     let feed = Feed<LeaseHub.Renewal>()
     private let owner: EngineOwner

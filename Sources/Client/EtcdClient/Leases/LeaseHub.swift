@@ -2,16 +2,17 @@ internal import EtcdMessages
 internal import Logging
 internal import NIOCore
 
-/// Carries out what ``LeaseSession`` decides: all leases of a client are renewed on one stream. Belongs to the engine's owner.
+/// Performs the actions of ``LeaseSession``: all of a client's leases are renewed on one stream. Confined to the
+/// engine's thread.
 final class LeaseHub: LateAnswerUser {
     struct Renewal {
         var seconds: Int
         var reply: [UInt8]
     }
 
-    /// How long a lease of unknown length is believed in before its first renewal, as in etcd's client.
+    /// The TTL assumed for a lease until its first renewal, if it is unknown, as in etcd's client.
     private static let firstRenewalSeconds = 5
-    /// Timers are set no further ahead, however long a lease is.
+    /// The longest timer, however long the TTL.
     private static let longestSleep = 3_600.0
 
     private unowned let engine: Engine
@@ -29,10 +30,10 @@ final class LeaseHub: LateAnswerUser {
 
     private static func seconds(_ time: NIODeadline) -> Double { Double(time.uptimeNanoseconds) / 1e9 }
 
-    /// Renews `lease` until all its feeds are removed. They get the seconds after each renewal.
+    /// Renews `lease` until all its feeds are removed. They get the TTL after each renewal.
     /// - Parameters:
-    ///   - seconds: how long it lasts, if that is known.
-    ///   - start: from when, if not from now.
+    ///   - seconds: its TTL, if known.
+    ///   - start: when the TTL began; now by default.
     func add(_ lease: LeaseID, seconds: Int?, from start: NIODeadline? = nil, to feed: Feed<Renewal>) {
         guard !isClosed else { return feed.finish(.failure(EtcdError.closed)) }
         feeds[lease, default: []].append(feed)
@@ -105,7 +106,7 @@ final class LeaseHub: LateAnswerUser {
 
     func failed(_ error: EtcdMessages.EtcdError) { if error.is(.permissionDenied) { session.refused() } }
 
-    /// A lease lasts for its time, whatever the servers say until then.
+    /// A lease lasts for its TTL, whatever errors the servers return meanwhile.
     func refused(_ error: any Error) {
         engine.configuration.logger.warning("leases cannot be renewed", metadata: ["reason": "\(error)"])
     }

@@ -1,40 +1,41 @@
 internal import EtcdWireFormat
 
-/// Which leases a client keeps alive, and when each must be renewed. Times are in seconds since any moment. Says what to do and
-/// does nothing itself.
+/// Tracks the leases that a client keeps alive, and when each is due. Times are in seconds since any epoch. It returns
+/// actions and does no I/O.
 ///
-/// A lease is counted from when its renewal was sent, so that the client never believes in one that the cluster has ended.
+/// A TTL counts from when the renewal was sent, so the client never relies on a lease that the cluster has expired.
 struct LeaseSession {
-    /// What is to be done.
+    /// An action for the owner.
     enum Action: Equatable {
         /// Send this request on the stream.
         case send([UInt8])
-        /// The lease lives for this many seconds more.
+        /// The lease was renewed with this TTL.
         case renewed(LeaseID, seconds: Int)
-        /// The lease is gone, or its time is up without a word from the cluster.
+        /// The lease is gone, or its TTL ran out without a response.
         case ended(LeaseID, isUnanswered: Bool = false)
     }
 
-    /// Times are rounded down to this, so that many leases are looked at together.
+    /// Times are rounded down to this, so that many leases share one tick.
     static let step = 0.0625
-    /// How long a member may take for a renewal before the next one is asked, unless leases are short.
+    /// The timeout of a renewal before the next member is tried; less if leases are short.
     private static let longestPatience = 1.0
 
     private struct Entry {
-        /// When it ends unless it is renewed.
+        /// When it expires unless renewed.
         var end: Double
-        /// When it is to be renewed next.
+        /// When its next renewal is due.
         var renewal: Double
-        /// Whether a member has ended the stream at its renewal. It then goes last, so that it cannot starve the others.
+        /// Whether a member has ended the stream because of its renewal. It then goes last, so that it cannot starve
+        /// the others.
         var isRefused = false
-        /// Whether `end` is a member's word, and not an assumption.
+        /// Whether a member has confirmed `end`, rather than it being assumed.
         var isRenewed = false
     }
 
     private var entries: [LeaseID: Entry] = [:]
-    /// The renewals on the stream that have no answer, one of each lease at most: when, and as the how-manieth, they were sent.
+    /// The renewals in flight, at most one per lease, with their send time and order.
     private var asked: [LeaseID: (time: Double, order: Int)] = [:]
-    /// The same for streams that were too slow, and may still answer.
+    /// The same for superseded streams, which may still respond.
     private var askedBefore: [ObjectIdentifier: [LeaseID: (time: Double, order: Int)]] = [:]
     private var sent = 0
     /// The first lease that the last stream left unanswered.
@@ -46,7 +47,7 @@ struct LeaseSession {
 
     /// Whether there is any lease to renew.
     var isEmpty: Bool { entries.isEmpty }
-    /// How long the member may be silent, if a renewal is under way. It leaves time for two other members.
+    /// The response timeout while a renewal is in flight. It leaves time to try two other members.
     var patience: Double? { asked.isEmpty ? nil : min(Self.longestPatience, shortest / 6) }
 
     /// Renews `lease` from now on. It counts as lost at `end` unless a member has renewed it by then.
@@ -59,10 +60,10 @@ struct LeaseSession {
         return isOpen && asked[lease] == nil ? [ask(lease, now)] : []
     }
 
-    /// Renews `lease` no more.
+    /// Stops renewing `lease`.
     mutating func remove(_ lease: LeaseID) { entries[lease] = nil }
 
-    /// A new stream is there.
+    /// A new stream has opened.
     mutating func opened(_ now: Double) -> [Action] {
         isOpen = true
         return tick(now)
@@ -75,7 +76,7 @@ struct LeaseSession {
         asked = [:]
     }
 
-    /// Another stream will take the place of the present one, whose answers still count.
+    /// Another stream will replace the current one, whose responses still count.
     mutating func superseded(as stream: ObjectIdentifier) {
         askedBefore[stream] = asked
         lost()
@@ -83,10 +84,11 @@ struct LeaseSession {
 
     mutating func forget(_ stream: ObjectIdentifier) { askedBefore[stream] = nil }
 
-    /// The last stream was ended by a refusal. Members renew in order, so it was meant for the first lease without an answer.
+    /// The last stream ended with a rejection. Members renew in order, so it concerns the first lease without a
+    /// response.
     mutating func refused() { if let stuck { entries[stuck]?.isRefused = true } }
 
-    /// Time has passed.
+    /// Expires and renews the leases that are due.
     mutating func tick(_ now: Double) -> [Action] {
         nextTick = nil
         var due: [(lease: LeaseID, entry: Entry)] = []
@@ -119,7 +121,7 @@ struct LeaseSession {
         return .send(request.bytes)
     }
 
-    /// The server sent `message`, on the present stream or a `former` one.
+    /// Handles a response from the current stream or a `former` one.
     mutating func received(_ message: [UInt8], late former: ObjectIdentifier? = nil, now: Double) throws -> [Action] {
         let renewed = try message.read(Lease.init(decoding:))
         let (lease, seconds) = (renewed.id, Int(renewed.duration.components.seconds))
@@ -129,9 +131,9 @@ struct LeaseSession {
         guard seconds > 0 else { return [end(lease)] }
         let life = Double(seconds)
         shortest = min(shortest, life)
-        // A third of the time leaves two more attempts.
+        // Renewing after a third of the TTL leaves time for two more attempts.
         let entry = Entry(end: Self.rounded(time + life), renewal: Self.rounded(max(now + Self.step, time + life / 3)))
-        // An answer may be overtaken by that to a later renewal.
+        // A response may be overtaken by that to a later renewal.
         let newest = old.isRenewed && old.end > entry.end ? old : entry
         entries[lease] = newest
         entries[lease]?.isRenewed = true

@@ -52,7 +52,7 @@ final class Network: Surroundings {
             }
             loop.execute { found.value(result.map { $0 }.mapError { EtcdError(.unavailable, SocketWire.reason($0)) }) }
         }
-        // Names and the files of TLS may block their thread.
+        // Resolving names and reading TLS files may block.
         let isName = endpoint.host.map { (try? SocketAddress(ipAddress: $0, port: 0)) == nil } ?? false
         if isName || tls != nil { DispatchQueue.global().async(execute: work) } else { work() }
     }
@@ -66,7 +66,7 @@ final class Network: Surroundings {
         }
     }
 
-    /// The addresses of a name in the system's order, with the two families taking turns (RFC 8305, section 4).
+    /// The addresses of a name in the system's order, interleaving the two families (RFC 8305, section 4).
     private static func resolve(_ host: String, _ port: Int) throws -> [SocketAddress] {
         var hints = addrinfo()
         hints.ai_protocol = Int32(IPPROTO_TCP)

@@ -9,7 +9,7 @@ internal import NIOPosix
     internal import Darwin
 #endif
 
-/// An address, and what encrypts the connections to it.
+/// An address, and the TLS handlers for connections to it.
 struct SocketRoute: Route, Sendable {
     let address: SocketAddress
     let tls: (@Sendable () throws -> [any ChannelHandler])?
@@ -17,13 +17,13 @@ struct SocketRoute: Route, Sendable {
 
     func dial(for user: any WireUser) -> any Wire {
         let wire = SocketWire(user: user)
-        // After its caller has the wire.
+        // Deferred, so that the caller has the wire first.
         loop.execute { wire.connect(self) }
         return wire
     }
 }
 
-/// A socket. Belongs to its event loop.
+/// A socket. Confined to its event loop.
 final class SocketWire: Wire, ChannelInboundHandler, @unchecked Sendable {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -36,7 +36,7 @@ final class SocketWire: Wire, ChannelInboundHandler, @unchecked Sendable {
     func connect(_ route: SocketRoute) {
         guard user != nil else { return }
         ClientBootstrap(group: route.loop)
-            // The timeout is the dial's.
+            // ``Dial`` enforces the timeout.
             .connectTimeout(.hours(1))
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .channelInitializer { channel in
@@ -48,7 +48,7 @@ final class SocketWire: Wire, ChannelInboundHandler, @unchecked Sendable {
             .whenFailure { self.end(Self.reason($0)) }
     }
 
-    /// An error in the words of the system or of TLS, without places in anybody's code.
+    /// An error's system or TLS message, without source locations.
     static func reason(_ error: any Error) -> String {
         if let error = error as? IOError { return String(cString: strerror(error.errnoCode)) }
         return TLS.reason(error) ?? "\(error)"
@@ -63,7 +63,7 @@ final class SocketWire: Wire, ChannelInboundHandler, @unchecked Sendable {
         context.take()?.close(promise: nil)
     }
 
-    /// A write that fails ends the channel within the write, and the user hears of it afterwards.
+    /// A failing write closes the channel synchronously; the user is notified afterwards.
     private func end(_ reason: String?) {
         guard let user = user.take() else { return }
         guard let context = context.take() else { return user.closed(reason: reason) }
@@ -84,7 +84,7 @@ final class SocketWire: Wire, ChannelInboundHandler, @unchecked Sendable {
     func channelReadComplete(context: ChannelHandlerContext) { user?.readEnded() }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // To a server that wants TLS, plain HTTP/2 is a reason to close or to reset.
+        // A server that expects TLS may close or reset the connection on plaintext HTTP/2.
         let isReset = (error as? IOError).map { [ECONNRESET, EPIPE].contains($0.errnoCode) } ?? false
         end(isReset ? nil : Self.reason(error))
     }

@@ -1,7 +1,7 @@
-/// The metadata of an instance. This library writes texts by name; other programs write any JSON, and their instances must be
-/// found all the same.
+/// An instance's metadata. This library writes an object of strings; other programs write any JSON, and their instances
+/// must still be found.
 struct InstanceMetadata: Codable {
-    /// The name of metadata that is not an object.
+    /// The key used for metadata that is not an object.
     static let soleName = "value"
 
     var texts: [String: String]
@@ -31,7 +31,7 @@ private enum JSONValue: Codable {
     case array([JSONValue])
     case object([String: JSONValue])
 
-    /// What is nested deeper is read as null, so that no entry can exhaust the stack.
+    /// Deeper nesting is read as null, so that no entry can exhaust the stack.
     static let greatestDepth = 16
 
     init(from decoder: any Decoder) throws {

@@ -1,17 +1,17 @@
 extension Etcd {
-    /// How instances are written into keys, so that programs of other frameworks find them.
+    /// How instances are stored in keys, for compatibility with other frameworks.
     public struct RegistryLayout: Sendable {
         /// The keys of a service's instances.
         let keys: @Sendable (_ service: String) -> KeyRange
         let key: @Sendable (ServiceInstance) -> String
         let encode: @Sendable (ServiceInstance) throws -> Bytes
-        /// The instances that a key stands for, or none if it is something else.
+        /// The instances that a pair encodes; empty if it is something else.
         let decode: @Sendable (_ service: String, KeyValue) -> [ServiceInstance]
 
         /// Everything about an instance as JSON, in `/services/NAME/ID`.
         public static let standard = standard(prefix: "/services/")
 
-        /// As ``standard``, below another prefix.
+        /// Like ``standard``, under another prefix.
         public static func standard(prefix: String) -> RegistryLayout {
             RegistryLayout(
                 keys: { .prefix("\(prefix)\($0)/") }, key: { "\(prefix)\($0.service)/\($0.id)" },
@@ -84,7 +84,7 @@ private struct GoMicroService: Codable {
         var metadata: InstanceMetadata?
     }
 
-    /// What go-micro has no field for goes into a node's metadata.
+    /// Properties that go-micro has no field for go into the node's metadata.
     static let (weight, load, health) = ("weight", "load", "healthy")
 
     var name: String

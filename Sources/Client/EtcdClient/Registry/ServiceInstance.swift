@@ -3,9 +3,9 @@ extension Etcd {
     public struct ServiceInstance: Hashable, Sendable, Identifiable {
         /// The service.
         public var service: String
-        /// What tells the instance from the others; its address unless it has another name.
+        /// The instance's unique ID; its address by default.
         public var id: String
-        /// Where it is reached, such as `10.0.0.7:8080`.
+        /// Its address, such as `10.0.0.7:8080`.
         public var address: String
         public var version: String
         /// Anything else that clients should know.
@@ -14,7 +14,7 @@ extension Etcd {
         public var weight: Double
         /// How busy it is, in any measure that all instances share.
         public var load: Double
-        /// Whether it takes requests.
+        /// Whether it accepts requests.
         public var isHealthy: Bool
 
         /// An instance of `service` at `address`.

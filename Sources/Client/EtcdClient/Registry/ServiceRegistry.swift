@@ -2,14 +2,14 @@ internal import Logging
 internal import Synchronization
 
 extension Etcd {
-    /// Where services say that they are there, and clients find them.
+    /// A registry in which services register and clients discover them.
     public func registry(_ layout: RegistryLayout = .standard) -> ServiceRegistry {
         ServiceRegistry(etcd: self, layout: layout)
     }
 }
 
 extension Etcd {
-    /// The services of a cluster of programs: ``Etcd/registry(_:)``.
+    /// Service registration and discovery: ``Etcd/registry(_:)``.
     ///
     ///     let registry = etcd.registry()
     ///     try await registry.withRegistration(Etcd.ServiceInstance("users", address: "10.0.0.7:8080")) { _ in
@@ -22,7 +22,8 @@ extension Etcd {
         let etcd: Etcd
         let layout: RegistryLayout
 
-        /// Registers an instance for as long as the returned value exists, and lets it end `duration` after the program dies.
+        /// Registers an instance for as long as the returned value exists. If the program dies, the registration
+        /// expires after `duration`.
         public func register(_ instance: ServiceInstance, for duration: Duration = .seconds(10)) async throws
             -> Registration
         {
@@ -52,7 +53,7 @@ extension Etcd {
             try await etcd.list(layout.keys(service)).flatMap { layout.decode(service, $0) }
         }
 
-        /// Follows the instances of a service.
+        /// Watches the instances of a service.
         public func directory(of service: String) async throws -> ServiceDirectory {
             ServiceDirectory(etcd, service, layout, try await etcd.cache(layout.keys(service)))
         }
@@ -60,7 +61,7 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// An instance that is registered. If its lease is lost, because no member could be reached for long, it is registered again.
+    /// A registered instance. If its lease is lost, because no member was reachable for long, it is registered again.
     public final class Registration: Sendable {
         private struct State {
             var instance: ServiceInstance
@@ -97,13 +98,14 @@ extension Etcd {
             state.withLock { $0.keeper = keeper }
         }
 
-        /// Keeps `lease` alive, and writes the instance anew with another one when it is gone.
+        /// Keeps `lease` alive, and registers again with a new lease when it is lost.
         private static func keep(_ lease: Lease, _ etcd: Etcd, _ write: () async throws -> Lease?) async {
             var lease = lease
             while let failure = await etcd.keepAlive(lease).failure(), !(EtcdError.closed ~= failure) {
                 let next = try? await etcd.retrying(if: { error in
                     if error is CancellationError || EtcdError.closed ~= error { return false }
-                    etcd.engine.configuration.logger.warning("cannot register again", metadata: ["reason": "\(error)"])
+                    etcd.engine.configuration.logger.warning(
+                        "failed to register again", metadata: ["reason": "\(error)"])
                     return true
                 }) { try await write() }
                 guard let next else { return }
@@ -135,7 +137,7 @@ extension Etcd {
             }
         }
 
-        /// Changes what others see of the instance, such as its load or health. Its service and id stay.
+        /// Updates the registered instance, such as its load or health. Its service and ID cannot change.
         public func update(_ change: (inout ServiceInstance) -> Void) async throws {
             let lease = state.withLock { state in
                 let (service, id) = (state.instance.service, state.instance.id)
@@ -147,7 +149,7 @@ extension Etcd {
             try await publish(with: lease)
         }
 
-        /// Takes the instance back at once.
+        /// Deregisters the instance at once.
         public func end() async throws {
             let (lease, keeper) = state.withLock { state in
                 state.hasEnded = true
@@ -160,16 +162,16 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// The instances of a service, from memory: ``ServiceRegistry/directory(of:)``. While no member of etcd can be reached, those that
-    /// were known last stay.
+    /// The instances of a service, cached in memory: ``ServiceRegistry/directory(of:)``. While no member of etcd is
+    /// reachable, it keeps the last known ones.
     public final class ServiceDirectory: Sendable {
         /// How an instance is chosen.
         public enum Choice: Sendable {
-            /// One after the other.
+            /// Each in turn.
             case roundRobin
             /// The one with the lowest ``ServiceInstance/load``.
             case leastLoaded
-            /// By chance, in proportion to ``ServiceInstance/weight``.
+            /// At random, in proportion to ``ServiceInstance/weight``.
             case weighted
         }
 
@@ -178,7 +180,7 @@ extension Etcd {
         private let layout: RegistryLayout
         private let cache: KeyCache
         private let position = Mutex(0)
-        /// What was decoded last, and the generation of the cache then.
+        /// The last decoded instances, with the cache's generation at that time.
         private let decoded = Mutex<(generation: Int, instances: [ServiceInstance])>((-1, []))
 
         init(_ etcd: Etcd, _ service: String, _ layout: RegistryLayout, _ cache: KeyCache) {
@@ -188,7 +190,7 @@ extension Etcd {
             self.cache = cache
         }
 
-        /// Why the instances do not follow the cluster: ``KeyCache/failure``.
+        /// Why the instances are out of date: ``KeyCache/failure``.
         public var failure: (any Error)? { cache.failure }
 
         /// All instances, sorted by their keys.
@@ -205,7 +207,7 @@ extension Etcd {
             pairs.values.sorted { $0.key < $1.key }.flatMap { layout.decode(service, $0) }
         }
 
-        /// An instance that takes requests, or nil if there is none.
+        /// A healthy instance, or nil if there is none.
         public func choose(_ choice: Choice = .roundRobin) -> ServiceInstance? {
             let healthy = instances.filter(\.isHealthy)
             guard !healthy.isEmpty else { return nil }
@@ -239,12 +241,12 @@ extension Etcd {
             return weights.lastIndex { $0 > 0 }.map { instances[$0] } ?? instances.last
         }
 
-        /// All instances after each change, beginning with the present ones. It ends as ``KeyCache/updates`` does.
+        /// All instances after each change, starting with the current ones. It ends as ``KeyCache/updates`` does.
         public var updates: Updates { Updates(directory: self) }
 
-        /// Gives all instances after each change.
+        /// The sequence of all instances after each change.
         public struct Updates: AsyncSequence, Sendable {
-            /// Gives the instances one state after the other.
+            /// Iterates over the updates.
             public struct Iterator: AsyncIteratorProtocol {
                 let directory: ServiceDirectory
                 var states: KeyCache.Updates.Iterator

@@ -8,7 +8,7 @@ extension Etcd {
         /// The bytes.
         public var array: [UInt8]
 
-        /// These bytes.
+        /// Wraps `array`.
         public init(_ array: [UInt8] = []) {
             self.array = array
         }
@@ -18,7 +18,7 @@ extension Etcd {
             array = Array(text.utf8)
         }
 
-        /// The bytes as text. What is not UTF-8 is replaced by U+FFFD.
+        /// The bytes as text. Invalid UTF-8 is replaced by U+FFFD.
         public var string: String { String(decoding: array, as: UTF8.self) }
     }
 }
@@ -61,7 +61,7 @@ extension Etcd.Bytes: CustomStringConvertible {
 }
 
 extension Etcd {
-    /// What can be a key or a value: text, bytes, and your own types when you say how.
+    /// A type that can be a key or a value: strings, bytes, or your own conforming types.
     public protocol BytesConvertible: Sendable {
         /// The bytes to store.
         var etcdBytes: [UInt8] { get }

@@ -1,6 +1,6 @@
 package import EtcdMessages
 
-/// Why etcd refused a request or did not answer: the code of gRPC and the text, as clients of all languages get them.
+/// A failed request: the gRPC status code and message, as clients in every language get them.
 ///
 ///     do {
 ///         try await etcd.put("key", "value", lease: lease)
@@ -8,7 +8,7 @@ package import EtcdMessages
 ///         …
 ///     }
 public struct EtcdError: Error, Hashable, Sendable, CustomStringConvertible {
-    /// The codes of gRPC.
+    /// The gRPC status codes.
     public enum Code: Int, Sendable {
         case cancelled = 1
         case unknown = 2
@@ -30,11 +30,11 @@ public struct EtcdError: Error, Hashable, Sendable, CustomStringConvertible {
 
     /// The kind of error.
     public var code: Code
-    /// What went wrong, in etcd's words.
+    /// The message, as etcd words it.
     public var message: String
-    /// Whether the request may have been carried out, or may still be. If not, it is safe to make it again.
+    /// Whether the request may have been applied, or may still be. If not, it is safe to retry.
     ///
-    /// It takes no part in comparisons of errors.
+    /// Equality ignores it.
     public internal(set) var mayHaveHappened = false
 
     /// An error with `code` and `message`.
@@ -56,40 +56,40 @@ public struct EtcdError: Error, Hashable, Sendable, CustomStringConvertible {
         hasher.combine(message)
     }
 
-    /// Whether two errors have the same text. The codes of a few differ between etcd's versions.
+    /// Whether two errors have the same message. The codes of a few differ between etcd's versions.
     public static func ~= (pattern: EtcdError, error: any Error) -> Bool {
         (error as? EtcdError)?.message == pattern.message
     }
 }
 
 extension EtcdError {
-    /// The revision asked for has been compacted away.
+    /// The requested revision has been compacted.
     public static let compacted = EtcdError(EtcdMessages.EtcdError.compacted)
-    /// The revision asked for does not exist yet.
+    /// The requested revision does not exist yet.
     public static let futureRevision = EtcdError(EtcdMessages.EtcdError.futureRevision)
-    /// The store is at its quota: only reads and deletions pass until the alarm is taken back.
+    /// The database has reached its quota: only reads and deletions succeed until the alarm is disarmed.
     public static let noSpace = EtcdError(EtcdMessages.EtcdError.noSpace)
     /// A write that keeps the value or the lease names a key that does not exist.
     public static let keyNotFound = EtcdError(EtcdMessages.EtcdError.keyNotFound)
     /// A transaction writes one key twice.
     public static let duplicateKey = EtcdError(EtcdMessages.EtcdError.duplicateKey)
-    /// A transaction has more operations than the server takes.
+    /// A transaction has more operations than the server allows.
     public static let tooManyOperations = EtcdError(EtcdMessages.EtcdError.tooManyOperations)
-    /// The request is larger than the server takes.
+    /// The request is larger than the server allows.
     public static let requestTooLarge = EtcdError(EtcdMessages.EtcdError.requestTooLarge)
-    /// The lease does not exist, or no more.
+    /// The lease does not exist or has expired.
     public static let leaseNotFound = EtcdError(EtcdMessages.EtcdError.leaseNotFound)
-    /// A lease with this number exists.
+    /// A lease with this ID already exists.
     public static let leaseExists = EtcdError(EtcdMessages.EtcdError.leaseExists)
     /// The cluster has no leader at the moment.
     public static let noLeader = EtcdError(EtcdMessages.EtcdError.noLeader)
-    /// The quorum did not answer in time. A write may still be carried out.
+    /// The request timed out waiting for a quorum. A write may still be applied.
     public static let timeout = EtcdError(EtcdMessages.EtcdError.timeout)
-    /// The user may not do this.
+    /// The user lacks the permission.
     public static let permissionDenied = EtcdError(EtcdMessages.EtcdError.permissionDenied)
-    /// Name and password do not match.
+    /// The user name or password is wrong.
     public static let authenticationFailed = EtcdError(EtcdMessages.EtcdError.authFailed)
-    /// Users and passwords are not in use.
+    /// Authentication is not enabled.
     public static let authenticationNotEnabled = EtcdError(EtcdMessages.EtcdError.authNotEnabled)
     /// A user of this name exists.
     public static let userExists = EtcdError(EtcdMessages.EtcdError.userAlreadyExists)
@@ -99,17 +99,17 @@ extension EtcdError {
     public static let roleExists = EtcdError(EtcdMessages.EtcdError.roleAlreadyExists)
     /// No role has this name.
     public static let roleNotFound = EtcdError(EtcdMessages.EtcdError.roleNotFound)
-    /// No member has this number.
+    /// No member has this ID.
     public static let memberNotFound = EtcdError(EtcdMessages.EtcdError.memberNotFound)
-    /// The answer did not come within the client's timeout. A write may still be carried out.
+    /// No response arrived within the client's timeout. A write may still be applied.
     public static let deadlineExceeded = EtcdError(.deadlineExceeded, "context deadline exceeded")
 
-    /// No member could be had for the request, for this reason.
+    /// No member was reachable for the request, for this reason.
     static func unreached(_ reason: String) -> EtcdError { EtcdError(.unavailable, "\(unreachedText) (\(reason))") }
 
     private static let unreachedText = "no endpoint took the request in time"
 
-    /// Why no member could be had for the request, if that is what the error says.
+    /// Why no member was reachable, if this is such an error.
     package var reasonOfSilence: String? {
         guard code == .unavailable, message.hasPrefix(Self.unreachedText) else { return nil }
         return String(message.dropFirst(Self.unreachedText.count + 2).dropLast())

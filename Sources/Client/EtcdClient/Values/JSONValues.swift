@@ -12,12 +12,12 @@ extension Etcd.Bytes {
     /// `value` as JSON.
     public init(json value: some Encodable) throws {
         let encoder = JSONEncoder()
-        // The same value is always the same bytes, so that conditions can compare it.
+        // Equal values encode to equal bytes, so that conditions can compare them.
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
         array = Array(try encoder.encode(value))
     }
 
-    /// The value that these bytes hold as JSON.
+    /// Decodes these bytes as JSON.
     public func decoded<Value: Decodable>(as type: Value.Type = Value.self) throws -> Value {
         try JSONDecoder().decode(type, from: Data(array))
     }

@@ -1,24 +1,24 @@
 extension Etcd {
-    /// Some of etcd's keys: one, all between two, all with a prefix, or all there are.
+    /// A range of keys: a single key, an interval, a prefix, or all keys.
     ///
     ///     try await etcd.list(.prefix("/users/"))
     ///     try await etcd.delete(.range("a", to: "c"))
     public struct KeyRange: Hashable, Sendable {
         /// The first key.
         public private(set) var start: Bytes
-        /// The first key after the range: empty for a single key, a single zero byte if there is none.
+        /// The exclusive end: empty for a single key, a single zero byte if unbounded.
         public private(set) var end: Bytes
 
         private init(_ start: [UInt8], _ end: [UInt8]) {
-            // etcd takes no empty key. The least one is a single zero byte.
+            // etcd rejects the empty key. The lowest key is a single zero byte.
             self.start = Bytes(start.isEmpty ? [0] : start)
             self.end = Bytes(end)
         }
 
-        /// The range as etcd's messages write it.
+        /// A range from the fields of etcd's messages.
         package init(key: [UInt8], rangeEnd: [UInt8]) { self.init(wireStart: key, end: rangeEnd) }
 
-        /// The range as etcd writes it.
+        /// A range in etcd's wire form.
         init(wireStart start: [UInt8], end: [UInt8]) {
             self.start = Bytes(start)
             self.end = Bytes(end)
@@ -36,7 +36,7 @@ extension Etcd {
         /// All keys from `start` on.
         public static func from(_ start: some BytesConvertible) -> KeyRange { KeyRange(start.etcdBytes, [0]) }
 
-        /// All keys from `start` to `end`, without `end` itself.
+        /// All keys from `start` up to, but not including, `end`.
         public static func range(_ start: some BytesConvertible, to end: some BytesConvertible) -> KeyRange {
             KeyRange(start.etcdBytes, end.etcdBytes)
         }
@@ -53,7 +53,7 @@ extension Etcd {
             return key >= start && (end.array == [0] || key < end)
         }
 
-        /// The first key after all that begin with `prefix`; a zero byte if there is none.
+        /// The range end of `prefix`; a zero byte if it has no upper bound.
         static func end(ofPrefix prefix: [UInt8]) -> [UInt8] {
             guard let last = prefix.lastIndex(where: { $0 < 0xFF }) else { return [0] }
             return Array(prefix[..<last]) + [prefix[last] + 1]
@@ -61,7 +61,7 @@ extension Etcd {
     }
 }
 
-/// The part of etcd's keys that a client sees, without the prefix that all of them have.
+/// The keys under a prefix, which a client sees without that prefix.
 struct Namespace: Hashable, Sendable {
     var prefix: [UInt8] = []
 
@@ -69,7 +69,7 @@ struct Namespace: Hashable, Sendable {
 
     func full(_ range: KeyRange) -> KeyRange {
         guard !prefix.isEmpty else { return range }
-        // From a key on means to the end of the prefix.
+        // An open-ended range stops at the end of the prefix.
         let end: [UInt8] =
             range.isSingle ? [] : range.end.array == [0] ? KeyRange.end(ofPrefix: prefix) : prefix + range.end.array
         return KeyRange(wireStart: range.start.isEmpty ? [] : prefix + range.start.array, end: end)

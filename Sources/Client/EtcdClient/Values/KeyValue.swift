@@ -2,19 +2,19 @@ internal import EtcdMessages
 internal import EtcdWireFormat
 
 extension Etcd {
-    /// A key with its value and history.
+    /// A key with its value and metadata.
     public struct KeyValue: Hashable, Sendable {
         /// The key.
         public var key: Bytes
-        /// The value. Empty in a deletion, and where only keys were asked for.
+        /// The value. Empty in a deletion, and where only keys were requested.
         public var value: Bytes
         /// The revision at which the key was created.
         public var createRevision: Int
         /// The revision of the last change.
         public var modRevision: Int
-        /// How often the key was written since its creation. 0 in a deletion.
+        /// The number of writes since the key's creation; 0 in a deletion.
         public var version: Int
-        /// The lease that the key ends with.
+        /// The lease that the key is attached to.
         public var lease: LeaseID?
 
         /// A pair with the given parts.
@@ -46,36 +46,36 @@ extension Etcd.KeyValue: CustomStringConvertible {
 }
 
 extension Etcd {
-    /// The number of a lease.
+    /// A lease's ID.
     public struct LeaseID: RawRepresentable, Hashable, Sendable, CustomStringConvertible {
         public var rawValue: Int64
 
-        /// The lease with this number.
+        /// The lease with this ID.
         public init(rawValue: Int64) {
             self.rawValue = rawValue
         }
 
-        /// A number as messages have it: 0 is none.
+        /// An ID from a message, where 0 means no lease.
         init?(optional number: Int64) {
             if number == 0 { return nil }
             rawValue = number
         }
 
-        /// The number as etcd's tools write it, in hexadecimal.
+        /// The ID in hexadecimal, as etcd's tools print it.
         public var description: String { String(UInt64(bitPattern: rawValue), radix: 16) }
     }
 }
 
 extension Etcd {
-    /// Which member answered, and what it knew.
+    /// The responding member and its state.
     public struct ResponseHeader: Hashable, Sendable {
-        /// The cluster.
+        /// The cluster's ID.
         public var clusterID: UInt64 = 0
-        /// The member that answered.
+        /// The ID of the responding member.
         public var memberID: UInt64 = 0
-        /// The revision of the store when the request was carried out.
+        /// The store's revision when the request was applied.
         public var revision = 0
-        /// The term of the leader at that time.
+        /// The Raft term at that time.
         public var raftTerm: UInt64 = 0
 
         package init() {}

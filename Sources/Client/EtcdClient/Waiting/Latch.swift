@@ -1,6 +1,6 @@
 internal import Synchronization
 
-/// Something that happens once, and that any number of tasks can wait for.
+/// A one-shot event that any number of tasks can wait for.
 final class Latch<Value: Sendable>: Sendable {
     private struct State {
         var value: Value?
@@ -10,10 +10,10 @@ final class Latch<Value: Sendable>: Sendable {
 
     private let state = Mutex(State())
 
-    /// What it was opened with, if it is open.
+    /// The value that it was opened with; nil until then.
     var value: Value? { state.withLock { $0.value } }
 
-    /// Lets all go on, in the order in which they came. Only the first call counts.
+    /// Resumes all waiters in arrival order. Only the first call counts.
     func open(_ value: Value) {
         let waiters = state.withLock { state in
             if state.value == nil { state.value = value }
@@ -23,7 +23,7 @@ final class Latch<Value: Sendable>: Sendable {
         for (_, waiter) in waiters.sorted(by: { $0.key < $1.key }) { waiter.resume() }
     }
 
-    /// Returns when it is open. Throws if the task is cancelled before.
+    /// Waits until it is open. Throws if the task is cancelled first.
     func wait() async throws(CancellationError) -> Value {
         let number = state.withLock { state in
             state.lastWaiter += 1

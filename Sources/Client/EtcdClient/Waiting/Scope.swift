@@ -1,5 +1,5 @@
-/// Does `body` on the caller's actor. If `failure` gives an error before it ends, `body` is cancelled and that error is thrown.
-/// `failure` must return when its own task is cancelled.
+/// Runs `body` on the caller's actor. If `failure` returns an error first, `body` is cancelled and that error is
+/// thrown. `failure` must return when its own task is cancelled.
 nonisolated(nonsending) func cancelling<Result>(
     upon failure: @escaping @Sendable () async -> (any Error)?,
     _ body: nonisolated(nonsending) () async throws -> Result
@@ -18,8 +18,8 @@ private func cancelling<Result>(
     }
 }
 
-/// Takes a closure to a child task, which can be cancelled without the caller's, and its result back. Neither is shared: the
-/// caller is suspended for as long as the child runs, and the child runs on the caller's actor.
+/// Carries a closure to a child task, which can be cancelled without the caller's, and its result back. Neither is
+/// shared: the caller is suspended for as long as the child runs, and the child runs on the caller's actor.
 private final class Work<Result>: @unchecked Sendable {
     typealias Body = nonisolated(nonsending) () async throws -> Result
 

@@ -1,6 +1,6 @@
 internal import Synchronization
 
-/// Hands elements from the event loop to consumers. Each element goes to one of them.
+/// Passes elements from the event loop to consumers. Each element goes to one of them.
 final class Feed<Element: Sendable>: Sendable {
     private struct State {
         var elements: [(element: Element, cost: Int)] = []
@@ -9,7 +9,7 @@ final class Feed<Element: Sendable>: Sendable {
         var cost = 0
         var waiters: [UnsafeContinuation<Element?, any Error>] = []
         var end: Result<Void, any Error>?
-        /// Called once, when the consumer has taken most of what was kept for it.
+        /// Called once, when the consumer has drained most of the buffer.
         var relief: (@Sendable () -> Void)?
     }
 
@@ -21,7 +21,7 @@ final class Feed<Element: Sendable>: Sendable {
         self.limit = limit
     }
 
-    /// Adds an element in the place of all that have not been taken.
+    /// Adds an element, replacing all that have not been consumed.
     func replace(_ element: Element) {
         state.withLock { state in
             state.elements = []
@@ -46,7 +46,7 @@ final class Feed<Element: Sendable>: Sendable {
         return isOverfull
     }
 
-    /// Ends the feed after what it holds.
+    /// Ends the feed after the buffered elements.
     func finish(_ result: Result<Void, any Error> = .success(())) {
         let waiters = state.withLock { state -> [UnsafeContinuation<Element?, any Error>] in
             guard state.end == nil else { return [] }
