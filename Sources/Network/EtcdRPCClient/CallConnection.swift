@@ -1,18 +1,18 @@
-/// A way on which calls reach one member. Belongs to its event loop. What the methods say is sent by ``flush()``.
+/// A connection that carries calls to one member. Confined to its event loop. Output is buffered until ``flush()``.
 package protocol CallConnection: AnyObject {
     /// Whether new calls can begin.
     var isUsable: Bool { get }
-    /// From now on, `metadata` goes with every call.
+    /// Sets the metadata for all later calls.
     func setMetadata(_ metadata: [(String, String)])
-    /// Begins `call` of the method at `path`, with the fields `extra` besides those that go with every call.
+    /// Starts `call` of the method at `path`, adding `extra` to the connection's metadata.
     func open(_ call: RemoteCall, path: String, extra: [(String, String)])
     /// Sends `message` on `call`; with `isLast`, nothing follows it.
     func send(_ message: [UInt8], on call: RemoteCall, isLast: Bool)
-    /// Ends `call` on the server, too. Its observer hears nothing more.
+    /// Cancels `call`, on the server too. Its observer gets no more callbacks.
     func cancel(_ call: RemoteCall)
-    /// Stops the flow of messages to the observer of `call`.
+    /// Stops delivering messages to the observer of `call`.
     func pause(_ call: RemoteCall)
-    /// Lets messages flow again.
+    /// Resumes delivering messages.
     func resume(_ call: RemoteCall)
     func flush()
 }

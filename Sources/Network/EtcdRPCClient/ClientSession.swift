@@ -2,25 +2,25 @@ import EtcdMessages
 import EtcdWireFormat
 import NIOCore
 
-/// The client's side of one HTTP/2 connection that carries gRPC (RFC 9113, "gRPC over HTTP/2"), without a socket: what the
-/// server sends goes in by ``receive(_:)``, what it must get comes out by ``takeOutput()``.
+/// The client's side of one HTTP/2 connection that carries gRPC (RFC 9113, "gRPC over HTTP/2"), without a socket: input
+/// goes to ``receive(_:)``, and output comes from ``takeOutput()``.
 ///
-/// Belongs to one owner, as do its calls.
+/// It and its calls are confined to one thread.
 package final class ClientSession {
     /// The sizes that a client allows a server.
     package enum Limit {
-        /// How many bytes of replies a server may send on a call before they are taken. It is what a connection of 1 Gbit/s
-        /// has under way in 30 ms.
+        /// The flow-control window of a call: what a link of 1 Gbit/s has in flight in 30 ms.
         static let callWindow = 4 << 20
-        /// How many bytes of replies may be under way on the connection.
+        /// The flow-control window of the connection.
         static let connectionWindow = 64 << 20
         /// The largest frame in both directions. Larger ones than HTTP/2's default would let one call keep the others waiting.
         static let frame = 16_384
-        /// The largest head in both directions, in bytes. etcd's have less than a hundred, and tokens some thousands.
+        /// The largest header block in both directions, in bytes. etcd's have less than a hundred, and tokens some
+        /// thousands.
         static let head = 64 << 10
-        /// The largest reply: what gRPC's own clients of etcd allow.
+        /// The largest response: what gRPC's own clients of etcd allow.
         static let message = Int(Int32.max)
-        /// How many calls are open before the server has said how many it takes, as the RFC recommends.
+        /// The limit of concurrent calls until the server announces its own, as the RFC recommends.
         static let firstCalls = 100
     }
 
@@ -28,43 +28,43 @@ package final class ClientSession {
     private static let preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
     var output = ByteBuffer()
-    /// The beginning of a frame whose rest has not come.
+    /// The start of an incomplete frame.
     var partial = ByteBuffer()
     var heads: RequestHeads
     var responseHeads = ResponseHeads()
     var calls: [Int32: RemoteCall] = [:]
-    /// Calls that wait until the server takes more.
+    /// Calls queued behind the server's limit of concurrent streams.
     private var unopened = CircularBuffer<(call: RemoteCall, path: String, extra: [(String, String)])>()
     /// How many of them have not been cancelled.
     private var unopenedCount = 0
     var nextStream: Int32 = 1
-    /// How many calls the server takes at a time.
+    /// The server's limit of concurrent streams.
     var maximumCalls = Limit.firstCalls
-    /// How many more bytes the server takes on the connection, and on a new stream.
+    /// The send window of the connection, and the initial one of a new stream.
     var window = 65_535
     var firstWindow = 65_535
-    /// Received bytes that the server does not know to be taken yet.
+    /// Consumed bytes not yet reported in a WINDOW_UPDATE.
     var taken = 0
-    /// A head that continues in the next frame, and the stream and flags it began with.
+    /// A header block that continues in the next frame, and the stream and flags it began with.
     var openHead: (stream: Int32, flags: UInt8, block: ByteBuffer)?
-    /// Whether the server's SETTINGS have come, by which a connection is ready.
+    /// Whether the server's SETTINGS have arrived, which makes the connection ready.
     package internal(set) var isReady = false
-    /// Grows with what only a working server sends: replies, and room for a long request. A proxy answers pings, and makes room for
-    /// short requests, while the server behind it is frozen.
+    /// Increases with what only a working server sends: responses, and window updates for a long request. A proxy
+    /// acknowledges pings, and opens the window for short requests, even while the server behind it is frozen.
     package internal(set) var progress = 0
     /// How many acknowledgements of pings and settings have been written.
     package internal(set) var acknowledgements = 0
-    /// Grows with the replies to calls that are over, which later ones have to wait behind.
+    /// Counts the response bytes of finished calls, which later responses have to wait behind.
     package internal(set) var backlogBytes = 0
-    /// Whether the server has said that it gets too many pings.
+    /// Whether the server has sent a GOAWAY for too many pings.
     package internal(set) var hasPingedTooOften = false
 
-    /// Why the connection takes no new calls, if so.
+    /// Why the connection accepts no new calls; nil while it does.
     package private(set) var refusal: EtcdError?
     /// Whether the connection must be closed when the output is sent.
     package private(set) var isOver = false
 
-    /// Begins a connection to `authority`, the host and port as users write them.
+    /// Starts a connection to `authority`, the host and port as users write them.
     package init(scheme: String, authority: String, userAgent: String) {
         heads = RequestHeads(scheme: scheme, authority: authority, userAgent: userAgent)
         output.writeString(Self.preface)
@@ -77,10 +77,10 @@ package final class ClientSession {
         writeWindowUpdate(stream: 0, Limit.connectionWindow - 65_535)
     }
 
-    /// The calls under way and those that wait to begin.
+    /// The number of open and queued calls.
     package var callCount: Int { calls.count + unopenedCount }
 
-    /// What is to be sent. Once it is, ``reuse(_:)`` saves the next allocation.
+    /// The pending output. Once it is sent, ``reuse(_:)`` saves the next allocation.
     package func takeOutput() -> ByteBuffer? {
         guard output.readableBytes > 0 else { return nil }
         defer { output = ByteBuffer() }
@@ -94,12 +94,12 @@ package final class ClientSession {
         output = buffer
     }
 
-    /// From now on, `metadata` goes with every call.
+    /// Sets the metadata for all later calls.
     package func setMetadata(_ metadata: [(String, String)]) { heads.setMetadata(metadata) }
 
     // MARK: Calls
 
-    /// Begins a call of the method at `path`. Its head has the fields `extra` besides the connection's.
+    /// Starts a call of the method at `path`, adding `extra` to the connection's metadata.
     package func open(_ call: RemoteCall, path: String, extra: [(String, String)] = []) {
         if let refusal { return finish(call, .unprocessed(refusal), .broken) }
         guard calls.count < maximumCalls, unopenedCount == 0 else {
@@ -131,11 +131,11 @@ package final class ClientSession {
         writeHead(kind, flags: FrameFlag.endHeaders, stream: call.stream, length: head.readableBytes)
         output.writeImmutableBuffer(head)
         send(call)
-        // Stream numbers end; the next connection begins anew.
-        if nextStream > Int32.max - 2 { refuse(EtcdError(.unavailable, "the connection has had all its calls")) }
+        // Stream IDs run out; the next connection starts over.
+        if nextStream > Int32.max - 2 { refuse(EtcdError(.unavailable, "the connection has run out of stream IDs")) }
     }
 
-    /// Sends `message` on `call`, and with `isLast` that nothing follows it.
+    /// Sends `message` on `call`, and half-closes it if `isLast`.
     package func send(_ message: [UInt8], on call: RemoteCall, isLast: Bool) {
         guard !call.isHalfClosed, call.isOpen || call.isQueued else { return }
         call.isHalfClosed = isLast
@@ -157,7 +157,7 @@ package final class ClientSession {
         if call.isOpen { send(call) }
     }
 
-    /// Sends as much of what waits as the windows allow.
+    /// Sends as much queued data as the windows allow.
     func send(_ call: RemoteCall) {
         while call.waitingBytes > 0 {
             let length = min(call.waitingBytes, window, call.window, Limit.frame)
@@ -174,7 +174,7 @@ package final class ClientSession {
         call.waitingFrom = 0
     }
 
-    /// Ends `call` on the server, too. Its observer hears nothing more.
+    /// Cancels `call`, on the server too. Its observer gets no more callbacks.
     package func cancel(_ call: RemoteCall) {
         call.isOver = true
         if call.isQueued {
@@ -187,10 +187,10 @@ package final class ClientSession {
         }
     }
 
-    /// Stops the flow of messages to the observer of `call`. The server may send one more window, which is kept.
+    /// Stops delivering messages to the observer of `call`. The server may send one more window, which is buffered.
     package func pause(_ call: RemoteCall) { call.isPaused = true }
 
-    /// Lets messages flow again.
+    /// Resumes delivering messages.
     package func resume(_ call: RemoteCall) {
         guard call.isPaused else { return }
         call.isPaused = false
@@ -204,14 +204,14 @@ package final class ClientSession {
         if let outcome = call.outcome.take() { finish(call, outcome, call.ending) }
     }
 
-    /// Asks for a sign of life.
+    /// Sends a ping.
     package func ping() {
         writeHead(.ping, length: 8)
         output.writeInteger(0 as UInt64)
     }
 
-    /// The connection is gone: what was under way fails with `error`. The server may have begun with any of it, whether or not it
-    /// has said a word.
+    /// The connection is gone: calls in flight fail with `error`. The server may have started any of them, even if it
+    /// has sent nothing.
     package func lost(_ error: EtcdError) {
         isOver = true
         refuse(error)
@@ -221,7 +221,7 @@ package final class ClientSession {
         for call in ended { finish(call, .failed(error), .broken) }
     }
 
-    /// Takes no new calls. Those that have not begun can be made elsewhere.
+    /// Accepts no new calls. Those that have not started can be retried elsewhere.
     package func refuse(_ error: EtcdError) {
         guard refusal == nil else { return }
         refusal = error
@@ -246,7 +246,7 @@ package final class ClientSession {
 
     // MARK: The end of a call
 
-    /// Tells the observer the end, unless it still has messages to take.
+    /// Reports the outcome to the observer, unless it still has messages to consume.
     func finish(_ call: RemoteCall, _ outcome: CallOutcome, _ ending: RemoteCall.Ending) {
         guard !call.isOver else { return }
         call.ending = ending
@@ -268,7 +268,7 @@ package final class ClientSession {
         close(call)
     }
 
-    /// The stream is over for both sides, and another call may have its place.
+    /// The stream has closed on both sides, which frees a slot for a queued call.
     func close(_ call: RemoteCall) {
         calls[call.stream] = nil
         call.stream = 0

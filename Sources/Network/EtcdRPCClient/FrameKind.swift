@@ -21,7 +21,7 @@ enum FrameFlag {
     static let priority: UInt8 = 0x20
 }
 
-/// The head of a frame: the length of its payload, its kind, its flags and its stream.
+/// A frame header: payload length, type, flags and stream.
 struct FrameHead {
     static let length = 9
 
@@ -30,7 +30,7 @@ struct FrameHead {
     var flags: UInt8
     var stream: Int32
 
-    /// The head in the first nine of `bytes`.
+    /// Parses the first nine of `bytes`.
     init(_ bytes: UnsafeRawBufferPointer) {
         payload = Int(bytes[0]) << 16 | Int(bytes[1]) << 8 | Int(bytes[2])
         kind = bytes[3]
@@ -70,7 +70,7 @@ enum ErrorCode: UInt32 {
 }
 
 extension UnsafeRawBufferPointer {
-    /// The integer at `offset`, as it travels.
+    /// The big-endian integer at `offset`.
     func bigEndian<Integer: FixedWidthInteger>(at offset: Int, as type: Integer.Type) -> Integer {
         Integer(bigEndian: loadUnaligned(fromByteOffset: offset, as: type))
     }

@@ -1,9 +1,9 @@
 import EtcdMessages
 import EtcdWireFormat
 
-/// Receives what a server answers to a call, on the connection's event loop. The last is `finished`, exactly once.
+/// Receives a call's responses, on the connection's event loop. The last callback is `finished`, exactly once.
 package protocol CallObserver: AnyObject {
-    /// A reply arrived, whole.
+    /// A response arrived, whole.
     func received(_ message: [UInt8])
     /// The call is over.
     func finished(_ outcome: CallOutcome)
@@ -11,64 +11,64 @@ package protocol CallObserver: AnyObject {
 
 /// How a call ended.
 package enum CallOutcome: Sendable {
-    /// The server says that it went well.
+    /// The server returned OK.
     case succeeded
-    /// The server refused it, or the answer was lost.
+    /// The server returned an error, or the response was lost.
     case failed(EtcdError)
-    /// The server has not begun with it and never will, so that it can be made again without harm.
+    /// The server has not started it and never will, so it is safe to retry.
     case unprocessed(EtcdError)
 }
 
-/// A call on one connection. Belongs to the connection's event loop.
+/// A call on one connection. Confined to the connection's event loop.
 package final class RemoteCall {
-    /// Who ended a call.
+    /// What ended a call.
     package enum Ending: Sendable {
-        /// The server, by gRPC's status.
+        /// The server, with a gRPC status.
         case status
-        /// Something on the way, by an answer that is not gRPC.
+        /// An intermediary, with a response that is not gRPC.
         case http
         /// Nobody: the stream or the connection broke.
         case broken
     }
 
     package let observer: any CallObserver
-    /// Known when the observer hears of the end.
+    /// Set before the observer is notified of the end.
     package internal(set) var ending = Ending.status
     /// Whether the connection's metadata go with it. It is the same for all calls of a method.
     package let carriesMetadata: Bool
-    /// Grows with the bytes of replies, also of one that is not whole yet.
+    /// Counts the response bytes, including those of an incomplete message.
     package internal(set) var receivedBytes = 0
-    /// Whether the observer has heard all that it will.
+    /// Whether the observer has had its last callback.
     var isOver = false
-    /// Whether it waits until the server takes more calls.
+    /// Whether it is queued behind the server's limit of concurrent streams.
     var isQueued = false
     /// The stream, 0 before it is opened and after it is over.
     var stream: Int32 = 0
-    /// How many more bytes the server takes on the stream.
+    /// The stream's send window.
     var window = 0
     /// Framed requests that the server's windows hold back, from `waitingFrom` on.
     var waiting: [UInt8] = []
     var waitingFrom = 0
     /// Whether nothing follows what has been sent or waits.
     var isHalfClosed = false
-    /// Whether the server has been told so.
+    /// Whether END_STREAM has been sent.
     var hasEnded = false
     var reader = MessageReader()
     var head: ResponseHead?
-    /// Received bytes that the server does not know to be taken yet.
+    /// Consumed bytes not yet reported in a WINDOW_UPDATE.
     var taken = 0
-    /// How many more bytes the server may send on the stream.
+    /// The stream's receive window.
     var credit = ClientSession.Limit.callWindow
     /// Whether the observer wants no more messages for now.
     var isPaused = false
-    /// What came meanwhile.
+    /// The bytes buffered meanwhile.
     var held: [UInt8] = []
-    /// How much of it the observer has taken since.
+    /// How many of them the observer has consumed since.
     var heldFrom = 0
     /// How the call ended, while a paused observer still has messages to take.
     var outcome: CallOutcome?
 
-    /// A call that tells `observer` what comes.
+    /// A call that reports to `observer`.
     package init(observer: any CallObserver, carriesMetadata: Bool = true) {
         self.observer = observer
         self.carriesMetadata = carriesMetadata
@@ -76,6 +76,6 @@ package final class RemoteCall {
 
     /// Whether the call has begun and is not over.
     package var isOpen: Bool { stream != 0 }
-    /// How many bytes of requests wait for the server to take them.
+    /// The request bytes that flow control holds back.
     package var waitingBytes: Int { waiting.count - waitingFrom }
 }

@@ -2,21 +2,21 @@ import EtcdMessages
 import NIOCore
 import NIOHPACK
 
-/// Encodes the heads of requests.
+/// Encodes request headers.
 ///
-/// The second request of a method has the same fields as the first, which are in the table by then: its head is a dozen
-/// bytes that are the same from then on, until the table changes.
+/// A method's second request has the same fields as the first, which are in HPACK's table by then: its header block is
+/// a dozen bytes, which stay the same until the table changes.
 struct RequestHeads {
     private static let allocator = ByteBufferAllocator()
 
-    /// What every head has besides the path.
+    /// The headers of every request, besides the path.
     private let common: [(String, String)]
-    /// What is sent with every request besides, such as a token.
+    /// The metadata of every request, such as a token.
     private var metadata: [(String, String)] = []
     private var encoder = HPACKEncoder(allocator: Self.allocator)
-    /// By path, the heads that only refer to the table.
+    /// The header blocks that only refer to the table, by path.
     private var known: [String: ByteBuffer] = [:]
-    /// The largest head that the server takes, counted as RFC 9113 does in section 6.5.2.
+    /// The largest header list that the server accepts, counted as RFC 9113 does in section 6.5.2.
     var largest = ClientSession.Limit.head {
         didSet { known = [:] }
     }
@@ -28,7 +28,7 @@ struct RequestHeads {
         ]
     }
 
-    /// From now on, `metadata` goes with every request.
+    /// Sets the metadata for all later requests.
     mutating func setMetadata(_ metadata: [(String, String)]) {
         self.metadata = metadata
         known = [:]
@@ -40,7 +40,7 @@ struct RequestHeads {
         known = [:]
     }
 
-    /// The head of a request for `path`, with fields for this request alone in `extra`.
+    /// The header block of a request for `path`, with fields for this request alone in `extra`.
     mutating func encode(path: String, extra: [(String, String)], withMetadata: Bool) throws(EtcdError) -> ByteBuffer {
         if extra.isEmpty, let head = known[path] { return head }
         let metadata = withMetadata ? metadata : []
@@ -52,12 +52,12 @@ struct RequestHeads {
         }
     }
 
-    /// Servers answer a head that they cannot take by closing the connection, with everybody's calls.
+    /// On unacceptable headers, servers close the connection with all its calls.
     private func check(_ fields: [(String, String)]) throws(EtcdError) {
         let size = fields.reduce(0) { $0 + $1.0.utf8.count + $1.1.utf8.count + 32 }
         guard size <= largest else {
             throw EtcdError(
-                .invalidArgument, "the request's headers have \(size) bytes, and the server takes \(largest)")
+                .invalidArgument, "the request's headers have \(size) bytes, and the server's limit is \(largest)")
         }
         for (name, value) in fields where !value.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) {
             throw EtcdError(.invalidArgument, "the request's header \"\(name)\" has a control character")

@@ -2,11 +2,11 @@ import EtcdMessages
 import NIOCore
 import NIOHPACK
 
-/// What the head or the trailers of a response say.
+/// A response's parsed headers or trailers.
 struct ResponseHead {
     /// `:status`, 0 in trailers.
     var httpStatus = 0
-    /// Whether it is marked as gRPC's.
+    /// Whether its content type is gRPC.
     var isGRPC = false
     /// `grpc-status`, if there is one.
     var status: Int?
@@ -18,7 +18,7 @@ struct ResponseHead {
             switch name {
             case ":status": httpStatus = Int(value) ?? 0
             case "content-type": isGRPC = value.hasPrefix("application/grpc")
-            // A status that is no number is none of gRPC's, which reads such as unknown.
+            // A status that is not a number counts as UNKNOWN, as in gRPC.
             case "grpc-status": status = Int(value) ?? 2
             case "grpc-message": message = Self.percentDecoded(value)
             default: break
@@ -26,7 +26,7 @@ struct ResponseHead {
         }
     }
 
-    /// The failure that a head stands for which has no `grpc-status` and is not followed by one.
+    /// The error for a response that ends without `grpc-status`.
     ///
     /// Source: gRPC, "HTTP to gRPC Status Code Mapping".
     var httpFailure: EtcdError {
@@ -42,7 +42,7 @@ struct ResponseHead {
         return EtcdError(code, "unexpected HTTP status \(httpStatus) and no grpc-status")
     }
 
-    /// A message as gRPC writes it into a field: bytes beyond printable ASCII, and %, as a percent sign and two digits.
+    /// Decodes `grpc-message`, in which `%` and bytes beyond printable ASCII are percent-encoded.
     static func percentDecoded(_ text: String) -> String {
         guard text.utf8.contains(UInt8(ascii: "%")) else { return text }
         let bytes = Array(text.utf8)
@@ -64,10 +64,10 @@ struct ResponseHead {
     }
 }
 
-/// Decodes the heads and trailers of responses, and remembers those that only refer to the table: after the first
-/// response, that is nearly all of them.
+/// Decodes response headers and trailers, and caches those that only refer to the table: after the first response, that
+/// is nearly all of them.
 struct ResponseHeads {
-    /// More than a server's usual heads and trailers.
+    /// More than a server's usual headers and trailers.
     private static let remembered = 16
 
     private var decoder = HPACKDecoder(

@@ -48,14 +48,14 @@ extension ClientSession {
         }
     }
 
-    /// Gives the observer the messages that `bytes` complete, and the server room for more. Returns how many bytes were taken: not
-    /// all if the observer pauses.
+    /// Delivers the messages that `bytes` complete, and opens the window. Returns how many bytes were consumed: not all
+    /// if the observer pauses.
     func take(_ bytes: UnsafeRawBufferPointer, for call: RemoteCall) -> Int {
         var rest = bytes
         do {
             while !call.isPaused, !call.isOver, let message = try call.reader.next(&rest, maximum: Limit.message) {
                 guard !message.isCompressed else {
-                    refuse(call, EtcdError(.internal, "grpc: the reply is compressed, which was not asked for"))
+                    refuse(call, EtcdError(.internal, "grpc: the response is compressed, which was not requested"))
                     return bytes.count
                 }
                 call.observer.received(message.bytes)
@@ -64,7 +64,7 @@ extension ClientSession {
             refuse(call, EtcdError(.internal, "grpc: received unexpected payload format"))
             return bytes.count
         }
-        // What is held has not been taken: the server has no room for more in its place.
+        // Buffered bytes are not consumed, so they do not open the window.
         let count = bytes.count - (call.isPaused ? rest.count : 0)
         note(taken: count, on: call)
         return count
@@ -78,7 +78,7 @@ extension ClientSession {
         call.taken = 0
     }
 
-    /// Ends a call whose messages make no sense.
+    /// Fails a call whose messages are malformed.
     private func refuse(_ call: RemoteCall, _ error: EtcdError) {
         if call.isOpen { reset(call, .cancel) }
         finish(call, .failed(error), .http)
@@ -102,10 +102,10 @@ extension ClientSession {
 
     /// 6.10
     func receivedContinuation(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
-        guard var open = openHead.take() else { return fail(.protocolError, "a continuation without a head") }
+        guard var open = openHead.take() else { return fail(.protocolError, "a CONTINUATION frame without HEADERS") }
         let isLast = head.has(FrameFlag.endHeaders)
         guard open.block.readableBytes + payload.count <= Limit.head, isLast || !payload.isEmpty else {
-            return fail(.enhanceYourCalm, "a head that does not end")
+            return fail(.enhanceYourCalm, "a header block that does not end")
         }
         open.block.writeBytes(payload)
         guard isLast else {
@@ -119,10 +119,10 @@ extension ClientSession {
     private func received(_ block: ByteBuffer, stream: Int32, isLast: Bool) {
         let head: ResponseHead
         do {
-            // Heads of calls that are over must be decoded, too: they may change the table.
+            // Headers of finished calls must be decoded, too: they may change the table.
             head = try responseHeads.decode(block)
         } catch {
-            return fail(.compressionError, "a head that cannot be decoded: \(error)")
+            return fail(.compressionError, "a header block that cannot be decoded: \(error)")
         }
         guard let call = calls[stream] else { return }
         if isLast {
@@ -136,14 +136,14 @@ extension ClientSession {
         guard !(100..<200).contains(head.httpStatus) else { return }
         call.head = head
         guard !head.isGRPC else { return }
-        // What follows is a page for people, such as a proxy's.
+        // What follows is an error page, such as a proxy's.
         reset(call, .cancel)
         finish(call, .failed(head.httpFailure), .http)
     }
 
     /// The server is done with `call`.
     private func end(_ call: RemoteCall, _ outcome: CallOutcome, _ ending: RemoteCall.Ending) {
-        // A server that has answered needs no more requests.
+        // A server that has responded needs no more requests.
         if call.hasEnded { close(call) } else { reset(call, .cancel) }
         finish(call, outcome, ending)
     }

@@ -3,12 +3,12 @@ import NIOCore
 
 /// The frames that a server sends, and those of them that concern the connection as a whole. Sections are those of RFC 9113.
 extension ClientSession {
-    /// Takes bytes from the server.
+    /// Handles bytes from the server.
     package func receive(_ bytes: ByteBuffer) {
         var bytes = bytes
         let count = bytes.readableBytes
         defer { notePiece(count) }
-        // A frame that came in pieces is put together; all others are read where they are.
+        // A frame split across reads is reassembled; all others are parsed in place.
         while partial.readableBytes > 0, bytes.readableBytes > 0, !isOver {
             var needed = FrameHead.length
             if partial.readableBytes >= FrameHead.length {
@@ -24,7 +24,7 @@ extension ClientSession {
         if bytes.readableBytes > 0, !isOver { partial.writeBuffer(&bytes) }
     }
 
-    /// On a narrow link, a frame may take seconds. Its stream is at work meanwhile.
+    /// On a slow link, one frame may take seconds. That still counts as progress.
     private func notePiece(_ count: Int) {
         guard partial.readableBytes >= FrameHead.length else { return }
         let head = partial.withUnsafeReadableBytes { FrameHead($0) }
@@ -56,20 +56,20 @@ extension ClientSession {
         return position
     }
 
-    /// What a server is whose first bytes are no SETTINGS.
+    /// Describes a server whose first bytes are not SETTINGS.
     private static func stranger(_ bytes: UnsafeRawBufferPointer) -> String {
         if bytes.starts(with: "HTTP/1".utf8) {
-            return "it answers in HTTP/1; check the port, and whether it wants https"
+            return "it responds in HTTP/1; check the port, and whether it wants https"
         }
         // An alert.
-        if bytes.starts(with: [21, 3]) { return "it answers in TLS; use https" }
+        if bytes.starts(with: [21, 3]) { return "it responds in TLS; use https" }
         return "it does not begin with SETTINGS"
     }
 
     private func received(_ head: FrameHead, _ payload: UnsafeRawBufferPointer) {
         // 4.3
         if let openHead, head.kind != FrameKind.continuation.rawValue || head.stream != openHead.stream {
-            return fail(.protocolError, "a head does not continue")
+            return fail(.protocolError, "a header block without its CONTINUATION frame")
         }
         // 5.5: frames of unknown kinds are ignored.
         guard let kind = FrameKind(rawValue: head.kind) else { return }
@@ -109,7 +109,7 @@ extension ClientSession {
             return fail(.frameSizeError, "settings of \(payload.count) bytes")
         }
         guard !isAcknowledgement else { return }
-        // The limit of the beginning was the client's own.
+        // The initial limit was the client's own.
         if !isReady { maximumCalls = .max }
         for offset in stride(from: 0, to: payload.count, by: 6) where !isOver {
             set(payload.bigEndian(at: offset, as: UInt16.self), Int(payload.bigEndian(at: offset + 2, as: UInt32.self)))
@@ -127,7 +127,7 @@ extension ClientSession {
         switch setting {
         case 1:
             do { try heads.limitTable(value) } catch { fail(.compressionError, "a table of \(value) bytes: \(error)") }
-        case 2: if value != 0 { fail(.protocolError, "it offers to take pushed responses") }
+        case 2: if value != 0 { fail(.protocolError, "it sets SETTINGS_ENABLE_PUSH") }
         case 3: maximumCalls = value
         case 4:
             for call in calls.values { call.window += value - firstWindow }
@@ -160,7 +160,7 @@ extension ClientSession {
         let error = EtcdError(
             .unavailable, "the server closes the connection" + (code == 0 ? "" : ": \(ErrorCode.name(code)) \(reason)"))
         refuse(error)
-        // Calls after the last one that the server knows were never begun, unless it has answered them all the same.
+        // Calls after the server's last stream were never started, unless it has responded to them anyway.
         let later = calls.values.filter { $0.stream > last }.sorted { $0.stream < $1.stream }
         for call in later where call.isOpen {
             close(call)

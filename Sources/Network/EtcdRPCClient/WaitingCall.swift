@@ -12,8 +12,8 @@ import NIOCore
     private let stream = SOCK_STREAM
 #endif
 
-/// One call on a connection of its own, for which the calling thread waits. A process that lives for a single call has its answer
-/// before it would have started threads for more.
+/// One call on a connection of its own, for which the calling thread waits. A process that lives for a single call has
+/// its response before it would have started threads for more.
 package final class WaitingCall: CallObserver {
     private var reply: [UInt8]?
     private var outcome: CallOutcome?

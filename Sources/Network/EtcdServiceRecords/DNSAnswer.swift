@@ -1,12 +1,12 @@
-/// A service's record in the DNS (RFC 2782).
+/// A DNS SRV record (RFC 2782).
 package struct ServiceRecord: Equatable, Sendable {
     package var priority: Int
     package var weight: Int
     package var port: Int
-    /// The host's name, without the dot at its end.
+    /// The host name, without the trailing dot.
     package var target: String
 
-    /// A record of these parts.
+    /// Creates a record.
     package init(priority: Int, weight: Int, port: Int, target: String) {
         self.priority = priority
         self.weight = weight
@@ -15,10 +15,9 @@ package struct ServiceRecord: Equatable, Sendable {
     }
 }
 
-/// Reads the service records in an answer of the DNS (RFC 1035). It comes from the network, so nothing in it is
-/// trusted.
+/// Parses the SRV records in a DNS response (RFC 1035). It comes from the network, so nothing in it is trusted.
 package enum DNSAnswer {
-    /// What is wrong with an answer.
+    /// What is wrong with a response.
     package struct Malformed: Error, Equatable, CustomStringConvertible {
         package var description: String
     }
@@ -31,8 +30,8 @@ package enum DNSAnswer {
     /// A limit, because the target of each record is looked up, one after the other.
     private static let mostRecords = 1_000
 
-    /// The service records in the answer, in ascending order of priority and, within one priority, in descending order
-    /// of weight.
+    /// The service records in the response, in ascending order of priority and, within one priority, in descending
+    /// order of weight.
     package static func services(in bytes: [UInt8]) throws(Malformed) -> [ServiceRecord] {
         var reader = Reader(bytes: bytes)
         reader.position = 4
@@ -51,12 +50,14 @@ package enum DNSAnswer {
             try reader.skip(6)
             let length = try reader.number()
             let end = reader.position + length
-            guard end <= bytes.count else { throw Malformed(description: "a record is longer than the answer") }
+            guard end <= bytes.count else { throw Malformed(description: "a record extends beyond the response") }
             if type == serviceType {
                 let (priority, weight, port) = (try reader.number(), try reader.number(), try reader.number())
                 let target = try reader.name()
-                guard reader.position <= end else { throw Malformed(description: "a record is longer than it says") }
-                guard isHost(target) else { throw Malformed(description: "a record's target is no host's name") }
+                guard reader.position <= end else {
+                    throw Malformed(description: "a record exceeds its declared length")
+                }
+                guard isHost(target) else { throw Malformed(description: "a record's target is not a valid host name") }
                 guard records.count < mostRecords else {
                     throw Malformed(description: "there are more than \(mostRecords) records")
                 }
@@ -79,17 +80,17 @@ package enum DNSAnswer {
         var position = 0
 
         mutating func number() throws(Malformed) -> Int {
-            guard position + 2 <= bytes.count else { throw Malformed(description: "the answer ends early") }
+            guard position + 2 <= bytes.count else { throw Malformed(description: "the response is truncated") }
             defer { position += 2 }
             return Int(bytes[position]) << 8 | Int(bytes[position + 1])
         }
 
         mutating func skip(_ count: Int) throws(Malformed) {
-            guard position + count <= bytes.count else { throw Malformed(description: "the answer ends early") }
+            guard position + count <= bytes.count else { throw Malformed(description: "the response is truncated") }
             position += count
         }
 
-        /// Reads a name, which may continue at the place of an earlier one.
+        /// Reads a name, following compression pointers.
         mutating func name() throws(Malformed) -> String {
             var labels: [String] = []
             var total = 0
@@ -97,26 +98,26 @@ package enum DNSAnswer {
             var isElsewhere = false
             var jumps = 0
             while true {
-                guard place < bytes.count else { throw Malformed(description: "a name ends early") }
+                guard place < bytes.count else { throw Malformed(description: "a name is truncated") }
                 let length = Int(bytes[place])
                 if length == 0 {
                     if !isElsewhere { position = place + 1 }
                     return labels.joined(separator: ".")
                 }
                 if length & 0xc0 == 0xc0 {
-                    guard place + 1 < bytes.count else { throw Malformed(description: "a name ends early") }
+                    guard place + 1 < bytes.count else { throw Malformed(description: "a name is truncated") }
                     if !isElsewhere { position = place + 2 }
                     isElsewhere = true
                     jumps += 1
                     guard jumps <= DNSAnswer.mostLabels else {
-                        throw Malformed(description: "a name leads in a circle")
+                        throw Malformed(description: "a name has a compression loop")
                     }
                     place = (length & 0x3f) << 8 | Int(bytes[place + 1])
                     continue
                 }
                 total += length + 1
                 guard length & 0xc0 == 0, place + 1 + length <= bytes.count, total <= DNSAnswer.longestName else {
-                    throw Malformed(description: "a name is no name")
+                    throw Malformed(description: "a name is malformed")
                 }
                 labels.append(String(decoding: bytes[place + 1..<place + 1 + length], as: UTF8.self))
                 place += length + 1

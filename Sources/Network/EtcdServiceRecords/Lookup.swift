@@ -1,15 +1,15 @@
 import CEtcdResolver
 
 extension ServiceRecord {
-    /// The longest answer that DNS over TCP allows.
+    /// The longest response that DNS over TCP allows.
     private static let answerBytes = 65_535
 
-    /// Why the DNS has no answer, in the system's words.
+    /// A failed DNS query, with the system's message.
     private struct Failure: Error, CustomStringConvertible {
         var description: String
     }
 
-    /// Asks the system's name servers for the records of a service, such as `_etcd-client._tcp.example.com`.
+    /// Queries the system's name servers for the SRV records of a service, such as `_etcd-client._tcp.example.com`.
     package static func records(of name: String) async throws -> [ServiceRecord] {
         // The system's resolver blocks its thread.
         try await Task.detached {
@@ -20,8 +20,8 @@ extension ServiceRecord {
         }.value
     }
 
-    /// Where the DNS says that clients reach the members of a cluster: the records of `_etcd-client-ssl._tcp`, and of
-    /// `_etcd-client._tcp` for those without TLS. `name` tells several clusters of the domain apart.
+    /// The client SRV records of a cluster: `_etcd-client-ssl._tcp`, and `_etcd-client._tcp` for members without TLS.
+    /// `name` selects one of several clusters in the domain.
     package static func clients(
         of domain: String, name: String = ""
     ) async -> (found: [(record: ServiceRecord, isSecure: Bool)], reasons: [String]) {

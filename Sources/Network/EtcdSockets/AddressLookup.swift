@@ -9,7 +9,7 @@ package func lookUpAddresses(
     return result != 0 && host == "localhost" ? getaddrinfo("127.0.0.1", port, &hints, &found) : result
 }
 
-/// The first address of the host `name` as text, or why it has none. Blocks until the system has answered.
+/// The first address of the host `name` as text, or why it has none. Blocks until the system has responded.
 package func firstAddress(of name: String) -> (address: String?, problem: String?) {
     var hints = addrinfo()
     hints.ai_socktype = Int32(SOCK_STREAM.rawValue)

@@ -1,9 +1,9 @@
 import Glibc
 import NIOCore
 
-/// All addresses of IPv6 and IPv4, which is what `0.0.0.0` and `::` mean to a listener in Go.
+/// The dual-stack wildcard address, which is what `0.0.0.0` and `::` mean to a listener in Go.
 package enum BothFamilies {
-    /// A TCP socket that is bound to `port` on all of them; nil if the machine has no IPv6.
+    /// A TCP socket bound to `port` on all IPv6 and IPv4 addresses; nil if the machine has no IPv6.
     package static func bind(port: Int) throws(IOError) -> CInt? {
         let kind = Int32(SOCK_STREAM.rawValue) | Int32(SOCK_NONBLOCK.rawValue) | Int32(SOCK_CLOEXEC.rawValue)
         let descriptor = socket(AF_INET6, kind, 0)
@@ -20,7 +20,7 @@ package enum BothFamilies {
         if isBound { return descriptor }
         let reason = errno
         close(descriptor)
-        // A port that is taken or forbidden must not be had by taking one family alone.
+        // If the port is in use or forbidden, do not fall back to one family.
         if reason == EADDRINUSE || reason == EACCES { throw IOError(errnoCode: reason, reason: "bind") }
         return nil
     }

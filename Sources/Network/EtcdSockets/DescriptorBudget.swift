@@ -1,13 +1,13 @@
 import Glibc
 
-/// How a process's file descriptors are shared out. A member that can no longer open files must stop, so neither
-/// clients nor strangers on the peer port may use up the descriptors.
+/// How a process's file descriptors are divided. A member that can no longer open files must stop, so neither clients
+/// nor unknown connections on the peer port may exhaust them.
 public struct DescriptorBudget: Equatable, Sendable {
     /// The descriptors that are not for clients but for files, listeners and other members. etcd reserves as many.
     private static let reserved = 150
     /// How many of them connections to the peer port may take. Each member has a handful.
     private static let reservedForPeers = 75
-    /// The most connections to the peer port. All but a handful for each member are strangers'.
+    /// The limit of connections to the peer port. Each member needs only a handful.
     private static let mostPeers = 1024
 
     /// How many connections clients may have.

@@ -3,18 +3,18 @@ import NIOCore
 import NIOPosix
 import Synchronization
 
-/// Finds the addresses of hosts, for connections of one event loop.
+/// Resolves host names, for connections of one event loop.
 ///
-/// NIO's own resolver looks up one name after the other, and a name server that does not answer delays each lookup by
+/// NIO's own resolver looks up one name after the other, and a name server that does not respond delays each lookup by
 /// half a minute. One host whose name cannot be resolved would keep all others from being reached. Here each name is
 /// looked up on its own thread, once for all connections that wait for it, and IP addresses are not looked up at all.
 ///
-/// Belongs to the event loop.
+/// Confined to the event loop.
 public final class HostNames: @unchecked Sendable {
-    /// The addresses of a host, at a port; called on a thread that may wait.
+    /// Resolves a host and port; called on a thread that may block.
     public typealias Lookup = @Sendable (_ host: String, _ port: Int) -> Result<[SocketAddress], any Error>
 
-    /// Why a name is not looked up.
+    /// A failed or rejected lookup.
     public struct Refused: Error, CustomStringConvertible {
         public let description: String
     }
@@ -62,7 +62,7 @@ public final class HostNames: @unchecked Sendable {
                 if !isStopped { loop.execute { self.ended(name, found) } }
             }
         }
-        if !isBegun { ended(name, .failure(Refused(description: "lookup \(host): the system gives no thread"))) }
+        if !isBegun { ended(name, .failure(Refused(description: "lookup \(host): cannot create a thread"))) }
         return promise.futureResult
     }
 
@@ -103,7 +103,7 @@ public final class HostNames: @unchecked Sendable {
     }
 }
 
-/// Gives NIO the addresses for one connection.
+/// Supplies NIO with the addresses for one connection.
 private struct Answer: Resolver, Sendable {
     let addresses: EventLoopFuture<[SocketAddress]>
 

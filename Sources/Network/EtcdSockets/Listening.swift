@@ -2,7 +2,7 @@ import Glibc
 import NIOCore
 import NIOPosix
 
-/// The queue of connections that have not been accepted yet.
+/// The listen backlog.
 ///
 /// This module has what the servers and the connections between members share about sockets: the queue and the pause of
 /// listeners, the limits on connections (`DescriptorBudget`) and the lookup of hosts (`HostNames`).
@@ -13,7 +13,7 @@ public enum AcceptQueue {
 }
 
 extension ServerBootstrap {
-    /// Takes connections from a socket that is bound, and closes it in the end.
+    /// Accepts connections from a bound socket, and closes it at the end.
     public func accept(from descriptor: CInt) -> EventLoopFuture<any Channel> {
         withBoundSocket(descriptor).map { channel in
             // NIO has already called `listen` with a short queue of its own, because it applies the option too late.

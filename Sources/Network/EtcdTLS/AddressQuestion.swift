@@ -49,7 +49,7 @@ struct AddressQuestion: Sendable {
     func answer(_ completion: @escaping @Sendable (String?) -> Void) {
         guard !dnsNames.isEmpty else { return completion(immediate) }
         Self.threads.submit { state in
-            guard state == .active else { return completion("the member stops") }
+            guard state == .active else { return completion("the member is stopping") }
             completion(isHostNamed() ? nil : "tls: \"\(host)\" does not match any of DNSNames \(Self.list(dnsNames))")
         }
     }
@@ -72,7 +72,7 @@ struct AddressQuestion: Sendable {
     /// The names that an address resolves back to.
     private static func namesOf(_ host: String) -> [String] {
         #if canImport(Darwin)
-            // The system has no call that gives aliases and is safe among threads.
+            // The system has no call that returns aliases and is thread-safe.
             guard let address = try? SocketAddress(ipAddress: host, port: 0) else { return [] }
             var name = [CChar](repeating: 0, count: Int(NI_MAXHOST))
             let status = address.withSockAddr {

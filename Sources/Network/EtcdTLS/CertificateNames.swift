@@ -50,7 +50,7 @@ package struct CertificateNames {
     }
 
     /// The parts of a node. The library's own type for names refuses those whose parts are not in DER's order, which
-    /// some authorities write.
+    /// some CAs write.
     private static func parts(of node: ASN1Node?) -> [ASN1Node] {
         guard let node, case .constructed(let nodes) = node.content else { return [] }
         return Array(nodes)

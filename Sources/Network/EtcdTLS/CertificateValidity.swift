@@ -4,10 +4,10 @@
     import Foundation
 #endif
 
-/// The time in which a file of certificates can be used.
+/// The validity period of a certificate file.
 package struct CertificateValidity: Equatable, Sendable {
     package var path: String
-    /// Of the certificate that decides, in seconds since 1970.
+    /// The period of the deciding certificate, in seconds since 1970.
     package var notBefore: Int64
     package var notAfter: Int64
 
@@ -17,15 +17,15 @@ package struct CertificateValidity: Equatable, Sendable {
         self.notAfter = notAfter
     }
 
-    /// ``notAfter`` as in RFC 3339.
+    /// ``notAfter`` in RFC 3339 format.
     package var endText: String { Date(timeIntervalSince1970: Double(notAfter)).formatted(.iso8601) }
 
-    /// A chain ends with the first of its certificates.
+    /// A chain expires with the first of its certificates.
     init?(chain: [ChainCertificate], path: String) {
         self.init(chain.min { $0.notValidAfter < $1.notValidAfter }, path)
     }
 
-    /// A CA file ends with the last of its certificates: old ones often stay in it.
+    /// A CA file expires with the last of its certificates: old ones often stay in it.
     init?(trusted: [ChainCertificate], path: String) {
         self.init(trusted.max { $0.notValidAfter < $1.notValidAfter }, path)
     }

@@ -22,7 +22,7 @@ final class CertifiedConnections: Sendable {
 
     private let state = Mutex(State())
 
-    /// Follows `channel` until it is closed.
+    /// Tracks `channel` until it is closed.
     func add(_ channel: any Channel, serial: ArraySlice<UInt8>) {
         let id = ObjectIdentifier(channel)
         state.withLock { state in

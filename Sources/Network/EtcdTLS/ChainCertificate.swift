@@ -66,7 +66,7 @@ struct ChainCertificate: Sendable, Equatable {
         return signature.fault(on: signedBytes, by: authority.key)
     }
 
-    /// What the certificate says about being an authority; nil if it says nothing, or nothing that can be read.
+    /// The basic constraints; nil if they are missing or unreadable.
     var constraints: (isAuthority: Bool, pathLength: Int?)? {
         guard let constraints = try? extensions.basicConstraints else { return nil }
         if case .isCertificateAuthority(let length) = constraints { return (isAuthority: true, pathLength: length) }

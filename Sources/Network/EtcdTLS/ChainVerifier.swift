@@ -7,7 +7,7 @@ import X509
     import Foundation
 #endif
 
-/// Decides whether there is a chain from a certificate to a trusted one, by the rules of Go's `crypto/x509`.
+/// Verifies that a certificate chains to a trusted one, by the rules of Go's `crypto/x509`.
 struct ChainVerifier: Sendable {
     /// What the certificate is presented for.
     enum Purpose: Sendable {
@@ -61,7 +61,7 @@ struct ChainVerifier: Sendable {
         guard let leaf = certificates.first else { throw .noCertificate }
         try Self.checkItself(leaf)
         let roots = given ?? SystemAuthorities.bySubject
-        // A certificate that is itself trusted need not be an authority's.
+        // A certificate that is itself trusted need not be a CA.
         if roots[leaf.subject]?.contains(leaf) == true {
             guard leaf.allows(purpose.usage) else { throw .wrongUsage }
             return leaf
@@ -178,8 +178,8 @@ private struct Search {
                     if let fault = rules.fault(of: one, &comparisons) { throw ChainVerifier.Refusal(x509: fault) }
                 }
             }
-            // A certificate of version 1 cannot say that it is an authority's. Unless it is itself trusted, it may not
-            // issue others. Otherwise the owner of any such certificate could issue more for any name.
+            // A certificate of version 1 cannot be marked as a CA. Unless it is itself trusted, it may not issue
+            // others. Otherwise the owner of any such certificate could issue more for any name.
             if !isTrusted, authority.constraints?.isAuthority != true {
                 throw ChainVerifier.Refusal(x509: "certificate is not authorized to sign other certificates")
             }

@@ -1,6 +1,6 @@
 /// The cipher suites that settings can name.
 public enum CipherSuites {
-    /// The suites of TLS 1.2 that the library has, by their IANA numbers.
+    /// The TLS 1.2 suites that the library supports, by their IANA numbers.
     static let served: Set<UInt16> = [
         0x2F, 0x35, 0x9C, 0x9D, 0xC009, 0xC00A, 0xC013, 0xC014, 0xC02B, 0xC02C, 0xC02F, 0xC030, 0xCCA8, 0xCCA9,
     ]

@@ -24,13 +24,13 @@ package final class ClientTLS: Sendable {
             description = parts.joined() + (scalars.endIndex < text.unicodeScalars.endIndex ? "…" : "")
         }
 
-        /// nil if `error` is not one of TLS.
+        /// Nil if `error` is not a TLS error.
         package init?(_ error: any Error) {
             switch error {
             case let failure as Failure: self = failure
             case let error as TLSError: self.init(text: error.description)
             case is NIOSSLError, is BoringSSLError, is NIOSSLExtraError, is NIOSSLCloseTimedOutError:
-                // The usual words for this reason are a server's.
+                // The usual message for this reason is written from the server's side.
                 let isOld = "\(error)".contains("UNSUPPORTED_PROTOCOL")
                 self.init(
                     text: isOld ? "tls: server selected unsupported protocol version" : ConnectionFailure.text(error))
@@ -53,14 +53,14 @@ package final class ClientTLS: Sendable {
     /// Reads the files if they are new or have changed, and so may block.
     /// - Parameters:
     ///   - name: what the server's certificate must be valid for.
-    ///   - texts: what stands in for files, by the names that `settings` have for them.
-    /// - Returns: what makes the first handlers of a pipeline. They pass on errors of TLS as ``Failure``.
+    ///   - texts: PEM texts that replace files, by their names in `settings`.
+    /// - Returns: a closure that creates the first handlers of a pipeline. They report TLS errors as ``Failure``.
     package func dialling(
         _ name: String, settings: TLSSettings, texts: [String: String], protocols: [String]
     ) throws -> @Sendable () throws -> [any ChannelHandler] {
         let materials = try source(settings, texts, protocols).current()
         materials.verifier?.prepare()
-        // Only names are sent to the server (SNI), and those without a last dot.
+        // Only names are sent to the server (SNI), without a trailing dot.
         let told = HostAddress(name) == nil ? String(name.dropLast(name.hasSuffix(".") ? 1 : 0)) : nil
         return {
             let reporter = FailureReporter()

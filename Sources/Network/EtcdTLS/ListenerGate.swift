@@ -2,7 +2,7 @@ import NIOCore
 import NIOSSL
 import NIOTLS
 
-/// Holds a connection until its TLS handshake is done and the client has passed all checks. Belongs to the channel's
+/// Holds a connection until its TLS handshake is done and the client has passed all checks. Confined to the channel's
 /// event loop.
 ///
 /// TLS is set up only when the first byte arrives, so that a silent connection costs little.

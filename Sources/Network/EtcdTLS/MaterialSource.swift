@@ -1,7 +1,7 @@
 import NIOCore
 import Synchronization
 
-/// What is wrong with certificate files. It does not stop the connections.
+/// A problem with certificate files that does not stop connections.
 public enum TLSComplaint: Equatable, Sendable, CustomStringConvertible {
     /// Changed files cannot be used, so what was read before stays in use.
     case unusable(String)
@@ -16,7 +16,7 @@ public enum TLSComplaint: Equatable, Sendable, CustomStringConvertible {
 }
 
 /// Keeps the contents of the files that some settings name, and reads them again when they have changed. So
-/// certificates, keys, authorities and revocations can be replaced without a restart.
+/// certificates, keys, CAs and revocations can be replaced without a restart.
 ///
 /// Each new connection checks when the files were changed, which takes a few microseconds. If they cannot be used, for
 /// example because they are half written, what was read before stays in use, and `complain` is called with the reason,

@@ -2,15 +2,15 @@ import EtcdFileText
 import NIOCore
 import NIOSSL
 
-/// What the files of some settings hold, read and checked: enough for any number of connections.
+/// The loaded and checked contents of the TLS files, for any number of connections.
 struct Materials: Sendable {
     let context: NIOSSLContext
-    /// Checks the other side's certificate; nil when none is asked for.
+    /// Verifies the peer's certificate; nil if none is requested.
     let verifier: ChainVerifier?
     let revocations: RevocationList?
     /// What could not be used in the files; the rest is in use.
     private(set) var warnings: [String] = []
-    /// For a listener, until when each file of certificates can be used.
+    /// For a listener, the validity period of each certificate file.
     private(set) var validities: [CertificateValidity] = []
 
     enum Role: Sendable {
@@ -20,7 +20,7 @@ struct Materials: Sendable {
     }
 
     /// Reads the files that `settings` name.
-    /// - Parameter texts: what stands in for files, by the names that `settings` have for them.
+    /// - Parameter texts: PEM texts that replace files, by their names in `settings`.
     init(_ settings: TLSSettings, role: Role, texts: [String: String] = [:]) throws(TLSError) {
         try settings.check()
         let trusted = settings.trustedCAFile.isEmpty ? nil : try TrustedFile(settings.trustedCAFile, texts: texts)
@@ -113,7 +113,7 @@ struct Materials: Sendable {
             // Nothing is left for TLS 1.2.
             configuration.minimumTLSVersion = .tlsv13
         } else {
-            throw .settings("none of the given TLS cipher suites is served")
+            throw .settings("none of the given TLS cipher suites is supported")
         }
     }
 
@@ -137,7 +137,7 @@ private func contents(of path: String, _ texts: [String: String]) throws(TLSErro
 }
 
 /// A file of trusted certificates. Certificates that cannot be used are left out with a warning, because companies'
-/// files hold authorities of all ages.
+/// files hold CAs of all ages.
 struct TrustedFile {
     private(set) var certificates: [ChainCertificate] = []
     private(set) var warnings: [String] = []
@@ -152,7 +152,7 @@ struct TrustedFile {
                 certificates.append(certificate)
                 if case .unusable(let kind) = certificate.key {
                     let name = CertificateNames(certificate).commonName
-                    warnings.append("\(place) (\"\(name)\") has a key that signs nothing here: \(kind)")
+                    warnings.append("\(place) (\"\(name)\") has an unsupported key: \(kind)")
                 }
             } catch {
                 warnings.append("\(place) is left out: \(ConnectionFailure.text(error))")

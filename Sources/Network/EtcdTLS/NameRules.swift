@@ -7,8 +7,8 @@ import X509
     import Foundation
 #endif
 
-/// The names for which an authority may issue certificates: its name constraints (RFC 5280, section 4.2.1.10), as Go
-/// reads them.
+/// The names for which a CA may issue certificates: its name constraints (RFC 5280, section 4.2.1.10), as Go reads
+/// them.
 struct NameRules {
     private let permitted: [GeneralName]
     private let excluded: [GeneralName]
@@ -23,8 +23,8 @@ struct NameRules {
         isReadable = rules != nil
     }
 
-    /// Whether all rules are about kinds of names that can be compared. An authority with other rules is refused if it
-    /// marks its rules as critical.
+    /// Whether all rules are about kinds of names that can be compared. A CA with other rules is refused if it marks
+    /// its rules as critical.
     var areAllKnown: Bool {
         let all = permitted + excluded
         return !all.isEmpty

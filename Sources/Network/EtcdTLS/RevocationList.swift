@@ -43,7 +43,7 @@ public struct RevocationList: Sendable, Equatable {
     private mutating func add(_ der: [UInt8]) throws {
         try DER.sequence(try DER.parse(der), identifier: .sequence) { list in
             guard let inner = list.next(), list.next() != nil, list.next() != nil else {
-                throw Malformed(description: "a list has its contents, an algorithm and a signature")
+                throw Malformed(description: "a list needs contents, an algorithm and a signature")
             }
             try addContents(inner)
         }

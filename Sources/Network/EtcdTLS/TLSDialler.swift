@@ -75,7 +75,7 @@ public final class TLSDialler: Sendable {
     }
 }
 
-/// Holds a connection until its TLS handshake is done. Belongs to the channel's event loop.
+/// Holds a connection until its TLS handshake is done. Confined to the channel's event loop.
 private final class DiallerGate: ChannelInboundHandler, RemovableChannelHandler, @unchecked Sendable {
     typealias InboundIn = ByteBuffer
 

@@ -22,7 +22,7 @@ public enum TLSError: Error, Equatable, Sendable, CustomStringConvertible {
     case malformedRevocationList(path: String, reason: String)
     /// Settings that contradict each other.
     case settings(String)
-    /// The library that speaks TLS refused.
+    /// The TLS library reported an error.
     case library(String)
 
     public var description: String {
@@ -50,11 +50,11 @@ public enum TLSLimit {
     /// The largest file of certificates, of a key or of revoked certificates. A list of a million serials has about 40
     /// MB.
     public static let fileBytes = 64 << 20
-    /// How many signatures are checked in the search for a chain to a trusted certificate. Among many authorities of
-    /// one name that sign each other, the search would not end. This is Go's limit, and some milliseconds of work.
+    /// How many signatures are checked in the search for a chain to a trusted certificate. Among many CAs of one name
+    /// that sign each other, the search would not end. This is Go's limit, and some milliseconds of work.
     public static let checkedSignatures = 100
-    /// How many names are compared with authorities' constraints in that search. This is Go's limit, too. A client may
-    /// present thousands of both.
+    /// How many names are compared with CAs' constraints in that search. This is Go's limit, too. A client may present
+    /// thousands of both.
     public static let comparedNames = 250_000
     /// How many connections of one listener may have an unfinished handshake. If there are more, the oldest is closed,
     /// so that idle clients cannot keep others out.

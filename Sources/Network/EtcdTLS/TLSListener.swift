@@ -12,7 +12,7 @@ import Synchronization
 public final class TLSListener: Sendable {
     /// The client at the other end of a connection.
     public struct Peer: Sendable {
-        /// The common name in the certificate that was asked for and verified; nil when none was asked for.
+        /// The common name in the verified certificate; nil if none was requested.
         public var commonName: String?
         /// The protocol that both sides agreed on, such as `h2`; nil when the client named none that is served.
         public var applicationProtocol: String?
@@ -40,7 +40,7 @@ public final class TLSListener: Sendable {
 
     var materials: Materials { source.current() }
 
-    /// Until when the files of certificates that are in use now can be used.
+    /// The validity periods of the certificate files in use.
     package var validities: [CertificateValidity] { materials.validities }
 
     /// Puts TLS on `channel`, on its event loop, before anything else is in its pipeline.

@@ -27,12 +27,12 @@ public struct TLSSettings: Sendable, Equatable {
     public var identity: Pair
     /// The certificate that a dialler presents, if it is another one.
     public var dialling: Pair
-    /// The trusted certificates, to which there must be a chain from the peer's certificate; the system's if empty. A
-    /// listener that has this file demands certificates.
+    /// The CA file that the peer's certificate must chain to; the system's CAs if empty. A listener with this file
+    /// requires client certificates.
     public var trustedCAFile = ""
-    /// Certificates that a listener refuses: a list in DER, or lists in PEM.
+    /// The file of revoked certificates (CRL) for a listener: one list in DER, or several in PEM.
     public var revocationListFile = ""
-    /// Whether a listener demands a certificate.
+    /// Whether a listener requires a client certificate.
     public var demandsCertificate = false
     /// The peer's certificate must have one of these common names; empty allows all.
     public var allowedCommonNames: [String] = []
@@ -43,11 +43,11 @@ public struct TLSSettings: Sendable, Equatable {
     /// Cipher suites of TLS 1.2, by their numbers; empty leaves it to the library. Those of TLS 1.3 are always on.
     public var cipherSuites: [UInt16] = []
     public var minimumVersion = Version.tls12
-    /// The highest version; nil is the highest that there is.
+    /// The highest version; nil means no limit.
     public var maximumVersion: Version?
-    /// Whether a dialler takes any certificate.
+    /// Whether a dialler skips certificate verification.
     public var skipsVerification = false
-    /// The name that a dialler looks for in the certificate when it is not the host's.
+    /// The name that a dialler verifies in the certificate, instead of the host's.
     public var serverName = ""
 
     /// Settings with one certificate, or with none for a dialler.
@@ -59,7 +59,7 @@ public struct TLSSettings: Sendable, Equatable {
     /// Whether there is neither a certificate nor a key, so that a listener cannot use these settings.
     public var isEmpty: Bool { identity.isEmpty }
 
-    /// Whether a listener asks for certificates. A file of trusted certificates is enough for that.
+    /// Whether a listener requests client certificates. A CA file is enough for that.
     var verifiesClients: Bool { demandsCertificate || !trustedCAFile.isEmpty }
 
     /// Throws the errors that can be found without reading files.

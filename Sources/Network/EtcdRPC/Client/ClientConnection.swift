@@ -10,30 +10,30 @@ import NIOPosix
 public final class ClientConnection: Sendable {
     /// The client's limits and intervals.
     public struct Configuration: Sendable {
-        /// The largest reply, in bytes. etcd's clients take whatever the server sends.
+        /// The largest response, in bytes. etcd's clients accept whatever the server sends.
         public var maximumMessageSize = Int(Int32.max)
         /// The length of a call's queue at which `ClientCall.isWritable` turns false, in bytes.
         public var highWaterMark = 256 * 1024
-        /// The length of a call's queue at which a waiting producer may go on, in bytes.
+        /// The length of a call's queue at which a waiting producer may resume, in bytes.
         public var lowWaterMark = 64 * 1024
-        /// How many bytes of replies a server may send on a call before the handler takes them.
+        /// The flow-control window of a call: how many bytes a server may send before the handler consumes them.
         public var streamWindow: Int32 = 1024 * 1024
-        /// How many bytes of replies may be in flight on the connection.
+        /// The flow-control window of the connection, in bytes.
         public var connectionWindow: Int32 = 4 * 1024 * 1024
-        /// How long the connection may be silent before it is pinged.
+        /// How long the connection may be silent before it gets a keepalive ping.
         public var keepaliveInterval = TimeAmount.hours(2)
-        /// How long the answer to that ping may take.
+        /// The timeout of a keepalive ping.
         public var keepaliveTimeout = TimeAmount.seconds(20)
-        /// How long connecting may take.
+        /// The timeout for connecting.
         public var connectTimeout = TimeAmount.seconds(5)
-        /// What the client calls itself.
+        /// The `user-agent` header.
         public var userAgent = "swift-etcd"
 
         /// The defaults.
         public init() {}
     }
 
-    /// The reply to a unary call.
+    /// The response to a unary call.
     public struct Reply: Sendable {
         public var message: [UInt8]
         public var headers: Metadata
@@ -154,7 +154,7 @@ public final class ClientConnection: Sendable {
         }
     }
 
-    /// Sends a ping and does not wait for the answer. The server counts its client's pings.
+    /// Sends a ping without waiting for the acknowledgement. The server counts its client's pings.
     public func ping() {
         eventLoop.execute { [connection] in
             connection.sessionIfOpen?.submitPing(0)
@@ -162,12 +162,12 @@ public final class ClientConnection: Sendable {
         }
     }
 
-    /// Makes no more calls, and closes the connection when those under way have ended.
+    /// Makes no more calls, and closes the connection when those in flight have ended.
     public func closeWhenIdle() {
         eventLoop.execute { [connection] in connection.closeWhenIdle() }
     }
 
-    /// Closes the connection; calls under way fail with `unavailable`.
+    /// Closes the connection; calls in flight fail with `unavailable`.
     public func close() async throws {
         try await channel.close()
     }
@@ -189,8 +189,8 @@ public final class ClientConnection: Sendable {
     }
 }
 
-/// A call under way. `send`, `halfClose` and `cancel` may be called on any thread, in the order the server is to see;
-/// the rest belongs to the connection's event loop.
+/// A call in flight. `send`, `halfClose` and `cancel` may be called on any thread, in the order the server is to see;
+/// the rest is confined to the connection's event loop.
 public struct ClientCall: Sendable {
     let stream: ClientStream
 
@@ -203,14 +203,14 @@ public struct ClientCall: Sendable {
 
     /// Sends a request.
     public func send(_ message: [UInt8]) { onLoop { $0.send(message) } }
-    /// Says that there are no more requests.
+    /// Signals that there are no more requests.
     public func halfClose() { onLoop { $0.halfClose() } }
-    /// Gives up on the call: the server sees a reset, the handler a status of `cancelled`.
+    /// Cancels the call: the server sees a reset, the handler a status of `cancelled`.
     public func cancel() { onLoop { $0.cancel(Status(.cancelled, "context canceled")) } }
 
-    /// Stops the flow of replies to the handler; the server may send one more window of bytes, which is kept.
+    /// Stops delivering responses to the handler; the server may send one more window of bytes, which is buffered.
     public func pauseReading() { onLoop { $0.pauseReading() } }
-    /// Lets replies flow again.
+    /// Resumes delivering responses.
     public func resumeReading() { onLoop { $0.resumeReading() } }
 
     func onLoop(_ body: @escaping @Sendable (ClientStream) -> Void) {
@@ -254,7 +254,7 @@ final class ClientHTTP2Connection: HTTP2Connection, @unchecked Sendable {
     }
 }
 
-/// Puts the one reply of a unary call together from a stream's events.
+/// Assembles the response of a unary call from a stream's events.
 private final class UnaryCollector: ClientStreamHandler {
     private let completion: (Result<ClientConnection.Reply, Status>) -> Void
     private var headers = Metadata()
@@ -270,7 +270,7 @@ private final class UnaryCollector: ClientStreamHandler {
 
     func finished(_ status: Status, trailers: Metadata) {
         guard status.code == .ok else { return completion(.failure(status)) }
-        guard let message else { return completion(.failure(Status(.internal, "the call ended without a reply"))) }
+        guard let message else { return completion(.failure(Status(.internal, "the call ended without a response"))) }
         completion(.success(.init(message: message, headers: headers, trailers: trailers)))
     }
 }

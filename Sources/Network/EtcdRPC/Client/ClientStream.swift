@@ -5,11 +5,11 @@ import NIOCore
 /// Receives the events of a call on the client's side. Everything is called on the connection's event loop; the last is
 /// `finished`, exactly once.
 public protocol ClientStreamHandler: AnyObject {
-    /// The head of the answer arrived; not called for answers that consist of trailers only.
+    /// The response headers arrived; not called for a trailers-only response.
     func receivedHeaders(_ metadata: Metadata)
-    /// A reply arrived, whole and decompressed.
+    /// A response arrived, whole and decompressed.
     func received(_ message: [UInt8])
-    /// Requests that waited went out, and there is room again after `ClientCall.isWritable` was false.
+    /// Queued requests were sent, and there is room again after `ClientCall.isWritable` was false.
     func writable()
     /// The call is over.
     func finished(_ status: Status, trailers: Metadata)
@@ -28,9 +28,9 @@ final class ClientStream: HTTP2Stream, @unchecked Sendable {
     private var status: Status?
     private var timer: Scheduled<Void>?
     private var isPaused = false
-    /// Arrived bytes that a paused handler has not been given.
+    /// Bytes buffered for a paused handler.
     private var held: [UInt8] = []
-    /// How the call ended, kept until a paused handler goes on.
+    /// How the call ended, kept until a paused handler resumes.
     private var outcome: Status?
 
     init(connection: ClientHTTP2Connection) {
@@ -45,7 +45,7 @@ final class ClientStream: HTTP2Stream, @unchecked Sendable {
             return finish(Status(.unavailable, "the connection is closed"))
         }
         guard block.withFields({ session.submitRequest(self, $0) }) else {
-            return finish(Status(.unavailable, "the connection takes no more calls"))
+            return finish(Status(.unavailable, "the connection accepts no more calls"))
         }
         if let timeout {
             timer = connection.loop.eventLoop.scheduleTask(in: timeout) { [weak self] in
@@ -91,7 +91,7 @@ final class ClientStream: HTTP2Stream, @unchecked Sendable {
 
     override func drained() { handler?.writable() }
 
-    // MARK: Replies
+    // MARK: Responses
 
     override func receivedHeader(name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
         guard handler != nil else { return }
@@ -140,10 +140,10 @@ final class ClientStream: HTTP2Stream, @unchecked Sendable {
         }
     }
 
-    /// Stops giving replies to the handler. The server may send one more window of bytes, which is kept.
+    /// Stops delivering responses to the handler. The server may send one more window of bytes, which is buffered.
     func pauseReading() { isPaused = true }
 
-    /// Gives the handler what was kept and opens the window again.
+    /// Delivers what was buffered and opens the window again.
     func resumeReading() {
         guard isPaused else { return }
         isPaused = false
@@ -197,7 +197,7 @@ final class ClientStream: HTTP2Stream, @unchecked Sendable {
         }
     }
 
-    /// The call has ended. A paused handler learns of it only after the replies that came before.
+    /// The call has ended. A paused handler learns of it only after the responses that came before.
     private func conclude(_ status: Status) {
         if outcome == nil { outcome = status }
         if !isPaused, let outcome { finish(outcome) }
@@ -208,7 +208,7 @@ final class ClientStream: HTTP2Stream, @unchecked Sendable {
         timer = nil
         guard let handler else { return }
         self.handler = nil
-        // A server that has answered needs no more requests.
+        // A server that has responded needs no more requests.
         if !isEnding, session != nil {
             session?.reset(self, code: NGHTTP2_CANCEL.rawValue)
             connection.setDirty()
@@ -216,7 +216,8 @@ final class ClientStream: HTTP2Stream, @unchecked Sendable {
         handler.finished(status, trailers: trailers)
     }
 
-    /// What an HTTP status means where gRPC's is missing. Source: gRPC, "HTTP to gRPC Status Code Mapping".
+    /// The gRPC code for an HTTP status, where `grpc-status` is missing. Source: gRPC, "HTTP to gRPC Status Code
+    /// Mapping".
     private static func code(_ httpStatus: Int) -> Status.Code {
         switch httpStatus {
         case 400: .internal

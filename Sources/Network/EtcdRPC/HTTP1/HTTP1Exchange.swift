@@ -1,26 +1,26 @@
 import NIOCore
 import NIOHTTP1
 
-/// One request over HTTP/1.1 and its answer.
+/// One request over HTTP/1.1 and its response.
 final class HTTP1Exchange: HTTPExchange {
     private let head: HTTPRequestHead
     private let isLast: Bool
     private var request: HTTPRequest
     private let handlers: HTTPHandlers
     private let server: Server
-    /// The connection; nil once the answer is complete or the connection is gone.
+    /// The connection; nil once the response is complete or the connection is gone.
     private var connection: HTTP1Handler?
     private var handler: (any HTTPStreamHandler)?
     private var body: [UInt8] = []
     private var share: RequestShare
-    /// The refusal to send once the whole request has arrived.
+    /// The error response to send once the whole request has arrived.
     private var refusal: HTTPResponse?
     private var isStreaming = false
     private var hasBegun = false
     private var isWhole = false
     private var eventLoop: (any EventLoop)?
 
-    /// - Parameter isLast: whether the connection ends with the answer, whatever the client wants.
+    /// - Parameter isLast: whether the connection ends with the response, whatever the client wants.
     init(
         head: HTTPRequestHead, request: HTTPRequest, handlers: HTTPHandlers, connection: HTTP1Handler, isLast: Bool
     ) {
@@ -48,7 +48,7 @@ final class HTTP1Exchange: HTTPExchange {
         if !isOver { self.handler = handler }
     }
 
-    /// What Go's servers answer to requests that break HTTP's rules.
+    /// The response of Go's servers to a request that breaks HTTP's rules.
     private var brokenRule: HTTPResponse? {
         if let fault = request.fault { return HTTPResponse(status: 400, text: fault) }
         let hosts = head.headers["host"].count
@@ -115,7 +115,7 @@ final class HTTP1Exchange: HTTPExchange {
         handlers.answer(makeCall(eventLoop))
     }
 
-    /// Whether the answer is still sent after the client has closed its sending side. A streaming call ends then,
+    /// Whether the response is still sent after the client has closed its sending side. A streaming call ends then,
     /// because a client that is gone looks the same.
     var outlivesInput: Bool { isWhole && !isStreaming }
 
@@ -128,7 +128,7 @@ final class HTTP1Exchange: HTTPExchange {
         handler?.cancelled()
     }
 
-    // MARK: The answer
+    // MARK: The response
 
     var pendingBytes: Int { connection?.pendingBytes ?? 0 }
 
@@ -136,11 +136,11 @@ final class HTTP1Exchange: HTTPExchange {
         guard !hasBegun, let connection else { return }
         let memory = server.configuration.responseMemory
         if response.body.count > ResponseMemory.dueOfConnection, memory.isUsedUp {
-            return respond(HTTPResponse(status: 503, text: "too many replies are unread\n"))
+            return respond(HTTPResponse(status: 503, text: "too many responses are unread\n"))
         }
         var headers = response.headers.filter { $0.name.lowercased() != "content-length" }
         headers.append(("content-length", String(response.body.count)))
-        // The answer does not wait for the rest of the request, so the connection ends with it.
+        // The response does not wait for the rest of the request, so the connection ends with it.
         if !isWhole { headers.append(("connection", "close")) }
         begin(status: response.status, headers: headers)
         if head.method != .HEAD { connection.write(response.body, flushes: false) }
@@ -162,7 +162,7 @@ final class HTTP1Exchange: HTTPExchange {
         // The encoder decides by the same rule.
         connection.write(
             answer, isChunked: head.version == .http1_1 && !answer.headers.contains(name: "content-length"))
-        // The first piece of a stream may take long to come.
+        // A stream's first chunk may be a long time coming.
         if isStreaming { connection.flush() }
     }
 

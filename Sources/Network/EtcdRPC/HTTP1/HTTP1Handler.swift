@@ -4,32 +4,32 @@ import NIOWebSocket
 
 /// Handles the requests on an HTTP/1.1 connection, one after the other.
 ///
-/// The body of an answer goes to the socket in slices, as the socket takes them. This shows whether a slow client reads
-/// at all, and what waits is the answer's own bytes, not a copy. Each piece that is written becomes one chunk, whatever
-/// its size, because many streaming clients take a chunk for a message.
+/// The body of a response goes to the socket in slices, as the socket takes them. This shows whether a slow client
+/// reads at all, and what waits is the response's own bytes, not a copy. Each write becomes one HTTP chunk, whatever
+/// its size, because many streaming clients treat a chunk as a message.
 final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unchecked Sendable {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
 
-    /// The most bytes in one write. A client that takes this much within `Configuration.idleTimeout` is not cut off.
+    /// The most bytes in one write. A client that reads this much within `Configuration.idleTimeout` is not cut off.
     static let slice = 64 << 10
     /// How many bytes the socket is given at a time: enough to keep it busy for a turn of the loop.
     static let window = 4 * slice
-    /// How long the rest of a request is read and dropped when the answer came before its end. A connection that is
-    /// closed with unread bytes is reset, and its client may lose the answer.
+    /// How long the rest of a request is read and dropped when the response came before its end. A connection that is
+    /// closed with unread bytes is reset, and its client may lose the response.
     static let longestDropping = TimeAmount.seconds(10)
 
     private enum Phase: Equatable {
-        /// Requests are taken and answered.
+        /// Requests are read and handled.
         case open
-        /// The answer is complete, but its end has yet to go to the socket. Then comes the next request, or the
+        /// The response is complete, but its end has yet to go to the socket. Then comes the next request, or the
         /// connection's end.
         case ending(keepsAlive: Bool)
-        /// The socket has the last answer, and what still arrives is dropped.
+        /// The socket has the last response, and what still arrives is dropped.
         case dropping
     }
 
-    /// What is left of one piece of a body.
+    /// The unsent rest of one write.
     private struct Piece {
         var bytes: ArraySlice<UInt8>
         var isChunk: Bool
@@ -43,7 +43,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     private let intake: HTTP1Intake
     private let upgrader: NIOWebSocketServerUpgrader?
     private var context: ChannelHandlerContext?
-    /// The place of the response encoder in the pipeline.
+    /// The response encoder's context in the pipeline.
     private var encoder: ChannelHandlerContext?
     private let limits: NIOHTTPDecoderLimitConfiguration
     /// Decodes the requests.
@@ -59,14 +59,14 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     private var idleTimer: Scheduled<Void>?
     private var stallTimer: Scheduled<Void>?
 
-    /// Bytes of answers that the socket has not taken.
+    /// Bytes of responses that the socket has not taken.
     private(set) var pendingBytes = 0
-    /// How many of `pendingBytes`, and how many ends of answers, are with the socket.
+    /// How many of `pendingBytes`, and how many ends of responses, are with the socket.
     private var givenBytes = 0
     private var givenEnds = 0
-    /// The pieces that have yet to go to the socket.
+    /// The writes that have yet to go to the socket.
     private var waiting = CircularBuffer<Piece>()
-    /// Whether the body of the answer goes out in chunks.
+    /// Whether the body of the response goes out in chunks.
     private var isChunked = false
     private var isGiving = false
     private var givesLater = false
@@ -76,7 +76,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
 
     /// - Parameters:
     ///   - upgrader: turns requests that ask for it into WebSockets; nil if there are none.
-    ///   - intake: counts the bytes of incomplete requests, and is told when something is complete.
+    ///   - intake: counts the bytes of incomplete requests, and is notified when something is complete.
     ///   - limits: the limits on requests' heads.
     init(
         server: Server, handlers: HTTPHandlers, peer: Server.Peer, upgrader: NIOWebSocketServerUpgrader?,
@@ -129,9 +129,9 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // The WebSocket was refused; the request is answered like any other.
+        // The WebSocket was refused; the request is handled like any other.
         if error is NIOWebSocketUpgradeError { return }
-        // Not HTTP at all, for example a TLS handshake. It was answered with status 400.
+        // Not HTTP at all, for example a TLS handshake. It got status 400.
         if error is HTTPParserError { server.observer.connectionRejected?(peer.address, "not HTTP: \(error)") }
         context.close(promise: nil)
     }
@@ -144,7 +144,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         context.fireUserInboundEventTriggered(event)
     }
 
-    /// Closes the connection of a client that sends no more, once it has its answer.
+    /// Closes the connection of a client that sends no more, once it has its response.
     private func endWithInput() {
         guard isInputClosed, let context else { return }
         if let exchange {
@@ -168,7 +168,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         let channel = context.channel
         idleTimer = context.eventLoop.scheduleTask(in: server.configuration.idleTimeout) { [weak self] in
             guard let self else { return }
-            // A client that is still reading the last answer is not idle. `watchForStall` watches it.
+            // A client that is still reading the last response is not idle. `watchForStall` watches it.
             if owesAnswers { expectRequest() } else { channel.close(promise: nil) }
         }
     }
@@ -211,7 +211,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     }
 
     /// NIO's decoder stops after a request that offers another protocol, and Java's clients offer one with every
-    /// request. A new decoder takes its place, and gets the bytes that have already arrived.
+    /// request. A new decoder replaces it, and gets the bytes that have already arrived.
     private func renewDecoder(_ context: ChannelHandlerContext) {
         offersUpgrade = false
         guard let decoder else { return }
@@ -234,19 +234,19 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         if isEnough || droppedBytes > HTTPCall.mostDropped { context.close(promise: nil) }
     }
 
-    // MARK: Answers
+    // MARK: Responses
 
     func write(_ head: HTTPResponseHead, isChunked: Bool) {
         guard let context else { return }
         self.isChunked = isChunked
-        // Once the answer has begun, the rest of a streamed request may take any time.
+        // Once the response has begun, the rest of a streamed request may take any time.
         idleTimer?.cancel()
         context.write(wrapOutboundOut(.head(head)), promise: nil)
     }
 
     func flush() { context?.flush() }
 
-    /// Takes a piece of the body. Unless it `flushes`, more or the end follows at once.
+    /// Queues a chunk of the body. Unless it `flushes`, more or the end follows at once.
     func write(_ bytes: [UInt8], flushes: Bool) {
         guard let context, !bytes.isEmpty else { return }
         if !owesAnswers { lastProgress = context.eventLoop.now }
@@ -258,7 +258,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         if flushes { give() }
     }
 
-    /// The answer is whole; the connection takes the next request or ends.
+    /// The response is whole; the connection takes the next request or ends.
     func finish(_ finished: HTTP1Exchange, keepsAlive: Bool) {
         guard let context, exchange === finished else { return }
         exchange = nil
@@ -276,17 +276,17 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         try? context.channel.syncOptions?.setOption(.autoRead, value: reads)
     }
 
-    /// Whether there is anything that the client has not taken.
+    /// Whether any response data is still unsent.
     private var owesAnswers: Bool {
         if case .ending = phase { return true }
         return pendingBytes > 0 || givenEnds > 0
     }
 
-    /// Whether there is something to give, and room for it.
+    /// Whether there is something to write, and room for it.
     private var canGive: Bool {
         guard let context else { return false }
         if !waiting.isEmpty { return givenBytes < Self.window }
-        // Sending the end lets the next request in, and its answer must not pile up behind this one.
+        // Sending the end lets the next request in, and its response must not pile up behind this one.
         if case .ending = phase { return context.channel.isWritable }
         return false
     }
@@ -312,7 +312,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         }
     }
 
-    /// Writes the first slice of a piece. This bypasses the encoder, which would make each slice a chunk.
+    /// Writes the first slice of a queued write. This bypasses the encoder, which would make each slice a chunk.
     private func giveSlice(of piece: Piece) {
         guard let encoder else { return }
         let slice = piece.bytes.prefix(Self.slice)
@@ -399,7 +399,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         context.close(mode: .output, promise: nil)
     }
 
-    /// Closes the connection when an answer waits and the client has read nothing for `idleTimeout`.
+    /// Closes the connection when a response waits and the client has read nothing for `idleTimeout`.
     private func watchForStall() {
         guard stallTimer == nil, let context else { return }
         let limit = server.configuration.idleTimeout
@@ -408,7 +408,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
             stallTimer = nil
             guard owesAnswers, let context = self.context else { return }
             guard context.eventLoop.now - lastProgress >= limit else { return watchForStall() }
-            server.observer.connectionRejected?(peer.address, "client left its answer unread")
+            server.observer.connectionRejected?(peer.address, "client left its response unread")
             context.close(promise: nil)
         }
     }

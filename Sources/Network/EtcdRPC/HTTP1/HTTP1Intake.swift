@@ -1,7 +1,7 @@
 import NIOCore
 
-/// Counts the bytes of an HTTP/1.1 connection that do not make a whole yet: the beginning of a head, or of a
-/// WebSocket's frame, which the later handlers keep until the rest arrives.
+/// Counts the buffered bytes of an HTTP/1.1 connection: the incomplete head or WebSocket frame that later handlers keep
+/// until the rest arrives.
 final class HTTP1Intake: ChannelInboundHandler, @unchecked Sendable {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer

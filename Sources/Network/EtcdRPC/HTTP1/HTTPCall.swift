@@ -15,7 +15,7 @@ public struct HTTPRequest: Sendable {
     public var body: [UInt8]
     /// The address the request came from, as `host:port`.
     public var peer: String
-    /// The common name in the client's certificate, when one was asked for and verified; else nil.
+    /// The common name in the client's certificate, when one was requested and verified; else nil.
     public var peerIdentity: String?
     /// Whether the body consists of a WebSocket's messages.
     public internal(set) var isWebSocket = false
@@ -61,7 +61,7 @@ public struct HTTPRequest: Sendable {
     /// `path` percent-encoded, as in a target.
     public static func escaped(_ path: String) -> String { HTTPTarget.escaped(path.utf8) }
 
-    /// Whether it asks for a WebSocket instead of an answer.
+    /// Whether it asks for a WebSocket instead of a response.
     public var asksForWebSocket: Bool {
         func has(_ name: String, _ token: String) -> Bool {
             headers.contains { field in
@@ -75,7 +75,7 @@ public struct HTTPRequest: Sendable {
     }
 }
 
-/// The answer to a request that is not gRPC.
+/// The response to a request that is not gRPC.
 public struct HTTPResponse: Sendable {
     /// The status, such as 200.
     public var status: Int
@@ -84,24 +84,24 @@ public struct HTTPResponse: Sendable {
     /// The body; not sent when the method was HEAD.
     public var body: [UInt8]
 
-    /// An answer of these parts.
+    /// A response with the given status, headers and body.
     public init(status: Int, headers: [(name: String, value: String)] = [], body: [UInt8] = []) {
         self.status = status
         self.headers = headers
         self.body = body
     }
 
-    /// An answer of plain text.
+    /// A plain-text response.
     public init(status: Int, text: String) {
         self.init(status: status, headers: [("content-type", "text/plain; charset=utf-8")], body: Array(text.utf8))
     }
 }
 
 extension HTTPResponse {
-    /// The answer to a request whose unfinished body finds no room in memory.
+    /// The response to a request whose unfinished body exceeds the memory limit.
     static var overloaded: HTTPResponse { HTTPResponse(status: 503, text: "too many requests are unfinished\n") }
 
-    /// The answer with its body compressed, if `request` accepts gzip.
+    /// The response with its body compressed, if `request` accepts gzip.
     public func compressed(for request: HTTPRequest) -> HTTPResponse {
         let takes = request.headers.contains { field in
             field.name == "accept-encoding"
@@ -113,15 +113,15 @@ extension HTTPResponse {
         guard takes else { return self }
         var response = self
         response.headers.append(("Content-Encoding", "gzip"))
-        // More work would hardly make the text of metrics smaller, and the event loop waits for it.
+        // A higher level would hardly shrink the metrics text, and the event loop waits for it.
         response.body = Gzip.compress(body, isFast: true)
         return response
     }
 }
 
-/// How requests that are not gRPC are answered. Everything is called on the event loop of the request's connection.
+/// The handlers for requests that are not gRPC. Everything is called on the event loop of the request's connection.
 public struct HTTPHandlers: Sendable {
-    /// Answers a request whose body came whole.
+    /// Handles a request with a complete body.
     public var answer: @Sendable (HTTPCall) -> Void
     /// Called when the head of a request has arrived. Returns an object that receives the rest as it comes, or nil to
     /// have the body collected for `answer`.
@@ -130,7 +130,7 @@ public struct HTTPHandlers: Sendable {
     /// nil to treat it as an ordinary request.
     public var webSocket: (@Sendable (HTTPRequest) -> HTTPRequest?)?
 
-    /// Handlers of these parts.
+    /// Creates the handlers.
     public init(
         answer: @escaping @Sendable (HTTPCall) -> Void,
         stream: (@Sendable (HTTPCall) -> (any HTTPStreamHandler)?)? = nil,
@@ -142,22 +142,22 @@ public struct HTTPHandlers: Sendable {
     }
 }
 
-/// Receives the events of a request whose body or answer is streamed. Everything is called on the connection's event
+/// Receives the events of a request whose body or response is streamed. Everything is called on the connection's event
 /// loop.
 public protocol HTTPStreamHandler: AnyObject {
     /// Bytes of the body arrived.
     func received(_ bytes: [UInt8])
-    /// The body is whole.
+    /// The body is complete.
     func ended()
-    /// Bytes that waited went out, and there is room again after `HTTPCall.isWritable` was false.
+    /// Queued bytes were sent, and there is room again after `HTTPCall.isWritable` was false.
     func writable()
-    /// The client went away before the answer was complete. Nothing is called afterwards.
+    /// The client went away before the response was complete. Nothing is called afterwards.
     func cancelled()
 }
 
-/// How one request and its answer travel over a connection. Belongs to the connection's event loop.
+/// How one request and its response travel over a connection. Confined to the connection's event loop.
 protocol HTTPExchange: AnyObject {
-    /// How many bytes of the answer wait to be sent.
+    /// How many bytes of the response wait to be sent.
     var pendingBytes: Int { get }
     func respond(_ response: HTTPResponse)
     func begin(status: Int, headers: [(name: String, value: String)])
@@ -168,11 +168,11 @@ protocol HTTPExchange: AnyObject {
     func resumeReading()
 }
 
-/// A request that waits for its answer. The answer is given whole by `respond`, now or later, on any thread; or in
-/// pieces by `begin`, `write` and `end`, on `eventLoop`.
+/// A request awaiting its response. Send that at once with `respond`, now or later, on any thread; or in chunks with
+/// `begin`, `write` and `end`, on `eventLoop`.
 public final class HTTPCall: @unchecked Sendable {
     /// How many bytes of a request that is refused before its end are read and dropped, so that its client gets to read
-    /// the answer.
+    /// the response.
     public static let mostDropped = 64 << 20
 
     public let request: HTTPRequest
@@ -197,10 +197,10 @@ public final class HTTPCall: @unchecked Sendable {
         return share.hold(count)
     }
 
-    /// Fields that the answer carries besides its own.
+    /// Fields that the response carries besides its own.
     private var addedHeaders: [(name: String, value: String)] = []
 
-    /// Adds a field to the answer, whichever code gives it. To be called before the answer, on `eventLoop`.
+    /// Adds a field to the response, whichever code sends it. To be called before the response, on `eventLoop`.
     public func addHeader(_ name: String, _ value: String) {
         eventLoop.preconditionInEventLoop()
         addedHeaders.append((name, value))
@@ -208,8 +208,8 @@ public final class HTTPCall: @unchecked Sendable {
 
     private var answerHook: ((Int) -> Void)?
 
-    /// Calls `hook` once with the status when the answer is given or begins, even if the client is gone. To be set
-    /// before the answer, on `eventLoop`.
+    /// Calls `hook` once with the status when the response is sent or begins, even if the client is gone. To be set
+    /// before the response, on `eventLoop`.
     public func onAnswer(_ hook: @escaping (Int) -> Void) {
         eventLoop.preconditionInEventLoop()
         answerHook = hook
@@ -220,7 +220,7 @@ public final class HTTPCall: @unchecked Sendable {
         answerHook = nil
     }
 
-    /// Answers the request. A second answer does nothing.
+    /// Responds to the request. A second response is ignored.
     public func respond(_ response: HTTPResponse) {
         guard eventLoop.inEventLoop else { return eventLoop.execute { [self] in respond(response) } }
         var response = response
@@ -229,41 +229,41 @@ public final class HTTPCall: @unchecked Sendable {
         exchange.respond(response)
     }
 
-    /// Begins an answer whose body follows in pieces.
+    /// Begins a response whose body follows in chunks.
     public func begin(status: Int, headers: [(name: String, value: String)]) {
         eventLoop.preconditionInEventLoop()
         noteAnswer(status)
         exchange.begin(status: status, headers: addedHeaders + headers)
     }
 
-    /// Sends a piece of the answer.
+    /// Sends a chunk of the response.
     public func write(_ bytes: [UInt8]) {
         eventLoop.preconditionInEventLoop()
         exchange.write(bytes)
     }
 
-    /// Ends the answer after what was written.
+    /// Ends the response after what was written.
     public func end() {
         eventLoop.preconditionInEventLoop()
         exchange.end()
     }
 
-    /// Breaks off the answer, so that the client sees that it is incomplete.
+    /// Aborts the response, so that the client sees that it is incomplete.
     public func abort() {
         eventLoop.preconditionInEventLoop()
         exchange.abort()
     }
 
-    /// How many bytes of the answer wait for the client.
+    /// How many bytes of the response wait for the client.
     public var pendingBytes: Int { exchange.pendingBytes }
 
-    /// Whether few enough bytes wait that more may be written.
+    /// Whether the queue is under its high-water mark.
     public var isWritable: Bool { pendingBytes < server.configuration.highWaterMark }
 
-    /// Stops the flow of the request's body; some bytes that are on their way may still come.
+    /// Pauses reading the request's body; bytes in flight may still arrive.
     public func pauseReading() { exchange.pauseReading() }
 
-    /// Lets the body flow again.
+    /// Resumes reading the body.
     public func resumeReading() { exchange.resumeReading() }
 
     /// Makes a call to the server's method at `path` for this request; returns nil if there is no such method. The

@@ -10,7 +10,7 @@ enum UpgradeOffer {
     case none
     /// There is an offer; the decoder stops after the request.
     case made
-    /// It depends on the decoder. The connection ends with the answer, and is never upgraded.
+    /// It depends on the decoder. The connection ends with the response, and is never upgraded.
     case unclear
 
     init(_ head: HTTPRequestHead) {

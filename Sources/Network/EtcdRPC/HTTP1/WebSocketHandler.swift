@@ -2,10 +2,10 @@ import NIOCore
 import NIOHTTP1
 import NIOWebSocket
 
-/// Treats a WebSocket as a request and its answer. Each message that arrives is a line of the request's body, and each
-/// line of the answer's body goes out as a text message. A message is always a single frame, whatever its size, because
-/// many clients know no others. The answer's status and header fields are not sent, and the connection ends with the
-/// answer.
+/// Treats a WebSocket as a request and its response. Each message that arrives is a line of the request's body, and
+/// each line of the response's body goes out as a text message. A message is always a single frame, whatever its size,
+/// because many clients know no others. The response's status and header fields are not sent, and the connection ends
+/// with the response.
 final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Sendable {
     typealias InboundIn = WebSocketFrame
     typealias OutboundOut = WebSocketFrame
@@ -32,16 +32,16 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
     private var isInsideFrame = false
     /// The control frames that follow that message.
     private var interjections: [(frame: WebSocketFrame, promise: EventLoopPromise<Void>?)] = []
-    /// The place of the frame encoder in the pipeline.
+    /// The frame encoder's context in the pipeline.
     private var encoder: ChannelHandlerContext?
     private(set) var pendingBytes = 0
     private var producerWaits = false
     private var keepalive: RepeatedTask?
-    /// Whether the socket has taken something since the last look.
+    /// Whether the socket has taken something since the last keepalive check.
     private var hasProgress = false
     private var isPingOutstanding = false
     private var isPongUnderWay = false
-    /// The last ping that came while the answer to another one was under way.
+    /// The last ping that arrived while a pong was being sent.
     private var lastPing: ByteBuffer?
 
     /// The most bytes that the socket is given at a time, so that a slow client still shows progress within a long
@@ -120,7 +120,7 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
         context?.writeAndFlush(wrapOutboundOut(frame), promise: promise)
     }
 
-    // MARK: What arrives
+    // MARK: Receiving
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let frame = unwrapInboundIn(data)
@@ -149,8 +149,8 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
         }
     }
 
-    /// One answer at a time waits for the socket, so that a client that pings and does not read cannot fill the memory.
-    /// Of the pings that arrive in the meantime only the last is answered, as RFC 6455, section 5.5.3, allows.
+    /// One pong at a time waits for the socket, so that a client that pings and does not read cannot fill the memory.
+    /// Of the pings that arrive in the meantime only the last gets a pong, as RFC 6455, section 5.5.3, allows.
     private func answerPing(_ data: ByteBuffer) {
         guard let context else { return }
         guard !isPongUnderWay else { return lastPing = data }
@@ -216,7 +216,7 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
         context.close(promise: nil)
     }
 
-    // MARK: The answer
+    // MARK: The response
 
     func respond(_ response: HTTPResponse) {
         write(response.body)
@@ -321,7 +321,8 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
 }
 
 extension WebSocketHandler {
-    /// What turns connections of `server` into WebSockets, when their request asks for it and `handlers` agree.
+    /// The upgrader that turns connections of `server` into WebSockets, when their request asks for it and `handlers`
+    /// agree.
     static func upgrader(
         server: Server, handlers: HTTPHandlers, peer: Server.Peer, intake: HTTP1Intake
     ) -> NIOWebSocketServerUpgrader? {

@@ -27,11 +27,11 @@ class HTTP2Connection: ChannelInboundHandler, HTTP2SessionDelegate, @unchecked S
     /// Whether reads are small now, because the last one had a large head or many calls.
     final private(set) var readsLittle = false
 
-    /// Pings that find out whether a silent peer is still there.
+    /// Keepalive pings, which detect a dead peer.
     struct Keepalive {
         /// After this long without a byte, a ping goes out.
         var interval: TimeAmount
-        /// After this long without a byte in answer, the connection is closed.
+        /// After this long without a byte following the ping, the connection is closed.
         var timeout: TimeAmount
     }
 
@@ -48,7 +48,7 @@ class HTTP2Connection: ChannelInboundHandler, HTTP2SessionDelegate, @unchecked S
     /// The time on the event loop's clock.
     final var now: NIODeadline { loop.eventLoop.now }
 
-    // MARK: What the two sides add
+    // MARK: Hooks for subclasses
 
     func openedStream(_ id: Int32) -> HTTP2Stream { HTTP2Stream() }
     func receivedPing() {}

@@ -10,9 +10,9 @@ final class HTTP2Session: @unchecked Sendable {
     /// called.
     private unowned(unsafe) let delegate: any HTTP2SessionDelegate
     @exclusivity(unchecked) private(set) var streams: [HTTP2Stream] = []
-    /// Streams whose queue fell under the low-water mark since the last look.
+    /// Streams whose queue fell under the low-water mark since the last check.
     private var drainedStreams: [HTTP2Stream] = []
-    /// The queue length at which a waiting producer may go on.
+    /// The queue length at which a waiting producer may resume.
     let lowWaterMark: Int
 
     /// The stream whose header block is arriving; blocks never interleave.
@@ -41,7 +41,7 @@ final class HTTP2Session: @unchecked Sendable {
     /// Why the session cannot go on; nil while it can.
     private(set) var failure: String?
     private var tookLargeHead = false
-    /// Reads the heads of requests before nghttp2 does; nil for a client's session.
+    /// Reads request headers before nghttp2 does; nil for a client's session.
     private let largeHeads: LargeHeads?
     private var takenCalls = 0
 
@@ -59,7 +59,7 @@ final class HTTP2Session: @unchecked Sendable {
             server
             ? nghttp2_session_server_new2(&raw, Self.callbacks, user, Self.serverOptions)
             : nghttp2_session_client_new2(&raw, Self.callbacks, user, Self.clientOptions)
-        invariant(code == 0 && raw != nil, "HTTP2Session: nghttp2 gave no session (\(code))")
+        invariant(code == 0 && raw != nil, "HTTP2Session: nghttp2 could not create a session (\(code))")
         var entries = [
             nghttp2_settings_entry(
                 settings_id: Int32(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE.rawValue),
@@ -90,7 +90,7 @@ final class HTTP2Session: @unchecked Sendable {
     func receive(_ bytes: UnsafeRawBufferPointer) {
         guard let largeHeads else { return read(bytes) }
         largeHeads.pass(bytes) { read($0) }
-        if largeHeads.isBeyondLimit, failure == nil { failure = "a request's head is too large" }
+        if largeHeads.isBeyondLimit, failure == nil { failure = "a request's headers are too large" }
     }
 
     private func read(_ bytes: UnsafeRawBufferPointer) {
@@ -136,11 +136,11 @@ final class HTTP2Session: @unchecked Sendable {
         return outputCount
     }
 
-    /// Whether the last `pull` ended for want of room.
+    /// Whether the last `pull` ended because the buffer was full.
     var hasMore: Bool { isBlocked || leftover != nil }
 
-    /// Whether much work has arrived since the last time this was asked: a large head, or part of one, or more than
-    /// `calls` calls that began or were reset.
+    /// Whether much work has arrived since the last call: a large header block or part of one, or more than `calls`
+    /// calls that began or were reset.
     func hasTakenMuch(calls: Int) -> Bool {
         defer {
             tookLargeHead = false
@@ -149,7 +149,7 @@ final class HTTP2Session: @unchecked Sendable {
         return tookLargeHead || takenCalls > calls || headerStream != nil && headerListSize > ReadSize.largeHead
     }
 
-    /// Whether neither side has anything left to say.
+    /// Whether neither side has anything left to send.
     var isFinished: Bool {
         guard let raw, failure == nil else { return true }
         return nghttp2_session_want_read(raw) == 0 && nghttp2_session_want_write(raw) == 0
@@ -190,8 +190,8 @@ final class HTTP2Session: @unchecked Sendable {
 
     // MARK: Frames
 
-    /// Answers `stream` with a head, followed by what its queue holds and will hold. Without a body the head also
-    /// ends the stream.
+    /// Responds on `stream` with headers, followed by its queued and future data. Without a body the headers also end
+    /// the stream.
     func submitResponse(_ stream: HTTP2Stream, _ fields: UnsafeBufferPointer<nghttp2_nv>, hasBody: Bool) {
         guard let raw, stream.session != nil else { return }
         var provider = Self.provider(for: stream)
@@ -203,7 +203,7 @@ final class HTTP2Session: @unchecked Sendable {
         check(code, stream)
     }
 
-    /// Opens `stream` with a head, followed by what its queue holds and will hold.
+    /// Opens `stream` with headers, followed by its queued and future data.
     func submitRequest(_ stream: HTTP2Stream, _ fields: UnsafeBufferPointer<nghttp2_nv>) -> Bool {
         guard let raw else { return false }
         var provider = Self.provider(for: stream)
@@ -222,7 +222,7 @@ final class HTTP2Session: @unchecked Sendable {
         check(nghttp2_submit_trailer(raw, stream.id, fields.baseAddress, fields.count), stream)
     }
 
-    /// Says that `stream`'s queue has something again, or has ended.
+    /// Signals that `stream`'s queue has data again, or has ended.
     func resume(_ stream: HTTP2Stream) {
         guard let raw, stream.session != nil else { return }
         // nghttp2 refuses this when the stream is not waiting for data; then it is not needed.
@@ -249,7 +249,7 @@ final class HTTP2Session: @unchecked Sendable {
         }
     }
 
-    /// Announces that the session will end, without refusing streams that are on their way.
+    /// Announces that the session will end, without refusing streams that are in flight.
     func submitShutdownNotice() {
         if let raw { nghttp2_submit_shutdown_notice(raw) }
     }
@@ -306,14 +306,15 @@ final class HTTP2Session: @unchecked Sendable {
     }
 }
 
-// MARK: - What nghttp2 calls
+// MARK: - Callbacks from nghttp2
 
 extension HTTP2Session {
     private static let noFlags = UInt8(NGHTTP2_FLAG_NONE.rawValue)
     private static let endStream = UInt8(NGHTTP2_FLAG_END_STREAM.rawValue)
     private static let acknowledgement = UInt8(NGHTTP2_FLAG_ACK.rawValue)
 
-    /// `ServerConnection` counts resets and answers too many with its own error; nghttp2's count is only a backstop.
+    /// `ServerConnection` counts resets and sends its own error when there are too many; nghttp2's count is only a
+    /// backstop.
     private static let resetBurst: UInt64 = 100_000
     private static let resetRate: UInt64 = 10_000
 
@@ -402,7 +403,7 @@ extension HTTP2Session {
         return callbacks
     }()
 
-    /// Says how much of a stream's queue the next DATA frame takes, and whether it is the last.
+    /// Reports how much of a stream's queue the next DATA frame takes, and whether it is the last.
     private static let readData: nghttp2_data_source_read_callback = { _, _, _, length, flags, source, _ in
         guard let pointer = source?.pointee.ptr, let flags else { return Int(NGHTTP2_ERR_CALLBACK_FAILURE.rawValue) }
         return Unmanaged<HTTP2Stream>.fromOpaque(pointer)._withUnsafeGuaranteedRef {
@@ -497,7 +498,7 @@ extension HTTP2Session {
             if head.length > ReadSize.largeHead { tookLargeHead = true }
             if isServer { takenCalls += 1 }
             let ends = head.flags & Self.endStream != 0
-            // A second head of a request is its trailers, which end it.
+            // A request's second header block is its trailers, which end it.
             if isServer, isRequestBlock ? !rules.isComplete : !ends { refuseHead() }
             guard let stream = headerStream else { return }
             headerStream = nil
@@ -524,7 +525,7 @@ extension HTTP2Session {
         }
     }
 
-    /// `frame` is against the protocol, and the session ends with it.
+    /// `frame` violates the protocol, and the session ends with it.
     private func refusedFrame(_ frame: UnsafePointer<nghttp2_frame>) {
         // A GOAWAY must name a stream that its receiver opened; grpc-go's names one of its own.
         if UInt32(Self.header(of: frame).type) == NGHTTP2_GOAWAY.rawValue { hasPeerLeft = true }

@@ -1,17 +1,17 @@
-/// What a session tells the connection it belongs to. Everything is called while the session reads or writes, so
-/// nothing here may feed or pull the session; submitting frames is fine.
+/// A session's callbacks to its connection. Everything is called while the session reads or writes, so nothing here may
+/// feed or pull the session; submitting frames is fine.
 protocol HTTP2SessionDelegate: AnyObject {
     /// The peer opens a stream. Called for servers only.
     func openedStream(_ id: Int32) -> HTTP2Stream
-    /// A ping of the peer arrived; the session has answered it.
+    /// A ping arrived; the session has acknowledged it.
     func receivedPing()
-    /// The answer to a ping of ours arrived.
+    /// The acknowledgement of one of our pings arrived.
     func receivedPingAnswer(_ payload: UInt64)
     /// The peer reset a stream.
     func receivedReset()
     /// A stream was reset for what the peer did wrong on it, or for an error of ours.
     func sentReset(code: UInt32)
-    /// The peer will not take streams above `lastStream`.
+    /// The peer will not process streams above `lastStream`.
     func receivedGoAway(code: UInt32, lastStream: Int32, debug: UnsafeRawBufferPointer)
     /// The session, or its owner, gave up on the peer for this reason.
     func sentGoAway(reason: String)
@@ -20,7 +20,7 @@ protocol HTTP2SessionDelegate: AnyObject {
 }
 
 extension HTTP2Session {
-    /// What a session is set up with.
+    /// A session's settings.
     struct Settings {
         /// How many streams the peer may have open.
         var maximumStreams: UInt32

@@ -5,9 +5,9 @@ import CEtcdNGHTTP2
 ///
 /// A stream belongs to its connection's event loop.
 class HTTP2Stream: @unchecked Sendable {
-    /// The stream's number; negative until the session gives one.
+    /// The stream ID; negative until the session assigns one.
     final var id: Int32 = -1
-    /// The place in the session's list of streams.
+    /// Its index in the session's list of streams.
     final var slot = -1
     /// The session, until the stream is closed.
     final var session: HTTP2Session?
@@ -32,7 +32,7 @@ class HTTP2Stream: @unchecked Sendable {
     func submitTrailers() -> Bool { false }
     /// A field arrived in a header block other than the one that opened the stream.
     func receivedHeader(name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {}
-    /// A header block is whole.
+    /// A header block is complete.
     func receivedHeaders(endStream: Bool) {}
     /// Bytes of the body arrived; they are valid during the call.
     func received(_ bytes: UnsafeRawBufferPointer) {}

@@ -66,10 +66,10 @@ struct HeaderBlock {
         return UnsafeBufferPointer(list)
     }
 
-    /// The head of every answer that carries no metadata.
+    /// The headers of every response without metadata.
     nonisolated(unsafe) static let responseHead = permanent([
         (":status", "200"), ("content-type", "application/grpc"),
     ])
-    /// The trailers of every call that went well and carries no metadata.
+    /// The trailers of every successful call without metadata.
     nonisolated(unsafe) static let okTrailers = permanent([("grpc-status", "0")])
 }

@@ -76,7 +76,7 @@ struct OutboundQueue {
         }
     }
 
-    /// Forgets the messages that begin after the first `count` bytes that wait, and returns how many bytes they had.
+    /// Drops the messages that begin after the first `count` queued bytes, and returns their size.
     mutating func dropMessages(after count: Int) -> Int {
         guard let head else { return 0 }
         var kept = head.count - taken
@@ -90,7 +90,7 @@ struct OutboundQueue {
         return pendingBytes - kept
     }
 
-    /// Forgets everything that waits.
+    /// Drops everything that is queued.
     mutating func removeAll() {
         self = OutboundQueue()
     }

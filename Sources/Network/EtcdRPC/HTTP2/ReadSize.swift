@@ -1,8 +1,8 @@
 import NIOCore
 
 /// How much one read of a connection's socket takes. Other connections wait while it is handled. For their size, large
-/// heads and calls that begin or are reset cost by far the most, so a connection that sends many of them is read in
-/// small pieces.
+/// header blocks and calls that begin or are reset cost by far the most, so a connection that sends many of them gets
+/// small reads.
 enum ReadSize {
     /// Adapts to what arrives, up to 64 KiB at a time.
     static let usual = AdaptiveRecvByteBufferAllocator(minimum: 1024, initial: 4096, maximum: 65536)

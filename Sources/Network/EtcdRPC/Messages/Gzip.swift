@@ -3,9 +3,9 @@ import EtcdInvariants
 
 /// Gzip of single messages, through the system's zlib.
 enum Gzip {
-    /// Why compressed bytes gave no message.
+    /// Why decompression failed.
     enum Failure: Error, Equatable {
-        /// The message is longer than the receiver takes.
+        /// The message exceeds the receiver's limit.
         case tooLarge
         /// The bytes are not one whole gzip stream.
         case corrupt
@@ -56,7 +56,7 @@ enum Gzip {
             &stream, isFast ? Z_BEST_SPEED : Z_DEFAULT_COMPRESSION, Z_DEFLATED, gzipWindowBits, memoryLevel,
             Z_DEFAULT_STRATEGY, ZLIB_VERSION,
             size)
-        invariant(code == Z_OK, "Gzip: zlib gave no compressor (\(code))")
+        invariant(code == Z_OK, "Gzip: zlib could not create a compressor (\(code))")
         defer { deflateEnd(&stream) }
         let bound = Int(deflateBound(&stream, UInt(bytes.count)))
         var input = bytes

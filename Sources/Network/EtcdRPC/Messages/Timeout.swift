@@ -1,6 +1,6 @@
 /// The value of `grpc-timeout`: up to eight digits and a unit.
 ///
-/// Source: gRPC over HTTP/2, "Timeout". The refusals are worded as grpc-go words them.
+/// Source: gRPC over HTTP/2, "Timeout". The errors are worded as grpc-go words them.
 enum Timeout {
     /// Why a value is not a timeout.
     struct Malformed: Error, Equatable {

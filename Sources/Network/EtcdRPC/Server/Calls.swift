@@ -85,7 +85,7 @@ enum CallCarrier: Sendable {
         }
     }
 
-    /// The call's stream if this is called on its event loop, as it is for most answers: they then cost no closures.
+    /// The call's stream if this is called on its event loop, as it is for most responses: they then cost no closures.
     @inline(__always)
     var streamHere: ServerStream? {
         guard case .stream(let stream) = self, stream.connection.loop.eventLoop.inEventLoop else { return nil }
@@ -108,18 +108,18 @@ enum CallCarrier: Sendable {
     }
 }
 
-/// A unary call on the server. `metadata`, `peer`, `eventLoop` and `deadline` may be read on any thread. An answer may
-/// be given on any thread too, but is cheapest on `eventLoop`: to answer many calls, hop there once for all of them.
+/// A unary call on the server. `metadata`, `peer`, `eventLoop` and `deadline` may be read on any thread. A response may
+/// be sent on any thread too, but is cheapest on `eventLoop`: to respond to many calls, hop there once for all of them.
 ///
-/// A call is answered once. Answers after the first, and answers after the call was cancelled, do nothing.
+/// A call has one response. Further responses, and responses after a cancellation, are ignored.
 public struct UnaryCall: Sendable {
     let carrier: CallCarrier
 
-    /// The fields that came with the call; `:authority` and `user-agent` are among them, gRPC's own are not.
+    /// The request's metadata; `:authority` and `user-agent` are among them, gRPC's own are not.
     public var metadata: Metadata { carrier.metadata }
     /// The address the call came from, as `host:port`.
     public var peer: String { carrier.peer }
-    /// The common name in the client's certificate, when one was asked for and verified; else nil.
+    /// The common name in the client's certificate, when one was requested and verified; else nil.
     public var peerIdentity: String? { carrier.peerIdentity }
     /// The common name in the certificate that the client has presented, even if the call is not made in its name: a
     /// JSON request never acts as the certificate's user.
@@ -128,22 +128,22 @@ public struct UnaryCall: Sendable {
     public var path: String { carrier.path }
     /// The event loop of the connection the call came on.
     public var eventLoop: any EventLoop { carrier.eventLoop }
-    /// When the client stops waiting; nil when it set no limit.
+    /// The client's deadline; nil if it set none.
     public var deadline: NIODeadline? { carrier.deadline }
     /// When the request arrived. Only while the method is being called.
     public var arrival: NIODeadline { carrier.arrival }
     /// The trace that follows this call, if there is one. Only on `eventLoop`.
     public var trace: (any CallTrace)? { carrier.trace }
-    /// Whether the call is over without an answer. Only on `eventLoop`.
+    /// Whether the call was cancelled before its response. Only on `eventLoop`.
     public var isCancelled: Bool { carrier.isCancelled }
 
-    /// Whether the memory for replies is used up and this call's connection takes more than its due, so that a large
-    /// reply would be refused. Only on `eventLoop`.
+    /// Whether the response memory is exhausted and this call's connection exceeds its allowance, so that a large
+    /// response would be rejected. Only on `eventLoop`.
     public var isOverdrawn: Bool {
         if case .stream(let stream) = carrier { stream.connection.isOverdrawn } else { false }
     }
 
-    /// Calls `hook` once, on the event loop, when the call is cancelled before it is answered. Only on `eventLoop`; a
+    /// Calls `hook` once, on the event loop, when the call is cancelled before its response. Only on `eventLoop`; a
     /// second hook replaces the first.
     public func onCancel(_ hook: @escaping (CancelReason) -> Void) {
         eventLoop.preconditionInEventLoop()
@@ -153,14 +153,14 @@ public struct UnaryCall: Sendable {
         }
     }
 
-    /// Ends the call successfully, with `message` as its reply.
+    /// Ends the call successfully, with `message` as its response.
     public func respond(_ message: [UInt8], trailers: Metadata = Metadata()) {
         if let stream = carrier.streamHere { return stream.respond(message, trailers: trailers) }
         carrier.onLoop(
             stream: { $0.respond(message, trailers: trailers) }, local: { $0.respond(message, trailers: trailers) })
     }
 
-    /// Ends the call successfully, with a reply of `size` bytes that `body` writes.
+    /// Ends the call successfully, with a response of `size` bytes that `body` writes.
     public func respond(writing size: Int, _ body: (UnsafeMutableRawBufferPointer) -> Void) {
         respond(
             [UInt8](unsafeUninitializedCapacity: size) { buffer, count in
@@ -169,8 +169,8 @@ public struct UnaryCall: Sendable {
             })
     }
 
-    /// Ends the call with an error. If a reply in pieces has begun to leave, the stream is reset, and the client learns only
-    /// the nearest code that HTTP/2 has.
+    /// Ends the call with an error. If part of a chunked response has been sent, the stream is reset, and the client
+    /// learns only the nearest code that HTTP/2 has.
     public func fail(_ status: Status, trailers: Metadata = Metadata()) {
         carrier.onLoop(
             stream: { $0.fail(status, trailers: trailers, reason: nil) },
@@ -179,20 +179,20 @@ public struct UnaryCall: Sendable {
 }
 
 /// A streaming call on the server. `metadata`, `peer`, `eventLoop` and `deadline` may be read on any thread; `send`,
-/// `sendHeaders` and `finish` may be called on any thread, in the order the client is to see; the rest belongs to
+/// `sendHeaders` and `finish` may be called on any thread, in the order the client is to see; the rest is confined to
 /// `eventLoop`.
 ///
-/// Replies wait in a queue until the client's windows and the socket take them. A producer that can wait stops while
-/// `isWritable` is false and goes on in `StreamHandler.writable()`. One that does not stop loses the call with
+/// Responses wait in a queue until the client's windows and the socket take them. A producer that can wait stops while
+/// `isWritable` is false and resumes in `StreamHandler.writable()`. One that does not stop loses the call with
 /// RESOURCE_EXHAUSTED when the queue passes `Server.Configuration.pendingLimit`.
 public struct StreamCall: Sendable {
     let carrier: CallCarrier
 
-    /// The fields that came with the call; `:authority` and `user-agent` are among them, gRPC's own are not.
+    /// The request's metadata; `:authority` and `user-agent` are among them, gRPC's own are not.
     public var metadata: Metadata { carrier.metadata }
     /// The address the call came from, as `host:port`.
     public var peer: String { carrier.peer }
-    /// The common name in the client's certificate, when one was asked for and verified; else nil.
+    /// The common name in the client's certificate, when one was requested and verified; else nil.
     public var peerIdentity: String? { carrier.peerIdentity }
     /// The common name in the certificate that the client has presented, even if the call is not made in its name: a
     /// JSON request never acts as the certificate's user.
@@ -201,13 +201,13 @@ public struct StreamCall: Sendable {
     public var path: String { carrier.path }
     /// The event loop of the connection the call came on.
     public var eventLoop: any EventLoop { carrier.eventLoop }
-    /// When the client stops waiting; nil when it set no limit.
+    /// The client's deadline; nil if it set none.
     public var deadline: NIODeadline? { carrier.deadline }
     /// The trace that follows this call, if there is one. Only on `eventLoop`.
     public var trace: (any CallTrace)? { carrier.trace }
-    /// Whether the call is over without having been finished. Only on `eventLoop`.
+    /// Whether the call was cancelled before it finished. Only on `eventLoop`.
     public var isCancelled: Bool { carrier.isCancelled }
-    /// How many bytes of replies are queued. Only on `eventLoop`.
+    /// How many bytes of responses are queued. Only on `eventLoop`.
     public var pendingBytes: Int {
         switch carrier {
         case .stream(let stream): stream.outbound.pendingBytes
@@ -223,24 +223,25 @@ public struct StreamCall: Sendable {
         }
     }
 
-    /// Sends the head of the answer before the first reply, with `metadata`.
+    /// Sends the response headers with `metadata`, before the first message.
     public func sendHeaders(_ metadata: Metadata = Metadata()) {
         carrier.onLoop(stream: { $0.sendHead(metadata) }, local: { $0.sendHead(metadata) })
     }
 
-    /// Sends a reply. The array is shared, not copied, until it goes into frames.
+    /// Sends a response. The array is shared, not copied, until it goes into frames.
     public func send(_ message: [UInt8]) {
         if let stream = carrier.streamHere { return stream.send([message]) }
         carrier.onLoop(stream: { $0.send([message]) }, local: { $0.send([message]) })
     }
 
-    /// Sends a reply made of several parts, such as a head of its own and a body that many streams share.
+    /// Sends a response made of several parts, such as a header of its own and a body that many streams share.
     public func send(parts: [[UInt8]]) {
         if let stream = carrier.streamHere { return stream.send(parts) }
         carrier.onLoop(stream: { $0.send(parts) }, local: { $0.send(parts) })
     }
 
-    /// Sends several small replies that are one array already, each with gRPC's prefix before it. That costs as much as one.
+    /// Sends several small responses that are one array already, each with gRPC's prefix before it. That costs as much
+    /// as one.
     package func send(framed messages: [UInt8], count: Int) {
         carrier.onLoop(
             stream: { $0.send(framed: messages, count: count) },
@@ -253,20 +254,20 @@ public struct StreamCall: Sendable {
             })
     }
 
-    /// Ends the call after the replies that are queued.
+    /// Ends the call after the responses that are queued.
     public func finish(_ status: Status = .ok, trailers: Metadata = Metadata()) {
         carrier.onLoop(
             stream: { $0.finish(status, trailers: trailers) }, local: { $0.finish(status, trailers: trailers) })
     }
 
-    /// Ends the call with an error at once; queued replies are not sent, except the rest of one that has begun to leave.
+    /// Ends the call with an error at once; queued responses are not sent, except the rest of one that is partly sent.
     public func abort(_ status: Status, trailers: Metadata = Metadata()) {
         carrier.onLoop(
             stream: { $0.fail(status, trailers: trailers, reason: nil) },
             local: { $0.fail(status, trailers: trailers, reason: nil) })
     }
 
-    /// Stops the flow of requests to the handler; the client may send one more window of bytes, which is kept.
+    /// Stops delivering requests to the handler; the client may send one more window of bytes, which is buffered.
     public func pauseReading() {
         eventLoop.preconditionInEventLoop()
         switch carrier {
@@ -275,7 +276,7 @@ public struct StreamCall: Sendable {
         }
     }
 
-    /// Lets requests flow again.
+    /// Resumes delivering requests.
     public func resumeReading() {
         eventLoop.preconditionInEventLoop()
         switch carrier {

@@ -3,7 +3,7 @@ import NIOCore
 /// Limits how often a client may send keepalive pings, by grpc-go's enforcement policy. A ping that comes too soon is a
 /// strike; HEADERS or DATA sent since the last ping clear the strikes.
 struct PingPolicy {
-    /// The least time between two pings.
+    /// The minimum interval between two pings.
     let minimumInterval: TimeAmount
     /// Whether pings may come that often while no stream is open.
     let permitsWithoutStream: Bool
@@ -38,7 +38,7 @@ struct PingPolicy {
     }
 }
 
-/// A limit on how often something may happen: a burst at once, and a steady rate after it.
+/// A rate limit: a burst at once, and a steady rate after it.
 struct TokenBucket {
     private let capacity: Int
     private let perSecond: Int

@@ -3,7 +3,7 @@ import NIOCore
 /// What the connections of one event loop share: a buffer to write from, and the list of connections that have
 /// something to send. However many connections are touched during one turn of the loop, each is flushed once.
 ///
-/// Belongs to its event loop.
+/// Confined to its event loop.
 final class EventLoopContext: @unchecked Sendable {
     let eventLoop: any EventLoop
     /// Every flush fills this buffer; it is used again as soon as the socket has taken the bytes.

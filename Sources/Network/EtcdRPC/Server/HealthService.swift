@@ -1,7 +1,7 @@
 import NIOConcurrencyHelpers
 import NIOCore
 
-/// gRPC's standard health service, `grpc.health.v1.Health`: `Check` answers once, `List` reports all known services,
+/// gRPC's standard health service, `grpc.health.v1.Health`: `Check` responds once, `List` reports all known services,
 /// and `Watch` reports every change. The service named "" is the whole server, which is serving from the start.
 ///
 /// Source: grpc.io, "GRPC Health Checking Protocol".
@@ -73,7 +73,7 @@ public final class HealthService: Sendable {
         state.withLockedValue { $0.watchers[ObjectIdentifier(watcher)] = nil }
     }
 
-    /// One call of `Watch`. Belongs to the call's event loop, except `changed`.
+    /// One call of `Watch`. Confined to the call's event loop, except `changed`.
     private final class Watcher: StreamHandler, @unchecked Sendable {
         private let service: HealthService
         private let call: StreamCall

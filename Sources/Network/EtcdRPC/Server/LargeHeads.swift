@@ -58,7 +58,7 @@ final class LargeHeads {
     /// enter the dynamic table are cut to one letter.
     func noteRefusal() { strings.isRefused = true }
 
-    /// Gives `next` what nghttp2 is to read instead of `bytes`, in one or several pieces.
+    /// Gives `next` what nghttp2 is to read instead of `bytes`, in one or more chunks.
     func pass(_ bytes: UnsafeRawBufferPointer, to next: (UnsafeRawBufferPointer) -> Void) {
         var rest = bytes
         /// How many bytes at the front of `rest` are passed on unchanged.
@@ -215,7 +215,7 @@ private struct FieldStrings {
     private var length: [UInt8] = []
     private var stringRest = 0
     private var isLeftOut = false
-    /// The client's numbers make no sense; nghttp2 will say so.
+    /// The client's integers are malformed; nghttp2 will report it.
     private var isLost = false
 
     mutating func take(_ bytes: UnsafeRawBufferPointer) {

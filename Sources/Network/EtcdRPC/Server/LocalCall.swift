@@ -3,21 +3,21 @@ import NIOCore
 
 /// Receives the outcome of a call that was made within this process. Everything is called on the call's event loop.
 public protocol LocalCallReceiver: AnyObject {
-    /// How many bytes of replies the receiver has not passed on yet. A producer that can wait does so while there are
+    /// How many bytes of responses the receiver has not passed on yet. A producer that can wait does so while there are
     /// many.
     var pendingBytes: Int { get }
-    /// The call's answer begins, with these fields; replies follow. Not called if the call fails at once.
+    /// The response begins, with this metadata; messages follow. Not called if the call fails at once.
     func callAnswered(_ metadata: Metadata)
-    /// A unary reply of `length` bytes is to come. Return true to get it in pieces, through ``callContinued(_:)`` until
-    /// the call finishes, or false to get it whole.
+    /// A unary response of `length` bytes is to come. Return true to get it in chunks, through ``callContinued(_:)``
+    /// until the call finishes, or false to get it whole.
     func callBeginsReply(length: Int) -> Bool
-    /// The next bytes of that reply.
+    /// The next bytes of that response.
     func callContinued(_ piece: [UInt8])
-    /// A reply, in parts that belong together.
+    /// A response, in parts that belong together.
     func callReplied(_ parts: [[UInt8]])
     /// The call is over; nothing is called afterwards.
     func callFinished(_ status: Status, trailers: Metadata)
-    /// The method takes requests again after ``LocalCall/isReading`` was false.
+    /// The method accepts requests again after ``LocalCall/isReading`` was false.
     func callReads()
 }
 
@@ -29,7 +29,7 @@ extension LocalCallReceiver {
 /// A call to one of the server's methods from within this process, for example for a request that came as JSON. To the
 /// method it is a call like any other: it goes through the same table, guards included, and is counted alike.
 ///
-/// Belongs to its event loop.
+/// Confined to its event loop.
 public final class LocalCall: @unchecked Sendable {
     let server: Server
     let metadata: Metadata
@@ -47,7 +47,7 @@ public final class LocalCall: @unchecked Sendable {
     private(set) var trace: (any CallTrace)?
     var onCancel: ((CancelReason) -> Void)?
     var onEnd: ((Status.Code) -> Void)?
-    /// Whether a method makes this call as part of carrying out a client's call.
+    /// Whether a method makes this call while handling a client's call.
     let isPart: Bool
 
     private let entry: MethodTable.Entry
@@ -60,15 +60,15 @@ public final class LocalCall: @unchecked Sendable {
     private var hasAnswered = false
     private var hasDispatched = false
     private var producerWaits = false
-    /// Whether the method takes requests. Requests that are sent while it does not are kept.
+    /// Whether the method is reading requests. Requests sent while it is not are buffered.
     public private(set) var isReading = true
     private var held: [[UInt8]] = []
     private var hasHalfClosed = false
     private var timer: Scheduled<Void>?
-    /// A reply that comes in pieces, and how long it will be.
+    /// A chunked response that is being collected, and its full length.
     private var gathered: [UInt8] = []
     private var gatheredLength = 0
-    /// How many bytes are still to come of a reply that the receiver takes in pieces.
+    /// How many bytes are still to come of a response that the receiver takes in chunks.
     private var replyRest = 0
     private var traffic = CallSummary.Traffic()
     let started: NIODeadline
@@ -109,7 +109,7 @@ public final class LocalCall: @unchecked Sendable {
         loop.noteDispatch()
     }
 
-    // MARK: What the caller does
+    // MARK: The caller's side
 
     /// Sends a request.
     public func send(_ message: [UInt8]) {
@@ -135,7 +135,7 @@ public final class LocalCall: @unchecked Sendable {
         }
     }
 
-    /// Says that no more requests follow.
+    /// Signals that no more requests follow.
     public func halfClose() {
         eventLoop.preconditionInEventLoop()
         guard !isFinished, !hasHalfClosed else { return }
@@ -152,7 +152,7 @@ public final class LocalCall: @unchecked Sendable {
         tellCancelled(reason)
     }
 
-    /// Says that the receiver's bytes went out, so that there is room again.
+    /// Signals that the receiver's bytes were sent, so that there is room again.
     public func drained() {
         eventLoop.preconditionInEventLoop()
         guard producerWaits, !isFinished, pendingBytes <= server.configuration.lowWaterMark else { return }
@@ -160,7 +160,7 @@ public final class LocalCall: @unchecked Sendable {
         handler?.writable()
     }
 
-    // MARK: What the method does
+    // MARK: The method's side
 
     var pendingBytes: Int { receiver?.pendingBytes ?? 0 }
 
@@ -172,8 +172,8 @@ public final class LocalCall: @unchecked Sendable {
         finish(.ok, trailers: trailers)
     }
 
-    /// The longest reply that is put together from pieces. What the receiver makes of it, such as JSON, takes at least
-    /// as much memory again.
+    /// The longest response that is assembled from chunks. The receiver's conversion of it, such as JSON, takes at
+    /// least as much memory again.
     public static let longestReply = 128 << 20
 
     func beginReply(length: Int, source: any StreamHandler) {
@@ -191,7 +191,7 @@ public final class LocalCall: @unchecked Sendable {
             let status =
                 reserved
                 ? UnaryCall.tooLong(length, maximum: Self.longestReply) : server.configuration.overloadRefusal
-            // The source must be told too, or it would go on making a reply that goes nowhere.
+            // The source must be notified too, or it would keep producing a response that goes nowhere.
             onCancel = nil
             handler = source
             return fail(status, reason: .refused(status))
@@ -205,7 +205,7 @@ public final class LocalCall: @unchecked Sendable {
     func continueReply(_ piece: [UInt8]) {
         guard !isFinished else { return }
         if replyRest > 0 {
-            invariant(piece.count <= replyRest, "a reply in pieces is as long as was said")
+            invariant(piece.count <= replyRest, "a chunked response does not exceed its announced length")
             replyRest -= piece.count
             receiver?.callContinued(piece)
             if pendingBytes >= server.configuration.highWaterMark { producerWaits = true }
@@ -219,7 +219,7 @@ public final class LocalCall: @unchecked Sendable {
         respond(message, trailers: Metadata())
     }
 
-    /// Whether a reply in pieces may go on.
+    /// Whether a chunked response may continue.
     var isWritable: Bool { gatheredLength > 0 || pendingBytes < server.configuration.highWaterMark }
 
     func sendHead(_ metadata: Metadata) {

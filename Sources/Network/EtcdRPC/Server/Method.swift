@@ -1,10 +1,11 @@
-/// How a method of a service is carried out. Its closures and handlers are called on the event loop of the call's
+/// The implementation of a service's method. Its closures and handlers are called on the event loop of the call's
 /// connection, so they must not block.
 public enum Method: Sendable {
-    /// One request, one reply. The closure runs as soon as the request is whole; the reply may be given then or later.
+    /// One request, one response. The closure runs as soon as the request is complete; the response may be sent then or
+    /// later.
     case unary(@Sendable (UnaryCall, _ message: [UInt8]) -> Void)
-    /// Streams of requests, replies or both. The closure runs when the call's head has arrived and returns the object
-    /// that receives the rest.
+    /// Streams of requests, responses or both. The closure runs when the request headers have arrived and returns the
+    /// object that receives the rest.
     case stream(@Sendable (StreamCall) -> any StreamHandler)
 }
 
@@ -12,11 +13,11 @@ public enum Method: Sendable {
 public protocol StreamHandler: AnyObject {
     /// A request arrived, whole and decompressed.
     func received(_ message: [UInt8])
-    /// The client will send no more requests; replies may go on.
+    /// The client will send no more requests; responses may continue.
     func halfClosed()
     /// The call is over before the handler finished it. Nothing is called afterwards and nothing can be sent.
     func cancelled(_ reason: CancelReason)
-    /// Replies that waited went out, and there is room again after `StreamCall.isWritable` was false.
+    /// Queued responses were sent, and there is room again after `StreamCall.isWritable` was false.
     func writable()
 }
 
@@ -28,9 +29,9 @@ public enum CancelReason: Sendable, Equatable {
     case connectionClosed
     /// The deadline that the client set has passed. The client got DEADLINE_EXCEEDED.
     case deadlineExceeded
-    /// The client sent something that is not a message, or more than it may. It got this status.
+    /// The client sent a malformed or oversized message. It got this status.
     case refused(Status)
-    /// The client left more replies unread than the server keeps. It got RESOURCE_EXHAUSTED.
+    /// The client left more responses unread than the server buffers. It got RESOURCE_EXHAUSTED.
     case unread
 }
 

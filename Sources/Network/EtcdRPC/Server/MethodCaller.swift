@@ -1,8 +1,8 @@
 import EtcdInvariants
 import NIOCore
 
-/// Calls methods of the server on behalf of a client whose call is being carried out, with that call's metadata,
-/// address and certificate. So a client can do nothing through another method that it may not do itself.
+/// Calls methods of the server on behalf of a client whose call is being handled, with that call's metadata, address
+/// and certificate. So a client can do nothing through another method that it may not do itself.
 ///
 /// May be used on any thread, even after the client's call has ended.
 public struct MethodCaller: Sendable {
@@ -12,8 +12,8 @@ public struct MethodCaller: Sendable {
     let peerIdentity: String?
     let eventLoop: any EventLoop
 
-    /// Calls the unary method at `path` and returns its reply, or throws its ``Status``. Cancelling the task does not
-    /// cancel the call.
+    /// Calls the unary method at `path` and returns its response, or throws its ``Status``. Cancelling the task does
+    /// not cancel the call.
     public func call(_ path: String, _ message: [UInt8]) async throws(Status) -> [UInt8] {
         let result = await withCheckedContinuation { (waiter: CheckedContinuation<Result<[UInt8], Status>, Never>) in
             eventLoop.execute {
@@ -51,7 +51,7 @@ public struct MethodCaller: Sendable {
     private static func unknown(_ path: String) -> Status { Status(.unimplemented, "unknown method \(path)") }
 }
 
-/// Gives the reply to a unary call to the task that waits for it. Belongs to its event loop.
+/// Gives the response to a unary call to the task that waits for it. Confined to its event loop.
 private final class ReplyReceiver: LocalCallReceiver {
     private var waiter: CheckedContinuation<Result<[UInt8], Status>, Never>?
     private var reply: [UInt8] = []
@@ -70,8 +70,8 @@ private final class ReplyReceiver: LocalCallReceiver {
     }
 }
 
-/// The replies of a streaming method, taken one by one. Replies that have not been taken yet count as unread, so that
-/// the method holds back further ones.
+/// The responses of a streaming method, taken one by one. Responses that have not been taken yet count as unread, so
+/// that the method holds back further ones.
 ///
 /// ``next()`` and ``cancel()`` may be called on any thread, ``next()`` by one task at a time.
 public final class MethodReplies: LocalCallReceiver, @unchecked Sendable {
@@ -89,7 +89,7 @@ public final class MethodReplies: LocalCallReceiver, @unchecked Sendable {
         if end == nil { self.call = call } else { call.cancel(.reset(code: 8)) }
     }
 
-    /// The next reply; throws the status with which the stream has ended, even if that is OK.
+    /// The next response; throws the status with which the stream has ended, even if that is OK.
     public func next() async throws(Status) -> [UInt8] {
         let result = await withTaskCancellationHandler {
             await withCheckedContinuation { (waiter: CheckedContinuation<Result<[UInt8], Status>, Never>) in
@@ -110,7 +110,7 @@ public final class MethodReplies: LocalCallReceiver, @unchecked Sendable {
     }
 
     private func wait(_ waiter: CheckedContinuation<Result<[UInt8], Status>, Never>) {
-        invariant(self.waiter == nil, "one at a time waits for replies")
+        invariant(self.waiter == nil, "only one task at a time waits for responses")
         if !replies.isEmpty {
             let reply = replies.removeFirst()
             pendingBytes -= reply.count
@@ -170,7 +170,7 @@ extension CallCarrier {
 extension UnaryCall {
     /// Calls other methods on behalf of this call's client.
     public var caller: MethodCaller { carrier.caller }
-    /// Whether another method makes this call as part of carrying out its own.
+    /// Whether another method makes this call while handling its own.
     public var isPart: Bool { carrier.isPart }
 
     /// Calls `hook` once, on the event loop, when the call has ended, however it did. Only on `eventLoop`; a second
@@ -181,7 +181,7 @@ extension UnaryCall {
 extension StreamCall {
     /// Calls other methods on behalf of this call's client.
     public var caller: MethodCaller { carrier.caller }
-    /// Whether another method makes this call as part of carrying out its own.
+    /// Whether another method makes this call while handling its own.
     public var isPart: Bool { carrier.isPart }
 
     /// Calls `hook` once, on the event loop, when the call has ended, however it did. Only on `eventLoop`; a second

@@ -7,7 +7,7 @@ public struct ServerObserver: Sendable {
     public var connectionOpened: (@Sendable (_ peer: String) -> Void)?
     /// A connection ended.
     public var connectionClosed: (@Sendable (_ peer: String) -> Void)?
-    /// A connection was refused or cut off for what it sent, with the reason in words.
+    /// A connection was refused or cut off for what it sent, with the reason.
     public var connectionRejected: (@Sendable (_ peer: String, _ reason: String) -> Void)?
     /// Called once for each method, with its path, when the server is made. Returns the observer of its calls.
     public var calls: (@Sendable (_ path: String) -> any CallObserver)?
@@ -24,7 +24,7 @@ public protocol CallObserver: AnyObject, Sendable {
     func received(bytes: Int)
     /// A message to the client was queued.
     func sent(bytes: Int)
-    /// A call ended before it reached its method: its head or its message was refused, or never came. Called before
+    /// A call ended before it reached its method: its headers or its message was refused, or never came. Called before
     /// ``finished(_:)``.
     func refused(_ call: UnaryCall, _ code: Status.Code)
     /// A call ended.
@@ -58,6 +58,6 @@ public struct CallSummary: Sendable {
     /// The outcome; `cancelled` when the client gave up or the connection was lost.
     public var code: Status.Code
     public var traffic: Traffic
-    /// From the call's head to its outcome.
+    /// From the request headers to the outcome.
     public var duration: TimeAmount
 }

@@ -1,16 +1,16 @@
 import NIOCore
 
-// A unary reply that is too large to be in memory at once: its length goes out first, then its bytes as they are made.
+// A unary response that is too large to hold in memory: its length goes out first, then its bytes as they are produced.
 extension UnaryCall {
-    /// The longest reply. Its prefix could announce more, but etcd's clients and servers take signed 32-bit lengths.
+    /// The longest response. Its prefix could announce more, but etcd's clients and servers take signed 32-bit lengths.
     static let longestReply = Int(Int32.max)
 
-    /// Begins a reply of `length` bytes, which ``continueReply(_:)`` sends. `source` is called when there is room again
-    /// after ``isWritable`` was false, and when the call ends before the reply is complete; not for anything else. Only
-    /// on `eventLoop`.
+    /// Begins a response of `length` bytes, which ``continueReply(_:)`` sends. `source` is called when there is room
+    /// again after ``isWritable`` was false, and when the call ends before the response is complete; not for anything
+    /// else. Only on `eventLoop`.
     ///
-    /// The receiver of a call within this process may want the reply whole. Then it is collected in memory after all,
-    /// and the call ends with RESOURCE_EXHAUSTED if the reply is longer than ``LocalCall/longestReply``.
+    /// The receiver of a call within this process may want the response whole. Then it is collected in memory after
+    /// all, and the call ends with RESOURCE_EXHAUSTED if the response is longer than ``LocalCall/longestReply``.
     public func beginReply(length: Int, source: any StreamHandler) {
         eventLoop.preconditionInEventLoop()
         switch carrier {
@@ -19,7 +19,7 @@ extension UnaryCall {
         }
     }
 
-    /// Sends the next bytes of the reply that was begun; with the last of them the call ends successfully. Only on
+    /// Sends the next bytes of the response that was begun; with the last of them the call ends successfully. Only on
     /// `eventLoop`.
     public func continueReply(_ piece: [UInt8]) {
         eventLoop.preconditionInEventLoop()
@@ -29,7 +29,7 @@ extension UnaryCall {
         }
     }
 
-    /// Whether the reply's queue is under its high-water mark. Only on `eventLoop`.
+    /// Whether the response's queue is under its high-water mark. Only on `eventLoop`.
     public var isWritable: Bool {
         switch carrier {
         case .stream(let stream): stream.outbound.pendingBytes < stream.connection.server.configuration.highWaterMark

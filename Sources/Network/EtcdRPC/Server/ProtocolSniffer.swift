@@ -1,7 +1,7 @@
 import NIOCore
 import NIOHTTP1
 
-/// Tells HTTP/2 from HTTP/1.1 by the first bytes of a connection, then replaces itself with the right handlers.
+/// Distinguishes HTTP/2 from HTTP/1.1 by the first bytes of a connection, then replaces itself with the right handlers.
 final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -79,7 +79,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler {
 
     private func addHTTP1(_ context: ChannelHandlerContext) throws {
         guard let handlers = endpoint.http else {
-            server.observer.connectionRejected?(peer.address, "not HTTP/2, and nothing but gRPC is spoken here")
+            server.observer.connectionRejected?(peer.address, "not HTTP/2, and this listener serves only gRPC")
             throw ChannelError.inappropriateOperationForState
         }
         let operations = context.pipeline.syncOperations
@@ -90,7 +90,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler {
         limits.maxHeaderListSize = Self.largestHead
         let handler = HTTP1Handler(
             server: server, handlers: handlers, peer: peer, upgrader: upgrader, intake: intake, limits: limits)
-        // A client may close its sending side after its request and wait for the answer, as `nc` does. With TLS, the
+        // A client may close its sending side after its request and wait for the response, as `nc` does. With TLS, the
         // library handles this.
         if !peer.isSecure { try context.channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true) }
         // Needed even without WebSockets: otherwise the decoder drops what follows a request that offers another

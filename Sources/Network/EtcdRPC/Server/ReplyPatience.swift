@@ -1,18 +1,17 @@
 import NIOCore
 
-/// Limits how long a client may take to read a reply that is sent in pieces, where the source of the reply cannot be
-/// kept open forever.
+/// Timeouts for a client that reads a chunked response, whose source cannot be kept open forever.
 ///
-/// Belongs to one event loop.
+/// Confined to one event loop.
 public final class ReplyPatience: @unchecked Sendable {
-    /// How long a client may take.
+    /// The timeouts.
     public struct Limits: Sendable {
-        /// From one piece to the next.
+        /// The timeout from one chunk to the next.
         public var piece: TimeAmount
-        /// For all pieces together; nil when only ``piece`` counts.
+        /// The timeout for all chunks together; nil if only ``piece`` applies.
         public var whole: TimeAmount?
 
-        /// Limits for each piece and for all of them.
+        /// Timeouts for each chunk and for the whole response.
         public init(piece: TimeAmount, whole: TimeAmount? = nil) {
             self.piece = piece
             self.whole = whole
@@ -25,7 +24,7 @@ public final class ReplyPatience: @unchecked Sendable {
     private var last: NIODeadline
     private var timer: Scheduled<Void>?
 
-    /// Begins now. `tooSlow` is called once if the client is too slow, unless ``end()`` was called before.
+    /// Starts the timeouts. `tooSlow` is called once if the client is too slow, unless ``end()`` was called before.
     public init(_ eventLoop: any EventLoop, _ limits: Limits, tooSlow: @escaping @Sendable () -> Void) {
         self.eventLoop = eventLoop
         self.limits = limits
@@ -46,10 +45,10 @@ public final class ReplyPatience: @unchecked Sendable {
         }
     }
 
-    /// A piece was taken.
+    /// Records that the client has read a chunk.
     public func note() { last = eventLoop.now }
 
-    /// Everything was taken, or the client is gone.
+    /// Stops the timeouts: everything was read, or the client is gone.
     public func end() {
         timer?.cancel()
         timer = nil

@@ -1,8 +1,8 @@
 import Glibc
 import NIOCore
 
-/// The head of a request while its fields arrive. A session has one and uses it again for every request: header
-/// blocks of different streams never interleave.
+/// A request's headers while they arrive. A session has one and reuses it for every request: header blocks of different
+/// streams never interleave.
 final class RequestHead {
     /// What the content type says about the request.
     enum ContentType {
@@ -45,7 +45,7 @@ final class RequestHead {
         fieldCount = 0
     }
 
-    /// Takes one field.
+    /// Adds one field.
     func add(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) {
         switch name.count {
         case 2 where name.is("te"): return

@@ -1,18 +1,19 @@
 import Synchronization
 
 /// Counts the memory that the unfinished requests of all connections take: messages and bodies that have not arrived
-/// completely, and heads beyond the usual size.
+/// completely, and unusually large headers.
 ///
-/// While it is used up, a request that takes its connection beyond its due is refused. Others are not affected.
+/// While it is exhausted, a request that takes its connection beyond its allowance is rejected. Others are not
+/// affected.
 public final class RequestMemory: Sendable {
-    /// What a connection may hold while the memory is used up: enough for most requests.
+    /// What a connection may hold while the memory is exhausted: enough for most requests.
     static let dueOfConnection = 16 << 10
 
-    /// The most bytes that may be in use, though each connection may go beyond it by its due.
+    /// The limit in bytes. Each connection may exceed it by its allowance.
     public let limit: Int
     private let bytes = Atomic<Int>(0)
 
-    /// A count with a limit of `limit` bytes.
+    /// A counter with a limit of `limit` bytes.
     public init(limit: Int) {
         self.limit = limit
     }
@@ -27,7 +28,7 @@ public final class RequestMemory: Sendable {
     func allows(_ count: Int) -> Bool { count <= Self.dueOfConnection || used <= limit }
 }
 
-/// How much of that memory one plain HTTP request holds. It is given back when this value ends.
+/// How much of that memory one plain HTTP request holds. It is released when this value is destroyed.
 struct RequestShare: ~Copyable {
     private let memory: RequestMemory
     private var count = 0

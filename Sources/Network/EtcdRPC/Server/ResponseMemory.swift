@@ -1,21 +1,21 @@
 import Synchronization
 
-/// Counts the memory that replies take until clients have read them: what waits in the queues of all connections of a
-/// server, and what is reserved for replies that are being made.
+/// Counts the memory that responses take until clients have read them: what is queued on all connections of a server,
+/// and what is reserved for responses being built.
 ///
-/// While it is used up, a connection that leaves more than its due unread gets no more calls answered, and no
-/// connection gets a reply larger than its due. Code that makes such replies reserves the memory first
-/// (``reserve(_:)``). Others are not affected.
+/// While it is exhausted, calls fail on a connection that leaves more than its allowance unread, and no connection gets
+/// a response larger than its allowance. Code that builds such responses reserves the memory first (``reserve(_:)``).
+/// Other calls are not affected.
 public final class ResponseMemory: Sendable {
-    /// What a connection may leave unread while the memory is used up: enough for a client that reads. A larger reply is
-    /// refused then.
+    /// What a connection may leave unread while the memory is exhausted: enough for a client that reads. A larger
+    /// response is rejected then.
     public static let dueOfConnection = 64 << 10
 
-    /// The most bytes that may be in use, though one reply may go beyond it, and each connection by its due.
+    /// The limit in bytes. One response may exceed it, and so may each connection, by its allowance.
     public let limit: Int
     private let bytes = Atomic<Int>(0)
 
-    /// A count with a limit of `limit` bytes.
+    /// A counter with a limit of `limit` bytes.
     public init(limit: Int) {
         self.limit = limit
     }
@@ -23,7 +23,7 @@ public final class ResponseMemory: Sendable {
     /// The bytes in use.
     public var used: Int { bytes.load(ordering: .relaxed) }
 
-    /// Whether nothing is left.
+    /// Whether the memory is exhausted.
     public var isUsedUp: Bool { used >= limit }
 
     /// Reserves `count` bytes. Returns false, and reserves none, if that would go beyond the limit.
@@ -35,7 +35,7 @@ public final class ResponseMemory: Sendable {
         return true
     }
 
-    /// Gives back `count` reserved bytes.
+    /// Releases `count` reserved bytes.
     public func release(_ count: Int) { bytes.wrappingSubtract(count, ordering: .relaxed) }
 
     /// Counts `count` bytes that are in memory already; negative when they have been freed.

@@ -14,14 +14,14 @@ import NIOPosix
 ///   (`HTTP2Session`). There is no channel and no task per stream: a call is one object (`ServerStream`), which the
 ///   session's callbacks find through a pointer. Everything about a connection happens on its event loop.
 /// - A method is a closure or a factory (`Method`), found in a table by the bytes of `:path`. Unary handlers get the
-///   call and the request's bytes; they answer at once or later, from any thread, best in one hop for a whole batch:
+///   call and the request's bytes; they respond at once or later, from any thread, best in one hop for a whole batch:
 ///   `call.eventLoop.execute { for (call, reply) in batch { call.respond(reply) } }`. Connections that were touched
 ///   during one turn of an event loop are written to once, at its end.
 /// - Requests that are not gRPC (another content type and a path that no method has) go to the `http` handlers, which
 ///   may call the methods in turn (`HTTPCall.call`).
 ///
 /// These are bounded, each by a value in `Configuration`: connections, messages, header lists, unfinished requests (per
-/// connection and in total), unread replies (per stream, per connection and in total), resets and pings. Flow-control
+/// connection and in total), unread responses (per stream, per connection and in total), resets and pings. Flow-control
 /// windows open only as handlers take bytes, and the session is pulled only while the socket takes bytes.
 ///
 /// Everything public may be called on any thread.
@@ -36,36 +36,36 @@ public final class Server: Sendable {
         public var maximumConcurrentStreams: UInt32 = 16_384
         /// The most bytes of unfinished requests on one connection: 32 of the largest.
         public var maximumRequestBytes = 64 * 1024 * 1024
-        /// The largest list of header fields, in HTTP/2's count. nghttp2 itself takes 64 KiB.
+        /// The largest list of header fields, in HTTP/2's count. nghttp2 itself accepts up to 64 KiB.
         public var maximumHeaderList: UInt32 = 64 * 1024
         /// The length of a stream's queue at which `StreamCall.isWritable` turns false, in bytes.
         public var highWaterMark = 256 * 1024
-        /// The length of a stream's queue at which a waiting producer may go on, in bytes.
+        /// The length of a stream's queue at which a waiting producer may resume, in bytes.
         public var lowWaterMark = 64 * 1024
-        /// The length of a stream's queue beyond which another reply ends the stream with RESOURCE_EXHAUSTED.
+        /// The length of a stream's queue beyond which another response ends the stream with RESOURCE_EXHAUSTED.
         public var pendingLimit = 8 * 1024 * 1024
         /// The total length of a connection's queues beyond which the connection is closed, if it has several streams.
         public var connectionPendingLimit = 256 * 1024 * 1024
         /// Counts the memory that unfinished requests take. Several servers may share one.
         public var requestMemory = RequestMemory(limit: 256 * 1024 * 1024)
-        /// How many connections there may be; further ones are closed as they arrive.
+        /// The limit of connections; further ones are closed as they arrive.
         public var maximumConnections = Int.max
-        /// Counts the memory that replies take. Several servers may share one.
+        /// Counts the memory that responses take. Several servers may share one.
         public var responseMemory = ResponseMemory(limit: .max)
-        /// The error for a client whose own requests or replies help to use up this memory.
+        /// The error for a client whose own requests or responses help to exhaust this memory.
         public var overloadRefusal = Status(
-            .resourceExhausted, "grpc: too many requests are unfinished or replies unread")
-        /// How many bytes of requests a client may send on a stream before the handler takes them.
+            .resourceExhausted, "grpc: too many requests are unfinished or responses unread")
+        /// The flow-control window of a stream: how many bytes a client may send before the handler consumes them.
         public var streamWindow: Int32 = 256 * 1024
-        /// How many bytes of requests may be in flight on one connection.
+        /// The flow-control window of a connection, in bytes.
         public var connectionWindow: Int32 = 1024 * 1024
-        /// How long a connection may be silent before it is pinged (etcd: `grpc-keepalive-interval`).
+        /// How long a connection may be silent before it gets a keepalive ping (etcd: `grpc-keepalive-interval`).
         public var keepaliveInterval = TimeAmount.hours(2)
-        /// How long the answer to that ping may take (etcd: `grpc-keepalive-timeout`).
+        /// The timeout of a keepalive ping (etcd: `grpc-keepalive-timeout`).
         public var keepaliveTimeout = TimeAmount.seconds(20)
-        /// The least time between a client's pings (etcd: `grpc-keepalive-min-time`).
+        /// The minimum interval between a client's pings (etcd: `grpc-keepalive-min-time`).
         public var minimumPingInterval = TimeAmount.seconds(5)
-        /// Whether a client without calls may ping that often. etcd says no.
+        /// Whether a client without calls may ping that often. etcd does not allow it.
         public var permitsPingWithoutStream = false
         /// How many streams a client may reset at once. A client whose thousands of calls time out together does
         /// nothing wrong; one that opens streams only to reset them soon reaches this limit.
@@ -74,10 +74,10 @@ public final class Server: Sendable {
         public var resetsPerSecond = 1_000
         /// The largest body of a request that is not gRPC.
         public var maximumHTTPBody = 1024 * 1024
-        /// How long a connection may take to say which protocol it speaks, and how long an HTTP/1.1 connection may stay
+        /// How long a new connection may take to send its first bytes, and how long an HTTP/1.1 connection may stay
         /// idle.
         public var idleTimeout = TimeAmount.seconds(120)
-        /// How many connections the kernel may hold before they are accepted.
+        /// The listen backlog.
         public var backlog = AcceptQueue.length
 
         /// The defaults.
@@ -99,7 +99,7 @@ public final class Server: Sendable {
         /// Whether gRPC is served there. If not, gRPC calls are handled like any other request. If only gRPC is served,
         /// HTTP/1.1 is refused.
         public var servesGRPC: Bool
-        /// How requests that are not gRPC are answered there; nil when they are not.
+        /// The handlers for requests that are not gRPC; nil if none are served.
         public var http: HTTPHandlers?
 
         /// An endpoint for these uses.
@@ -128,15 +128,16 @@ public final class Server: Sendable {
     private let loops: [ObjectIdentifier: EventLoopContext]
     private let state = NIOLockedValueBox(State())
 
-    /// A server that listens nowhere yet.
+    /// Creates a server that is not listening yet.
     ///
     /// - Parameters:
     ///   - group: the event loops that connections are spread over. The group must have all its loops already.
     ///   - methods: what is served, by path (`/etcdserverpb.KV/Put`).
     ///   - observer: hooks for metrics and logs.
     ///   - readBatchEnded: called on an event loop at the end of a turn in which requests went to handlers, before
-    ///     replies are written. Handlers may collect requests and pass them on here in one batch.
-    ///   - http: answers what is not gRPC; without it such requests get status 415, and HTTP/1.1 gets no answer.
+    ///     responses are written. Handlers may collect requests and pass them on here in one batch.
+    ///   - http: handles requests that are not gRPC; without it such requests get status 415, and HTTP/1.1 gets no
+    ///     response.
     public init(
         group: any EventLoopGroup, configuration: Configuration = Configuration(), methods: [String: Method],
         observer: ServerObserver = ServerObserver(), readBatchEnded: (@Sendable (any EventLoop) -> Void)? = nil,
@@ -295,10 +296,10 @@ public final class Server: Sendable {
         if drains { connection.drain() }
     }
 
-    // MARK: Ending
+    // MARK: Shutdown
 
-    /// Stops listening, tells clients by GOAWAY, and waits for running calls. Calls that run longer than `limit` are
-    /// cut off; a limit of zero cuts off everything.
+    /// Stops listening, sends clients a GOAWAY, and waits for running calls. Calls that run longer than `limit` are cut
+    /// off; a limit of zero cuts off everything.
     public func shutdown(limit: TimeAmount = .zero) async throws {
         let loop = group.next()
         let promise = loop.makePromise(of: Void.self)

@@ -15,7 +15,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
 
     @exclusivity(unchecked) private var pingPolicy: PingPolicy
     /// Whether the client's pings are counted. grpc-go counts them on its own connections. Where a TLS port serves both
-    /// HTTP and gRPC, etcd's connections are those of Go's HTTP server, which answers every ping.
+    /// HTTP and gRPC, etcd's connections are those of Go's HTTP server, which acknowledges every ping.
     private let countsPings: Bool
     private var resets: TokenBucket
     private var isRejected = false
@@ -112,7 +112,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         let isOversized = code == NGHTTP2_ENHANCE_YOUR_CALM.rawValue
         let share = isOversized ? max(1, server.configuration.resetBurst / Self.oversizedHeads) : 1
         if !resets.take(share, at: now) {
-            reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_many_errors", "client made too many wrong requests")
+            reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_many_errors", "client sent too many invalid requests")
         }
     }
 
@@ -145,12 +145,12 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     /// Whether the connection is being closed because of what its client did. Nothing more is queued for it then.
     var takesNothing: Bool { isRejected }
 
-    /// Whether the memory for replies is used up and this connection's unread replies take more than its due.
+    /// Whether the response memory is exhausted and this connection's unread responses exceed its allowance.
     var isOverdrawn: Bool {
         memory.isUsedUp && (sessionIfOpen?.pendingBytes ?? 0) > ResponseMemory.dueOfConnection
     }
 
-    /// Whether a reply of `count` bytes is more than the memory allows.
+    /// Whether a response of `count` bytes is more than the memory allows.
     func hasNoMemory(for count: Int) -> Bool { count > ResponseMemory.dueOfConnection && memory.isUsedUp }
 
     override func flushed(_ session: HTTP2Session) {
@@ -162,13 +162,13 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         notedBytes = count
     }
 
-    /// Closes the connection of a client that makes calls but does not read the replies.
+    /// Closes the connection of a client that makes calls but does not read the responses.
     func checkQueued() {
         guard let session = sessionIfOpen else { return }
         // Smaller changes are noted when the turn ends.
         if session.pendingBytes - notedBytes > ResponseMemory.dueOfConnection { noteQueued(session.pendingBytes) }
         guard session.pendingBytes > server.configuration.connectionPendingLimit else { return }
-        // One huge answer is not the client's fault; many that wait together are.
+        // One huge response is not the client's fault; many that wait together are.
         guard session.streams.count > 1 else { return }
         reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_much_unread", "client left too many bytes unread")
     }
@@ -209,10 +209,10 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         reject(NGHTTP2_NO_ERROR.rawValue, "certificate_revoked", reason)
     }
 
-    // MARK: Farewell
+    // MARK: Draining
 
-    /// Lets running calls end and takes no new ones. A first GOAWAY announces this to the client. The last one, a round
-    /// trip later, refuses the calls that had not begun by then.
+    /// Lets running calls finish and accepts no new ones. A first GOAWAY announces this to the client. The last one, a
+    /// round trip later, refuses the calls that had not begun by then.
     func drain() {
         guard !isDraining, let session = sessionIfOpen else { return }
         isDraining = true

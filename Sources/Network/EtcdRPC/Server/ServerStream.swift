@@ -27,7 +27,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     var onCancel: ((CancelReason) -> Void)?
 
     private var kind = Kind.undecided
-    /// Takes the requests of a streaming call until the call is over; for a unary call, makes a reply in pieces.
+    /// Receives the requests of a streaming call until it ends; for a unary call, produces a chunked response.
     private var handler: (any StreamHandler)?
     private var encoding = RequestHead.Encoding.identity
     @exclusivity(unchecked) private var reader = MessageReader()
@@ -36,16 +36,16 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     /// How many of them are for a large head, which counts until the stream is closed.
     private var headBytes = 0
     private var hasSentHead = false
-    /// The bytes of a reply in pieces that are still to come.
+    /// The remaining bytes of a chunked response.
     private var replyRest = 0
     private var hasDispatched = false
-    /// Arrived bytes that a paused handler has not been given.
+    /// Bytes buffered for a paused handler.
     private var held: [UInt8] = []
     /// How many bytes of a paused plain HTTP request have arrived without opening the window again.
     private var heldBytes = 0
     private var isPaused = false
     private var httpRequest: HTTPRequest?
-    /// Takes a plain HTTP request that is streamed.
+    /// Receives a streamed plain HTTP request.
     private var httpHandler: (any HTTPStreamHandler)?
     private var wantsHeadOnly = false
     private var trailers = Metadata()
@@ -60,7 +60,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         super.init()
     }
 
-    // MARK: What arrives
+    // MARK: Receiving
 
     override func receivedHeaders(endStream: Bool) {
         // A second block is the request's trailers, which gRPC does not use.
@@ -131,7 +131,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     }
 
     override func received(_ bytes: UnsafeRawBufferPointer) {
-        // Some clients send everything before they read the answer, so the window must open for the rest too.
+        // Some clients send everything before they read the response, so the window must open for the rest too.
         guard !isFinished else {
             session?.consume(self, bytes.count)
             return
@@ -207,7 +207,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         traffic.bytesReceived += bytes.count
         entry?.observer?.received(bytes: bytes.count)
         if connection.isOverdrawn {
-            // The connection's own unread replies help to fill the memory.
+            // The connection's own unread responses help to fill the memory.
             throw configuration.overloadRefusal
         }
         switch kind {
@@ -290,12 +290,12 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         hook?(reason)
     }
 
-    // MARK: Back pressure on requests
+    // MARK: Back-pressure on requests
 
-    /// Stops giving messages to the handler. The client may send one more window of bytes, which is kept.
+    /// Stops delivering messages to the handler. The client may send one more window of bytes, which is buffered.
     func pauseReading() { isPaused = true }
 
-    /// Gives the handler what was kept and opens the window again.
+    /// Delivers what was buffered and opens the window again.
     func resumeReading() {
         guard isPaused, !isFinished else { return }
         isPaused = false
@@ -313,11 +313,11 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         connection.setDirty()
     }
 
-    // MARK: What is answered
+    // MARK: Responding
 
     func respond(_ message: [UInt8], trailers: Metadata) {
         guard !isFinished, !hasSentHead, !connection.takesNothing, let session else { return }
-        // Many calls that came before the memory was used up may be answered in one turn.
+        // Many calls that arrived before the memory was exhausted may get their responses in one turn.
         if connection.hasNoMemory(for: message.count) {
             return fail(Self.noMemory, reason: .unread)
         }
@@ -335,7 +335,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     func beginReply(length: Int, source: any StreamHandler) {
         guard !isFinished, !hasSentHead else { return }
         guard length <= UnaryCall.longestReply else {
-            // The source must be told too, or it would go on making a reply that goes nowhere.
+            // The source must be notified too, or it would keep producing a response that goes nowhere.
             handler = source
             onCancel = nil
             let status = UnaryCall.tooLong(length, maximum: UnaryCall.longestReply)
@@ -350,13 +350,14 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         traffic.messagesSent += 1
     }
 
-    /// The outcome of a call whose reply was made and cannot be kept.
+    /// The status of a call whose response was built but cannot be buffered.
     private static let noMemory = Status(
-        .resourceExhausted, "grpc: the call was carried out, but too many replies are unread to keep its own")
+        .resourceExhausted,
+        "grpc: the call was carried out, but its response was dropped: too many responses are unread")
 
     func continueReply(_ piece: [UInt8]) {
         guard !isFinished, !connection.takesNothing, let session else { return }
-        invariant(piece.count <= replyRest, "a reply in pieces is as long as was said")
+        invariant(piece.count <= replyRest, "a chunked response does not exceed its announced length")
         replyRest -= piece.count
         outbound.append(continuation: piece)
         session.queued(piece.count)
@@ -460,8 +461,8 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         outbound.beginsWithinMessage || packedBytes > 0 || replyRest > 0 && outbound.pendingBytes == 0
     }
 
-    /// Lets the message that is under way end before the trailers, so that the client gets the status. The stream is reset
-    /// instead if the rest of the message will never be made, or if its client is not to be waited for.
+    /// Lets the partly sent message finish before the trailers, so that the client gets the status. The stream is reset
+    /// instead if the rest of the message will never be produced, or if its client is not to be waited for.
     private func endWithinMessage(_ session: HTTP2Session, reason: CancelReason?) {
         guard replyRest == 0, reason != .deadlineExceeded, reason != .unread else {
             return session.abandon(self, code: Self.resetCode(for: status.code))
@@ -583,7 +584,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     func respond(_ response: HTTPResponse) {
         guard !isFinished, !hasSentHead, !connection.takesNothing else { return }
         if connection.hasNoMemory(for: response.body.count) {
-            return respond(HTTPResponse(status: 503, text: "too many replies are unread\n"))
+            return respond(HTTPResponse(status: 503, text: "too many responses are unread\n"))
         }
         let headers = response.headers.filter { $0.name.lowercased() != "content-length" }
         let length = ("content-length", String(response.body.count))
