@@ -7,7 +7,7 @@ import NIOTLS
 
 /// Endpoint discovery through DNS SRV records.
 enum DiscoveredEndpoints {
-    private static let patience = TimeAmount.seconds(5)
+    private static let timeout = TimeAmount.seconds(5)
 
     /// The endpoints of `_etcd-client-ssl._tcp` and `_etcd-client._tcp`. Unless `isTrusting`, only those that present a
     /// certificate for the domain are kept.
@@ -19,8 +19,8 @@ enum DiscoveredEndpoints {
             throw GatewayFailure("error querying DNS SRV records for \(reasons.joined(separator: "; "))")
         }
         let found = records.map { record, isSecure in
-            let place = EndpointChoice.Place(priority: Int(record.priority), weight: Int(record.weight))
-            return (GatewayEndpoint(host: record.target, port: "\(record.port)", place: place), isSecure: isSecure)
+            let rank = EndpointChoice.Rank(priority: Int(record.priority), weight: Int(record.weight))
+            return (GatewayEndpoint(host: record.target, port: "\(record.port)", rank: rank), isSecure: isSecure)
         }
         let names = found.map { "\($0.isSecure ? "https" : "http")://\($0.0.text)" }
         logger.info(
@@ -51,7 +51,7 @@ enum DiscoveredEndpoints {
         let context = try NIOSSLContext(configuration: configuration)
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let outcome = loop.makePromise(of: Void.self)
-        let bootstrap = ClientBootstrap(group: loop).connectTimeout(patience).channelInitializer { channel in
+        let bootstrap = ClientBootstrap(group: loop).connectTimeout(timeout).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 try channel.pipeline.syncOperations.addHandler(
                     try NIOSSLClientHandler(context: context, serverHostname: domain))
@@ -60,7 +60,7 @@ enum DiscoveredEndpoints {
         }
         do {
             let channel = try await bootstrap.connect(host: endpoint.host, port: Int(endpoint.port) ?? 0).get()
-            loop.scheduleTask(in: patience) { outcome.fail(ChannelError.connectTimeout(patience)) }
+            loop.scheduleTask(in: timeout) { outcome.fail(ChannelError.connectTimeout(timeout)) }
             defer { channel.close(promise: nil) }
             try await outcome.futureResult.get()
         } catch {

@@ -55,7 +55,7 @@ struct GatewayAddress: Equatable, Sendable {
 struct GatewayEndpoint: Sendable {
     var host: String
     var port: String
-    var place = EndpointChoice.Place()
+    var rank = EndpointChoice.Rank()
     /// Its addresses, resolved again periodically.
     var addresses: [GatewayAddress] = []
 

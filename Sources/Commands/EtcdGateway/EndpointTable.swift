@@ -11,14 +11,14 @@ final class EndpointTable: Sendable {
     }
 
     /// The connect timeout, after which an endpoint counts as failed.
-    static let patienceMilliseconds: Int64 = 5_000
+    static let connectTimeoutMilliseconds: Int64 = 5_000
 
     private let state: Mutex<State>
     private let interval: Duration
     private let logger: Logger
 
     init(_ endpoints: [GatewayEndpoint], retryingAfter interval: Duration, logger: Logger) {
-        state = Mutex(State(endpoints: endpoints, choice: EndpointChoice(endpoints.map(\.place))))
+        state = Mutex(State(endpoints: endpoints, choice: EndpointChoice(endpoints.map(\.rank))))
         self.interval = interval
         self.logger = logger
     }
@@ -82,8 +82,8 @@ final class EndpointTable: Sendable {
         guard descriptor >= 0 else { return false }
         defer { close(descriptor) }
         // The send timeout also bounds `connect`.
-        var patience = timeval(tv_sec: Int(patienceMilliseconds / 1_000), tv_usec: 0)
-        setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &patience, socklen_t(MemoryLayout<timeval>.size))
+        var timeout = timeval(tv_sec: Int(connectTimeoutMilliseconds / 1_000), tv_usec: 0)
+        setsockopt(descriptor, SOL_SOCKET, SO_SNDTIMEO, &timeout, socklen_t(MemoryLayout<timeval>.size))
         return address.call { connect(descriptor, $0, $1) } == 0
     }
 }

@@ -6,7 +6,7 @@ final class Relay {
     private let listener: Int32
     private let endpoints: EndpointTable
     private let events: Int32
-    private var connections: [CarriedConnection?] = []
+    private var connections: [RelayedConnection?] = []
     /// Free slots in `connections`, and slots that become free after the current batch of events.
     private var free: [Int] = []
     private var released: [Int] = []
@@ -16,7 +16,7 @@ final class Relay {
     private var connecting: Set<Int> = []
     /// When accepting resumes, after the process ran out of descriptors.
     private var pausedUntil: Int64?
-    private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: CarriedConnection.piece, alignment: 64)
+    private let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: RelayedConnection.chunkSize, alignment: 64)
 
     /// The listener's epoll data. Other events carry a connection's slot and one bit for the socket.
     private static let listenerMark = UInt64.max
@@ -46,8 +46,8 @@ final class Relay {
         var arrived = [epoll_event](repeating: epoll_event(), count: 256)
         while true {
             let isTimed = !connecting.isEmpty || pausedUntil != nil
-            let patience = !unfinished.isEmpty ? 0 : isTimed ? Int32(Self.pauseMilliseconds) : -1
-            let count = epoll_wait(events, &arrived, Int32(arrived.count), patience)
+            let timeout = !unfinished.isEmpty ? 0 : isTimed ? Int32(Self.pauseMilliseconds) : -1
+            let count = epoll_wait(events, &arrived, Int32(arrived.count), timeout)
             for event in arrived.prefix(Int(max(0, count))) {
                 if event.data.u64 == Self.listenerMark { accept() } else { take(event) }
             }
@@ -80,7 +80,7 @@ final class Relay {
         }
     }
 
-    private func end(_ index: Int, _ connection: CarriedConnection) {
+    private func end(_ index: Int, _ connection: RelayedConnection) {
         connection.close()
         connections[index] = nil
         connecting.remove(index)
@@ -100,10 +100,10 @@ final class Relay {
             return
         }
         Self.prepare(descriptor)
-        let connection = CarriedConnection(client: descriptor)
+        let connection = RelayedConnection(client: descriptor)
         let index: Int
-        if let place = free.popLast() {
-            index = place
+        if let slot = free.popLast() {
+            index = slot
             connections[index] = connection
         } else {
             index = connections.count
@@ -123,7 +123,7 @@ final class Relay {
         }
     }
 
-    private func tryNextEndpoint(_ index: Int, _ connection: CarriedConnection, after tried: [Int]) {
+    private func tryNextEndpoint(_ index: Int, _ connection: RelayedConnection, after tried: [Int]) {
         guard let (endpoint, addresses) = endpoints.next(after: tried) else { return end(index, connection) }
         connection.attempt = .init(
             endpoint: endpoint, tried: tried + [endpoint], addresses: addresses[...], deadline: 0)
@@ -131,7 +131,7 @@ final class Relay {
     }
 
     /// - Parameter reason: why the previous address failed.
-    private func tryNextAddress(_ index: Int, _ connection: CarriedConnection, _ reason: String) {
+    private func tryNextAddress(_ index: Int, _ connection: RelayedConnection, _ reason: String) {
         guard var attempt = connection.attempt else { return }
         var reason = reason
         while let address = attempt.addresses.popFirst() {
@@ -141,7 +141,7 @@ final class Relay {
             guard descriptor >= 0 else { return end(index, connection) }
             Self.prepare(descriptor)
             if address.call({ connect(descriptor, $0, $1) }) == 0 || errno == EINPROGRESS {
-                attempt.deadline = Self.now() + EndpointTable.patienceMilliseconds
+                attempt.deadline = Self.now() + EndpointTable.connectTimeoutMilliseconds
                 connection.attempt = attempt
                 connection.server = .init(descriptor: descriptor)
                 connecting.insert(index)
@@ -158,7 +158,7 @@ final class Relay {
     /// Edge-triggered, so that a socket is registered only once.
     private static let kinds = EPOLLIN.rawValue | EPOLLOUT.rawValue | EPOLLRDHUP.rawValue | EPOLLET.rawValue
 
-    private func finishAttempt(_ index: Int, _ connection: CarriedConnection) {
+    private func finishAttempt(_ index: Int, _ connection: RelayedConnection) {
         var code: Int32 = 0
         var size = socklen_t(MemoryLayout<Int32>.size)
         getsockopt(connection.server.descriptor, SOL_SOCKET, SO_ERROR, &code, &size)
@@ -172,7 +172,7 @@ final class Relay {
         move(index)
     }
 
-    private func giveUpAddress(_ index: Int, _ connection: CarriedConnection, _ reason: String) {
+    private func giveUpAddress(_ index: Int, _ connection: RelayedConnection, _ reason: String) {
         close(connection.server.descriptor)
         connection.server = .init(descriptor: -1)
         tryNextAddress(index, connection, reason)

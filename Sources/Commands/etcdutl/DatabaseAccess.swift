@@ -42,12 +42,12 @@ enum DatabaseAccess {
         for path: String, _ invocation: Invocation, _ open: (@escaping () -> Void) throws -> Result
     ) throws -> Result {
         let limit = invocation[Utility.lockTimeout]
-        var patience: Task<Void, Never>?
-        defer { patience?.cancel() }
+        var timer: Task<Void, Never>?
+        defer { timer?.cancel() }
         return try open {
             complain("waiting for \(path), which another process has locked")
             guard limit > .zero else { return }
-            patience = Task.detached {
+            timer = Task.detached {
                 guard (try? await Task.sleep(for: limit)) != nil else { return }
                 complain("Error: failed to open database \(path): timeout")
                 exit(1)

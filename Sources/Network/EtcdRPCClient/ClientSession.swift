@@ -123,9 +123,9 @@ package final class ClientSession {
         nextStream += 2
         calls[call.stream] = call
         var kind = FrameKind.headers
-        while head.readableBytes > Limit.frame, let piece = head.readSlice(length: Limit.frame) {
+        while head.readableBytes > Limit.frame, let chunk = head.readSlice(length: Limit.frame) {
             writeHead(kind, stream: call.stream, length: Limit.frame)
-            output.writeImmutableBuffer(piece)
+            output.writeImmutableBuffer(chunk)
             kind = .continuation
         }
         writeHead(kind, flags: FrameFlag.endHeaders, stream: call.stream, length: head.readableBytes)

@@ -7,15 +7,15 @@ extension ClientSession {
     package func receive(_ bytes: ByteBuffer) {
         var bytes = bytes
         let count = bytes.readableBytes
-        defer { notePiece(count) }
+        defer { notePartialFrame(count) }
         // A frame split across reads is reassembled; all others are parsed in place.
         while partial.readableBytes > 0, bytes.readableBytes > 0, !isOver {
             var needed = FrameHead.length
             if partial.readableBytes >= FrameHead.length {
                 needed += partial.withUnsafeReadableBytes { min(FrameHead($0).payload, Limit.frame) }
             }
-            if var piece = bytes.readSlice(length: min(needed - partial.readableBytes, bytes.readableBytes)) {
-                partial.writeBuffer(&piece)
+            if var chunk = bytes.readSlice(length: min(needed - partial.readableBytes, bytes.readableBytes)) {
+                partial.writeBuffer(&chunk)
             }
             if partial.withUnsafeReadableBytes({ readFrames($0) }) > 0 { partial.clear() }
         }
@@ -25,7 +25,7 @@ extension ClientSession {
     }
 
     /// On a slow link, one frame may take seconds. That still counts as progress.
-    private func notePiece(_ count: Int) {
+    private func notePartialFrame(_ count: Int) {
         guard partial.readableBytes >= FrameHead.length else { return }
         let head = partial.withUnsafeReadableBytes { FrameHead($0) }
         guard head.kind == FrameKind.data.rawValue else { return }

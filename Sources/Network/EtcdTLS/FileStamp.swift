@@ -52,13 +52,13 @@ enum SmallFile {
         guard descriptor >= 0 else { throw .unreadable(path: path, reason: Self.reason()) }
         defer { close(descriptor) }
         var bytes: [UInt8] = []
-        var piece = [UInt8](repeating: 0, count: 64 << 10)
+        var chunk = [UInt8](repeating: 0, count: 64 << 10)
         while true {
-            let count = piece.withUnsafeMutableBytes { read(descriptor, $0.baseAddress, $0.count) }
+            let count = chunk.withUnsafeMutableBytes { read(descriptor, $0.baseAddress, $0.count) }
             guard count >= 0 else { throw .unreadable(path: path, reason: Self.reason()) }
             if count == 0 { return bytes }
             guard bytes.count + count <= TLSLimit.fileBytes else { throw .tooLarge(path: path) }
-            bytes += piece[..<count]
+            bytes += chunk[..<count]
         }
     }
 

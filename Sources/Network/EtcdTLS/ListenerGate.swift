@@ -177,22 +177,22 @@ final class ListenerGate: ChannelInboundHandler, RemovableChannelHandler, @unche
             let names = CertificateNames(certificate)
             // As in etcd, the common name counts only if the settings explicitly demand a certificate.
             if listener.settings.demandsCertificate { peer.commonName = names.commonName }
-            guard listener.settings.checksAddress, let question = AddressQuestion(names, address) else {
+            guard listener.settings.checksAddress, let addressCheck = AddressCheck(names, address) else {
                 return welcome(context) { try secured(peer) }
             }
-            ask(question, peer, context)
+            ask(addressCheck, peer, context)
         } catch {
             end(refusing: ConnectionFailure.text(error), context.channel)
         }
     }
 
-    private func ask(_ question: AddressQuestion, _ peer: TLSListener.Peer, _ context: ChannelHandlerContext) {
+    private func ask(_ addressCheck: AddressCheck, _ peer: TLSListener.Peer, _ context: ChannelHandlerContext) {
         state = .checking
         // What the client sends in the meantime is read later.
         _ = context.channel.setOption(.autoRead, value: false)
         let loop = context.eventLoop
         nonisolated(unsafe) let context = context
-        question.answer { refusal in
+        addressCheck.answer { refusal in
             loop.execute { [self] in
                 guard case .checking = state else { return }
                 if let refusal { return end(refusing: refusal, context.channel) }

@@ -148,7 +148,7 @@ import Testing
         let (one, two) = (etcd.leasingCache("leases/"), etcd.leasingCache("leases/"))
         try await one.put("key", "1")
         #expect(try await one.get("key")?.value == "1")
-        // The key is in the possession of the first, which reads it without a member.
+        // The first cache owns the key, and reads it without a member.
         #expect(try await etcd.get("leases/key") != nil)
         #expect(try await one.get("key")?.value == "1")
         #expect(try await two.get("key")?.value == "1")

@@ -4,22 +4,22 @@ import Testing
 
 /// What clients share is used up by none of them.
 @Suite struct SharingTests {
-    private typealias Limit = StreamPlaces.Limit
+    private typealias Limit = StreamSlots.Limit
 
     @Test(arguments: 0..<5) func noConnectionHasMoreStreamsOrResetsThanServersAllow(seed: UInt64) {
         var random = SeededRandom(seed: seed)
-        var places = StreamPlaces()
+        var slots = StreamSlots()
         var open: [Int] = []
         var streams: [Int: Int] = [:]
         var resets: [Int: Int] = [:]
         for step in 1...10_000 {
             if open.isEmpty || Int.random(in: 0..<100, using: &random) < 53 {
-                let number = places.take()
+                let number = slots.take()
                 open.append(number)
                 streams[number, default: 0] += 1
             } else {
                 let number = open.remove(at: Int.random(in: open.indices, using: &random))
-                places.release(number, wasReset: true)
+                slots.release(number, wasReset: true)
                 streams[number, default: 0] -= 1
                 resets[number, default: 0] += 1
             }
@@ -27,18 +27,18 @@ import Testing
             #expect(resets.values.allSatisfy { $0 <= Limit.resets + Limit.streams })
             guard step % 4_000 == 0 else { continue }
             resets = [:]
-            #expect(places.tick().isEmpty)
+            #expect(slots.tick().isEmpty)
         }
     }
 
     @Test func beyondTheLastConnectionTheEmptiestIsUsedAndIdleOnesAreClosed() {
-        var places = StreamPlaces()
-        let taken = (0..<Limit.connections * (Limit.streams + 1)).map { _ in places.take() }
+        var slots = StreamSlots()
+        let taken = (0..<Limit.connections * (Limit.streams + 1)).map { _ in slots.take() }
         #expect(Array(taken.suffix(Limit.connections)) == Array(0..<Limit.connections))
-        for number in taken where number != 5 { places.release(number, wasReset: false) }
-        let closed = (0..<2 * Limit.idleSeconds).flatMap { _ in places.tick() }
+        for number in taken where number != 5 { slots.release(number, wasReset: false) }
+        let closed = (0..<2 * Limit.idleSeconds).flatMap { _ in slots.tick() }
         #expect(closed == (1..<Limit.connections).filter { $0 != 5 })
-        #expect(places.take() == 0)
+        #expect(slots.take() == 0)
     }
 
     @Test func callsBeyondTheLimitWaitInOrder() {
@@ -65,7 +65,7 @@ import Testing
     @Test func whoAsksMeanwhileSharesTheNextQuestion() {
         var open: [(Int) -> Void] = []
         var heard: [Int] = []
-        let question = SharedQuestion<Int> { open.append($0) }
+        let question = CoalescedRequest<Int> { open.append($0) }
         for _ in 0..<3 { question.ask { heard.append($0) } }
         #expect(open.count == 1)
         open.removeFirst()(1)

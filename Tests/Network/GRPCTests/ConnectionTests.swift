@@ -240,7 +240,7 @@ import Testing
         }
     }
 
-    @Test func shutdownWithoutPatienceCutsCallsOff() async throws {
+    @Test func shutdownWithoutGracePeriodCutsCallsOff() async throws {
         let group = MultiThreaded.group
         let held = Held()
         let server = Server(group: group, methods: ["/t.T/Later": .unary { call, _ in held.put(call) }])

@@ -22,7 +22,7 @@ import X509
     }
 
     /// Other tests may keep all threads busy for a while.
-    private let patience = TimeAmount.minutes(10)
+    private let timeout = TimeAmount.minutes(10)
 
     private func server(hosts: [String] = ["127.0.0.1"]) throws -> TLSSettings {
         TLSSettings(identity: try folder.write(authority.issue("server", hosts: hosts), "server"))
@@ -45,16 +45,16 @@ import X509
             group: group,
             methods: ["/t.T/Who": .unary { call, _ in call.respond(Array((call.peerIdentity ?? "-").utf8)) }],
             observer: observer)
-        let listener = try TLSListener(server, protocols: ["h2", "http/1.1"], timeout: patience)
+        let listener = try TLSListener(server, protocols: ["h2", "http/1.1"], timeout: timeout)
         let address = try await serving.bind(host: "127.0.0.1", port: 0, tls: listener)
         let result: Result<String, any Error>
         do {
             let dialler = try TLSDialler(client, protocols: ClientConnection.applicationProtocols)
             var configuration = ClientConnection.Configuration()
-            configuration.connectTimeout = patience
+            configuration.connectTimeout = timeout
             let connection = try await ClientConnection.connect(
                 host: "127.0.0.1", port: address.port ?? 0, tls: dialler, group: group, configuration: configuration)
-            let reply = try await connection.unary("/t.T/Who", [], timeout: patience)
+            let reply = try await connection.unary("/t.T/Who", [], timeout: timeout)
             try await connection.close()
             result = .success(String(decoding: reply.message, as: UTF8.self))
         } catch {
@@ -147,14 +147,14 @@ import X509
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let serving = Server(group: MultiThreadedEventLoopGroup.singleton, methods: [:])
         let address = try await serving.bind(
-            host: "127.0.0.1", port: 0, tls: try TLSListener(server(), protocols: [], timeout: patience))
+            host: "127.0.0.1", port: 0, tls: try TLSListener(server(), protocols: [], timeout: timeout))
         let dialler = try TLSDialler(client(nil))
-        let patience = patience
+        let timeout = timeout
         let channel = try await TLSDialler.secured(on: loop) {
             #expect(loop.inEventLoop)
             return ClientBootstrap(group: loop).channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try dialler.secure(channel, host: "127.0.0.1", timeout: patience)
+                    try dialler.secure(channel, host: "127.0.0.1", timeout: timeout)
                 }
             }.connect(to: address)
         }.get()
@@ -187,7 +187,7 @@ import X509
         observer.connectionRejected = { _, reason in rejected.continuation.yield(reason) }
         let serving = Server(group: MultiThreadedEventLoopGroup.singleton, methods: [:], observer: observer)
         let address = try await serving.bind(
-            host: "127.0.0.1", port: 0, tls: try TLSListener(server(), protocols: [], timeout: patience))
+            host: "127.0.0.1", port: 0, tls: try TLSListener(server(), protocols: [], timeout: timeout))
         let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton).connect(to: address).get()
         try? await channel.writeAndFlush(ByteBuffer(string: "GET / HTTP/1.1\r\n")).get()
         try await channel.closeFuture.get()

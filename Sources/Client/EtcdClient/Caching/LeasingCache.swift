@@ -10,7 +10,7 @@ extension Etcd {
     /// writes these keys must use a leasing cache with the same prefix; that of etcd's Go client is compatible. A cache
     /// owns up to 20,000 keys.
     public final class LeasingCache: Sendable {
-        private struct Possession {
+        private struct Ownership {
             /// The session that it is bound to, which has claimed its ownership key.
             let holder: SessionKeys
             /// The revision at which it was acquired.
@@ -27,7 +27,7 @@ extension Etcd {
 
         private struct State {
             var session: Session?
-            var possessions: [Bytes: Possession] = [:]
+            var owned: [Bytes: Ownership] = [:]
         }
 
         /// The value that another program writes to an ownership key to revoke it.
@@ -35,7 +35,7 @@ extension Etcd {
 
         /// Each owned key costs an ownership key, a watch and a task, about 5 kB here. Further keys are read from the
         /// cluster.
-        private static let mostPossessions = 20_000
+        private static let mostOwnedKeys = 20_000
 
         private let etcd: Etcd
         private let prefix: [UInt8]
@@ -64,11 +64,11 @@ extension Etcd {
 
         /// The pair, and the header of the response that it came from.
         package func find(_ key: Bytes) async throws -> (pair: KeyValue?, header: ResponseHeader) {
-            if let possession = state.withLock({ $0.possessions[key] }), possession.holder.end.value == nil {
-                return possession.isSure ? (possession.pair, possession.header) : try await refresh(key, possession)
+            if let ownership = state.withLock({ $0.owned[key] }), ownership.holder.end.value == nil {
+                return ownership.isSure ? (ownership.pair, ownership.header) : try await refresh(key, ownership)
             }
             try Task.checkCancellation()
-            guard state.withLock({ $0.possessions.count < Self.mostPossessions }) else { return try await read(key) }
+            guard state.withLock({ $0.owned.count < Self.mostOwnedKeys }) else { return try await read(key) }
             let (holder, own) = (try await session().keys, mark(key))
             guard holder.claims.tryClaim(own) else { return try await read(key) }
             let result: TransactionResult
@@ -86,7 +86,7 @@ extension Etcd {
             }
             let pair = result.results.first?.pairs.first
             if result.succeeded {
-                keep(key, Possession(holder: holder, revision: result.revision, pair: pair, header: result.header))
+                keep(key, Ownership(holder: holder, revision: result.revision, pair: pair, header: result.header))
             } else {
                 holder.claims.release(own)
                 if result.results.last?.pairs.first?.lease == holder.lease { holder.sweep(own) }
@@ -100,25 +100,25 @@ extension Etcd {
         }
 
         /// Reloads an owned key that this cache has written.
-        private func refresh(_ key: Bytes, _ before: Possession) async throws -> (KeyValue?, ResponseHeader) {
+        private func refresh(_ key: Bytes, _ before: Ownership) async throws -> (KeyValue?, ResponseHeader) {
             let (pair, header) = try await read(key)
             // The read is current if no write was in flight meanwhile.
             guard before.openWrites == 0, pair?.lease == nil else { return (pair, header) }
             state.withLock { state in
-                guard let now = state.possessions[key], now.revision == before.revision, now.writes == before.writes
+                guard let now = state.owned[key], now.revision == before.revision, now.writes == before.writes
                 else { return }
-                state.possessions[key]?.pair = pair
-                state.possessions[key]?.header = header
-                state.possessions[key]?.isSure = true
+                state.owned[key]?.pair = pair
+                state.owned[key]?.header = header
+                state.owned[key]?.isSure = true
             }
             return (pair, header)
         }
 
         /// Owns a key until another program revokes it, or a revocation could go unnoticed.
-        private func keep(_ key: Bytes, _ possession: Possession) {
-            let (holder, own, revision) = (possession.holder, mark(key), possession.revision)
+        private func keep(_ key: Bytes, _ ownership: Ownership) {
+            let (holder, own, revision) = (ownership.holder, mark(key), ownership.revision)
             holder.claims.bind(own, to: revision)
-            state.withLock { if holder.end.value == nil { $0.possessions[key] = possession } }
+            state.withLock { if holder.end.value == nil { $0.owned[key] = ownership } }
             etcd.spawn { [weak self] in
                 try? await holder.etcd.waitForChange(of: .key(own), after: revision)
                 self?.forget(key, revision: revision)
@@ -127,13 +127,13 @@ extension Etcd {
         }
 
         private func forget(_ key: Bytes, revision: Int) {
-            state.withLock { if $0.possessions[key]?.revision == revision { $0.possessions[key] = nil } }
+            state.withLock { if $0.owned[key]?.revision == revision { $0.owned[key] = nil } }
         }
 
         /// Gives up an owned key. Its ownership key is deleted in the background.
-        private func giveUp(_ key: Bytes, _ possession: Possession) {
-            forget(key, revision: possession.revision)
-            let (holder, own, revision) = (possession.holder, mark(key), possession.revision)
+        private func giveUp(_ key: Bytes, _ ownership: Ownership) {
+            forget(key, revision: ownership.revision)
+            let (holder, own, revision) = (ownership.holder, mark(key), ownership.revision)
             etcd.spawn { _ = try? await holder.delete(own, revision: revision, insisting: true) }
         }
 
@@ -167,17 +167,17 @@ extension Etcd {
         private func write(_ key: Bytes, _ operation: Operation) async throws -> Int {
             let own = mark(key)
             while true {
-                let possession = state.withLock { state in
-                    state.possessions[key]?.openWrites += 1
-                    state.possessions[key]?.writes += 1
-                    state.possessions[key]?.isSure = false
-                    return state.possessions[key]
+                let ownership = state.withLock { state in
+                    state.owned[key]?.openWrites += 1
+                    state.owned[key]?.writes += 1
+                    state.owned[key]?.isSure = false
+                    return state.owned[key]
                 }
-                let revision = possession?.revision ?? 0
+                let revision = ownership?.revision ?? 0
                 defer {
                     state.withLock { state in
-                        if revision > 0, state.possessions[key]?.revision == revision {
-                            state.possessions[key]?.openWrites -= 1
+                        if revision > 0, state.owned[key]?.revision == revision {
+                            state.owned[key]?.openWrites -= 1
                         }
                     }
                 }
@@ -190,7 +190,7 @@ extension Etcd {
                 } catch {
                     // The write may still arrive and change the key behind the cache's back. Any later ownership makes
                     // its condition fail.
-                    if let possession { giveUp(key, possession) }
+                    if let ownership { giveUp(key, ownership) }
                     throw error
                 }
                 if result.succeeded { return result.revision }
@@ -227,12 +227,12 @@ extension Etcd {
         private func giveBack(_ keys: [KeyRange]) async throws {
             let own = state.withLock { state in
                 guard keys.allSatisfy(\.end.isEmpty) else {
-                    return state.possessions.filter { key, _ in keys.contains { $0.contains(key) } }
+                    return state.owned.filter { key, _ in keys.contains { $0.contains(key) } }
                 }
-                return keys.reduce(into: [:]) { $0[$1.start] = state.possessions[$1.start] }
+                return keys.reduce(into: [:]) { $0[$1.start] = state.owned[$1.start] }
             }
-            for (key, possession) in own.sorted(by: { $0.key < $1.key }) {
-                let (mark, revision) = (mark(key), possession.revision)
+            for (key, ownership) in own.sorted(by: { $0.key < $1.key }) {
+                let (mark, revision) = (mark(key), ownership.revision)
                 forget(key, revision: revision)
                 // The task that keeps the ownership sees this, or the next revocation, and cleans up.
                 try await etcd.transaction(if: [.createRevision(mark) == revision], then: [.delete(mark)])

@@ -19,7 +19,7 @@ final class Call: CallObserver, @unchecked Sendable {
     /// Receives each response of a server-streaming call. After the first, the call is not retried.
     var streaming: (([UInt8]) -> Void)?
     /// Its index in the engine's list, while it is there, and its arrival order.
-    var place: Int?
+    var slot: Int?
     var serial = 0
     /// When it began waiting for a link or a token; nil if it is not waiting.
     private(set) var waitingSince: NIODeadline?

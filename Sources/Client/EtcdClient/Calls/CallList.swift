@@ -15,7 +15,7 @@ final class CallList {
     init(engine: Engine) { self.engine = engine }
 
     func add(_ call: Call) {
-        call.place = calls.count
+        call.slot = calls.count
         serial += 1
         call.serial = serial
         calls.append(call)
@@ -23,11 +23,11 @@ final class CallList {
     }
 
     func remove(_ call: Call) {
-        guard let place = call.place.take() else { return }
+        guard let slot = call.slot.take() else { return }
         let last = calls.removeLast()
         guard last !== call else { return }
-        calls[place] = last
-        last.place = place
+        calls[slot] = last
+        last.slot = slot
     }
 
     /// The calls that satisfy `isMeant`, oldest first.

@@ -173,11 +173,11 @@ final class Connection: CallConnection, WireUser {
     }
 
     /// Pings a connection that accepts no calls, and thus no probe, to learn soon whether it still works.
-    func checkLife(within patience: TimeAmount) {
+    func checkLife(within timeout: TimeAmount) {
         let (now, heard) = (surroundings.now, lastHeard)
-        guard !isForsaken, now - lastCheck >= Self.checkInterval, now - heard >= patience else { return }
+        guard !isForsaken, now - lastCheck >= Self.checkInterval, now - heard >= timeout else { return }
         lastCheck = now
-        _ = surroundings.schedule(in: patience) { [weak self] in
+        _ = surroundings.schedule(in: timeout) { [weak self] in
             guard let self, lastHeard == heard else { return }
             isForsaken = true
             tell?(self, .forsaken)

@@ -23,9 +23,9 @@ final class Link {
     /// The response timeout for a nearby member: far more than it needs, and far less than a lease lasts.
     static let leastPatience = TimeAmount.milliseconds(500)
     /// The cap on the timeout while another member responds quickly.
-    private static let patienceWithChoice = TimeAmount.milliseconds(750)
+    private static let timeoutWithChoice = TimeAmount.milliseconds(750)
     /// The longest timeout: more than any network needs.
-    private static let mostPatience = TimeAmount.seconds(8)
+    private static let maximumTimeout = TimeAmount.seconds(8)
     /// The delay before a doubted member's first probe.
     private static let doubtPause = TimeAmount.milliseconds(250)
 
@@ -37,7 +37,7 @@ final class Link {
     /// Its last error.
     private(set) var failure: EtcdMessages.EtcdError?
     /// The adaptive timeout: its recent response time, with a margin.
-    private var learnedPatience = leastPatience
+    private var learnedTimeout = leastPatience
 
     private let engine: Engine
     private var keepalive: Connection.Keepalive
@@ -55,7 +55,7 @@ final class Link {
     private var probeBackoff = Backoff(longest: longestPause)
     private var lastProbe = NIODeadline.distantPast
     /// Whether a second probe has confirmed a long timeout.
-    private var isPatienceSure = false
+    private var isTimeoutConfirmed = false
     /// Whether the current connection has served a call.
     private var hasServed = false
     /// Whether it has been worse than slow since it was last good.
@@ -75,11 +75,11 @@ final class Link {
 
     /// How long a response may take before it counts as late.
     var patience: TimeAmount {
-        learnedPatience > Self.patienceWithChoice && engine.hasBriskLink ? Self.patienceWithChoice : learnedPatience
+        learnedTimeout > Self.timeoutWithChoice && engine.hasBriskLink ? Self.timeoutWithChoice : learnedTimeout
     }
 
     /// Whether it is good, and responds as quickly as a nearby member.
-    var isBrisk: Bool { standing == .good && isUsable && learnedPatience <= Self.patienceWithChoice }
+    var isBrisk: Bool { standing == .good && isUsable && learnedTimeout <= Self.timeoutWithChoice }
     /// Whether it can carry calls if there is no better link.
     var isUsable: Bool { standing <= .doubted && connection?.isUsable == true }
     /// Whether it is retired and all its connections are closed.
@@ -114,7 +114,7 @@ final class Link {
                 new.tell = heard
                 open.append(new)
                 // A slow handshake predicts slow responses.
-                learnedPatience = min(max(learnedPatience, (surroundings.now - new.began) * 2), Self.mostPatience)
+                learnedTimeout = min(max(learnedTimeout, (surroundings.now - new.began) * 2), Self.maximumTimeout)
                 adopt(new)
             case .failure(let error): failed(error)
             }
@@ -129,7 +129,7 @@ final class Link {
         let old = connection as? Connection
         connection = new
         hasServed = false
-        isPatienceSure = false
+        isTimeoutConfirmed = false
         endProbe()
         new.setMetadata(engine.login.metadata)
         read?.probe.restart(over: new)
@@ -202,8 +202,8 @@ final class Link {
         isPromising = false
         if let present = connection as? Connection {
             // One late response may have been an outage, and must not make the link slow to notice the next.
-            if new == .good, learnedPatience > Self.leastPatience, !isPatienceSure {
-                isPatienceSure = true
+            if new == .good, learnedTimeout > Self.leastPatience, !isTimeoutConfirmed {
+                isTimeoutConfirmed = true
                 probeTimer = surroundings.schedule(in: Self.doubtPause, sendProbe)
             }
             if new > .slow { forsakeAll(isOnlyDoubted: new == .doubted) } else { present.isForsaken = false }
@@ -235,8 +235,8 @@ final class Link {
 
     /// A call that began at `time` has succeeded. A link that was slow may be fast again.
     func succeeded(since time: NIODeadline) {
-        guard learnedPatience > Self.leastPatience else { return }
-        learnedPatience = min(learnedPatience, max(Self.leastPatience, (surroundings.now - time) * 4))
+        guard learnedTimeout > Self.leastPatience else { return }
+        learnedTimeout = min(learnedTimeout, max(Self.leastPatience, (surroundings.now - time) * 4))
     }
 
     /// A call on `sender` is late.
@@ -250,7 +250,7 @@ final class Link {
         }
         guard connection?.isUsable == true, standing == .good, surroundings.now - lastProbe >= patience else { return }
         standing = .slow
-        isPatienceSure = false
+        isTimeoutConfirmed = false
         sendProbe()
     }
 
@@ -275,7 +275,7 @@ final class Link {
         let asked = surroundings.now
         lastProbe = asked
         let probe = Probe(over: connection) { [self] objection in
-            learnedPatience = min(max(Self.leastPatience, (surroundings.now - asked) * 4), Self.mostPatience)
+            learnedTimeout = min(max(Self.leastPatience, (surroundings.now - asked) * 4), Self.maximumTimeout)
             probed(objection ?? lag(knownAt: asked))
         }
         self.probe = probe
@@ -287,8 +287,8 @@ final class Link {
     private func awaitProbe(on connection: Connection, _ time: TimeAmount) {
         let before = connection.progress
         probeTimer = surroundings.schedule(in: time) { [self] in
-            learnedPatience = min(learnedPatience * 2, Self.mostPatience)
-            isPatienceSure = false
+            learnedTimeout = min(learnedTimeout * 2, Self.maximumTimeout)
+            isTimeoutConfirmed = false
             if connection.progress > before, standing <= .slow { return sendProbe() }
             awaitProbe(on: connection, patience)
             guard standing != .silent else { return }

@@ -12,7 +12,7 @@ final class Login {
     }
 
     /// The timeout of one attempt, unless that of calls is longer. Checking a password takes a tenth of a second.
-    private static let patience = Duration.seconds(5)
+    private static let attemptTimeout = Duration.seconds(5)
     /// The longest backoff, so that a recovered cluster is noticed soon.
     private static let longestPause = TimeAmount.milliseconds(500)
 
@@ -55,7 +55,7 @@ final class Login {
     /// log, so another is fetched while this one stays in use.
     func suspect(_ generation: Int) {
         guard generation == self.generation, !metadata.isEmpty, engine.configuration.canRenewToken,
-            engine.surroundings.now - lastFetch >= TimeAmount(Self.patience)
+            engine.surroundings.now - lastFetch >= TimeAmount(Self.attemptTimeout)
         else { return }
         fetch { [self] result in
             if case .success(let token) = result, generation == self.generation, case .known = state { use(token) }
@@ -65,7 +65,7 @@ final class Login {
     private func fetch(_ done: @escaping (Result<String, any Error>) -> Void) {
         lastFetch = engine.surroundings.now
         let settings = engine.configuration
-        let limit = max(settings.timeout ?? .zero, Self.patience)
+        let limit = max(settings.timeout ?? .zero, Self.attemptTimeout)
         if let source = settings.tokenSource {
             // It is called back on the engine's thread.
             nonisolated(unsafe) let done = done

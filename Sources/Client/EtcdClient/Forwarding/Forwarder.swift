@@ -8,7 +8,7 @@ package final class Forwarder: @unchecked Sendable {
     /// The attempts for a read before the caller gets the error. The caller will retry too.
     private static let attempts = 5
     /// How long a call waits for a reachable member. A restarted one is back by then.
-    private static let patience = TimeAmount.seconds(3)
+    private static let waitTimeout = TimeAmount.seconds(3)
     private static let checkInterval = TimeAmount.milliseconds(500)
 
     private let owner: EngineOwner
@@ -21,7 +21,7 @@ package final class Forwarder: @unchecked Sendable {
         eventLoop.scheduleRepeatedTask(initialDelay: Self.checkInterval, delay: Self.checkInterval) {
             [weak owner] task in
             guard let owner else { return task.cancel() }
-            owner.engine.calls.expireWaiting(since: .now() - Self.patience)
+            owner.engine.calls.expireWaiting(since: .now() - Self.waitTimeout)
         }
     }
 

@@ -18,7 +18,7 @@ struct LeaseSession {
     /// Times are rounded down to this, so that many leases share one tick.
     static let step = 0.0625
     /// The timeout of a renewal before the next member is tried; less if leases are short.
-    private static let longestPatience = 1.0
+    private static let maximumTimeout = 1.0
 
     private struct Entry {
         /// When it expires unless renewed.
@@ -48,7 +48,7 @@ struct LeaseSession {
     /// Whether there is any lease to renew.
     var isEmpty: Bool { entries.isEmpty }
     /// The response timeout while a renewal is in flight. It leaves time to try two other members.
-    var patience: Double? { asked.isEmpty ? nil : min(Self.longestPatience, shortest / 6) }
+    var patience: Double? { asked.isEmpty ? nil : min(Self.maximumTimeout, shortest / 6) }
 
     /// Renews `lease` from now on. It counts as lost at `end` unless a member has renewed it by then.
     mutating func add(_ lease: LeaseID, end: Double, now: Double) -> [Action] {

@@ -80,7 +80,7 @@ package enum StandardInput {
     private static func readMore(_ bytes: inout [UInt8]) throws(CommandFailure) -> Bool {
         guard bytes.count <= limit else { throw tooLong }
         var failure: Int32 = 0
-        let piece = [UInt8](unsafeUninitializedCapacity: 64 << 10) { buffer, count in
+        let chunk = [UInt8](unsafeUninitializedCapacity: 64 << 10) { buffer, count in
             var result = 0
             repeat { result = read(STDIN_FILENO, buffer.baseAddress, buffer.count) } while result < 0 && mayReadAgain()
             if result < 0 { failure = errno }
@@ -90,8 +90,8 @@ package enum StandardInput {
         guard failure == 0 else {
             throw CommandFailure(.badArguments, "read /dev/stdin: \(String(cString: strerror(failure)).lowercased())")
         }
-        bytes += piece
-        return !piece.isEmpty
+        bytes += chunk
+        return !chunk.isEmpty
     }
 
     /// Waits for input that the parent process has made non-blocking.

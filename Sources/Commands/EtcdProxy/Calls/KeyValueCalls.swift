@@ -10,19 +10,19 @@ final class KeyValueCalls: @unchecked Sendable {
     private let keyspace: Keyspace?
     private let reads: CachedReads
     /// Nil unless leasing is enabled.
-    private var leased: LeasedKeys?
+    private var leased: LeasingReads?
     /// Whether auth was enabled at the last check.
     private var needsLogin = false
     /// Until every proxy knows that auth is disabled, writes with a token bypass key ownership. Each checks once a
     /// second.
-    private static let possessionDelay = TimeAmount.seconds(10)
-    private var possessesFrom = NIODeadline.distantPast
+    private static let ownershipDelay = TimeAmount.seconds(10)
+    private var ownsKeysFrom = NIODeadline.distantPast
     /// The lowest revision that a serializable read may return; nil unless ordering is enabled.
     private var floor: Int?
 
     /// - Parameter isOrdered: whether a read must never return an older revision than an earlier read.
     init(
-        _ calls: PassedCalls, _ keyspace: Keyspace?, _ leased: LeasedKeys?, _ metrics: ProxyMetrics, isOrdered: Bool
+        _ calls: PassedCalls, _ keyspace: Keyspace?, _ leased: LeasingReads?, _ metrics: ProxyMetrics, isOrdered: Bool
     ) {
         self.calls = calls
         self.leased = leased
@@ -36,12 +36,12 @@ final class KeyValueCalls: @unchecked Sendable {
 
     /// Once auth is enabled, nothing that was read without a token may be served.
     private func note(needsLogin: Bool) {
-        if self.needsLogin { possessesFrom = .now() + Self.possessionDelay }
-        if needsLogin { possessesFrom = .distantFuture }
+        if self.needsLogin { ownsKeysFrom = .now() + Self.ownershipDelay }
+        if needsLogin { ownsKeysFrom = .distantFuture }
         self.needsLogin = needsLogin
         guard needsLogin else { return }
         reads.clear()
-        leased = leased?.withoutPossessions()
+        leased = leased?.withoutOwnedKeys()
     }
 
     var methods: [String: Method] {
@@ -68,11 +68,11 @@ final class KeyValueCalls: @unchecked Sendable {
 
     private func range(_ call: UnaryCall, _ message: [UInt8]) {
         let caller = Caller(call.metadata)
-        let isCached = caller.token == nil && floor == nil && message.count <= AnswerCache.Limit.request
+        let isCached = caller.token == nil && floor == nil && message.count <= ResponseCache.Limit.request
         if isCached, let reply = reads.answer(to: message) { return call.respond(reply) }
         answering(call) {
             let request = try message.withUnsafeBytes { bytes throws(WireError) in try RangeRequest(decoding: bytes) }
-            if caller.token == nil, let leased, .now() >= possessesFrom, leased.answer(call, request) { return }
+            if caller.token == nil, let leased, .now() >= ownsKeysFrom, leased.answer(call, request) { return }
             let asked =
                 keyspace.map { keyspace in Self.encoded { keyspace.full(request).encode(into: &$0) } } ?? message
             guard request.serializable, request.revision <= 0, isCached || floor != nil else {
@@ -128,7 +128,7 @@ final class KeyValueCalls: @unchecked Sendable {
             let request = keyspace.full(try message.withUnsafeBytes { try RangeRequest(decoding: $0) })
             return Self.encoded { request.encode(into: &$0) }
         } answer: { [self] in
-            try stripped($0, .rangePiece)
+            try stripped($0, .rangeChunk)
         }
     }
 

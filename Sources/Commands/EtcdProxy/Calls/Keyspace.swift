@@ -95,7 +95,7 @@ struct Keyspace {
         static let put = Shape.message([2: pair])
         static let deleteRange = Shape.message([3: pair])
         static let timeToLive = Shape.message([5: .key])
-        static let rangePiece = Shape.message([1: range])
+        static let rangeChunk = Shape.message([1: range])
     }
 
     /// The response with the prefix stripped from its keys, and without keys outside the namespace.

@@ -106,10 +106,10 @@ final class PassedReplies: StreamHandler, ForwardedRepliesReceiver {
         do {
             let request = try ask(message)
             if let refusal = calls.refusal(ofSending: request) { throw refusal }
-            let place = try calls.upstream.place(for: calls.upstream.shares[call.peer], cost: Self.cost)
-            release = place.release
+            let slot = try calls.upstream.slot(for: calls.upstream.shares[call.peer], cost: Self.cost)
+            release = slot.release
             replies = ForwardedReplies(
-                method, request, fields: Caller(call.metadata).fields, over: place.forwarder, to: self)
+                method, request, fields: Caller(call.metadata).fields, over: slot.forwarder, to: self)
         } catch {
             finish(Status(error))
         }

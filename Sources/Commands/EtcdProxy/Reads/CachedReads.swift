@@ -4,7 +4,7 @@ import NIOCore
 
 /// Serves serializable reads without a token from the cache, where that is as good as a member's response.
 final class CachedReads {
-    let cache = AnswerCache()
+    let cache = ResponseCache()
     private let metrics: ProxyMetrics
     private let upstream: Upstream
     private var watches: ForwardedWatches?
@@ -26,9 +26,9 @@ final class CachedReads {
 
     /// The watch stream for followed keys. It holds its slot for as long as the proxy runs.
     private func openedWatches() -> ForwardedWatches? {
-        if watches == nil, let place = try? upstream.place(for: nil) {
+        if watches == nil, let slot = try? upstream.slot(for: nil) {
             watches = ForwardedWatches(
-                fields: [], over: place.forwarder, progressed: { _ in },
+                fields: [], over: slot.forwarder, progressed: { _ in },
                 failed: { [weak self] error in if error.refusesCaller { self?.clear() } })
         }
         return watches
@@ -37,7 +37,7 @@ final class CachedReads {
     /// Empties the cache.
     func clear() {
         cache.clear()
-        metrics.cachedAnswers.set(cache.count)
+        metrics.cachedResponses.set(cache.count)
     }
 
     private var now: Int64 { Int64(NIODeadline.now().uptimeNanoseconds / 1_000_000) }
@@ -51,8 +51,9 @@ final class CachedReads {
     /// Counts a cacheable read that goes to a member.
     func noteMiss() { metrics.cacheMisses.add(1) }
 
-    func note(_ reply: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64) -> AnswerCache.Verdict {
-        defer { metrics.cachedAnswers.set(cache.count) }
+    func note(_ reply: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64) -> ResponseCache.Verdict
+    {
+        defer { metrics.cachedResponses.set(cache.count) }
         return cache.note(reply, to: request, about: keys, revision: revision, now: now)
     }
 

@@ -10,7 +10,7 @@ final class RenewalLane: ForwardedExchangeUser {
     private let forwarder: Forwarder
     private let caller: Caller
     private lazy var stream = ForwardedExchange(.leaseKeepAlive, fields: caller.fields, over: forwarder, for: self)
-    private var renewals = JoinedRenewals<RenewalStream>()
+    private var renewals = CoalescedRenewals<RenewalStream>()
     private var clients: [ObjectIdentifier: RenewalStream] = [:]
     /// How many members in a row have reported no leader.
     private var leaderless = 0
@@ -27,7 +27,7 @@ final class RenewalLane: ForwardedExchangeUser {
     func close(_ client: RenewalStream) {
         clients[ObjectIdentifier(client)] = nil
         guard clients.isEmpty else { return }
-        renewals = JoinedRenewals()
+        renewals = CoalescedRenewals()
         stream.close()
         emptied()
     }
@@ -84,7 +84,7 @@ final class RenewalLane: ForwardedExchangeUser {
         } else if error.code == .unavailable {
             return upstream.monitor.suspect()
         }
-        renewals = JoinedRenewals()
+        renewals = CoalescedRenewals()
         for client in clients.values { client.finish(Status(error)) }
     }
 }

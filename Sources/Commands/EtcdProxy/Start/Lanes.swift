@@ -38,7 +38,7 @@ final class Lanes: @unchecked Sendable {
 
     private func watchLane(_ caller: Caller, _ share: ClientShare) throws -> WatchLane {
         if let lane = watches[caller] { return lane }
-        let (forwarder, release) = try upstream.place(for: caller.token == nil ? nil : share)
+        let (forwarder, release) = try upstream.slot(for: caller.token == nil ? nil : share)
         let lane = WatchLane(caller, upstream, forwarder, keyspace, metrics) { [unowned self] in
             watches[caller] = nil
             release()
@@ -51,7 +51,7 @@ final class Lanes: @unchecked Sendable {
         if let lane = renewals[caller] { return lane }
         // When a user may not renew a lease, a member ends the whole stream without naming the lease.
         let isShared = caller.token == nil
-        let (forwarder, release) = try upstream.place(for: isShared ? nil : share)
+        let (forwarder, release) = try upstream.slot(for: isShared ? nil : share)
         let lane = RenewalLane(caller, upstream, forwarder) { [unowned self] in
             renewals[caller] = nil
             release()

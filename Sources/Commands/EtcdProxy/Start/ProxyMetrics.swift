@@ -10,7 +10,7 @@ final class ProxyMetrics: Sendable {
     let sharedWatches: Gauge
     /// Events that the cluster did not have to send.
     let sharedEvents: Counter
-    let cachedAnswers: Gauge
+    let cachedResponses: Gauge
     let cacheHits: Gauge
     let cacheMisses: Gauge
     private let calls: CallMetrics
@@ -24,7 +24,7 @@ final class ProxyMetrics: Sendable {
         sharedWatches = registry.gauge(
             name + "watchers_coalescing_total", "Total number of current watchers coalescing")
         sharedEvents = registry.counter(name + "events_coalescing_total", "Total number of events coalescing")
-        cachedAnswers = registry.gauge(name + "cache_keys_total", "Total number of keys/ranges cached")
+        cachedResponses = registry.gauge(name + "cache_keys_total", "Total number of keys/ranges cached")
         cacheHits = registry.gauge(name + "cache_hits_total", "Total number of cache hits")
         cacheMisses = registry.gauge(name + "cache_misses_total", "Total number of cache misses")
     }

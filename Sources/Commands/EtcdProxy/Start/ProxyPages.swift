@@ -14,12 +14,12 @@ final class ProxyPages: @unchecked Sendable {
     private let metrics: ProxyMetrics
     private let gateway: JSONGateway
     // However many clients request a page, only one request at a time goes upstream.
-    private lazy var health = SharedQuestion<String?> { [unowned self] in askHealth($0) }
-    private lazy var watchHealth = SharedQuestion<String?> { [upstream] in
-        WatchCheck($0).begin(over: upstream.forwarder, within: ClusterMonitor.patience)
+    private lazy var health = CoalescedRequest<String?> { [unowned self] in askHealth($0) }
+    private lazy var watchHealth = CoalescedRequest<String?> { [upstream] in
+        WatchCheck($0).begin(over: upstream.forwarder, within: ClusterMonitor.timeout)
     }
-    private lazy var memberMetrics = SharedQuestion<HTTPResponse> { [unowned self] in askMember("/metrics", $0) }
-    private lazy var memberVersion = SharedQuestion<HTTPResponse> { [unowned self] in askMember("/version", $0) }
+    private lazy var memberMetrics = CoalescedRequest<HTTPResponse> { [unowned self] in askMember("/metrics", $0) }
+    private lazy var memberVersion = CoalescedRequest<HTTPResponse> { [unowned self] in askMember("/version", $0) }
 
     init(_ settings: ProxySettings, _ upstream: Upstream, _ metrics: ProxyMetrics) {
         self.settings = settings
@@ -96,7 +96,7 @@ final class ProxyPages: @unchecked Sendable {
 
     private func askHealth(_ answer: @escaping (String?) -> Void) {
         upstream.forwarder.call(
-            .range, ClusterMonitor.read, fields: [], isRepeatable: true, deadline: .now() + ClusterMonitor.patience
+            .range, ClusterMonitor.read, fields: [], isRepeatable: true, deadline: .now() + ClusterMonitor.timeout
         ) { [upstream] result in
             // A permission error proves that the cluster responds.
             guard case .failure(let error) = result, !Status(error).refusesAccess else { return answer(nil) }

@@ -35,7 +35,7 @@ final class ProxyServer: Sendable {
         let keyspace = Keyspace(settings.namespace)
         let leased =
             settings.leasingPrefix.isEmpty
-            ? nil : LeasedKeys(upstream.leasing.namespace(settings.namespace), prefix: settings.leasingPrefix)
+            ? nil : LeasingReads(upstream.leasing.namespace(settings.namespace), prefix: settings.leasingPrefix)
         let lanes = Lanes(upstream, keyspace, metrics)
         let tables: [[String: Method]] = [
             keyspace.map { NamespaceCalls(calls, $0).methods } ?? [:],

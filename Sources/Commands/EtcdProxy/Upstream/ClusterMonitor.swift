@@ -9,7 +9,7 @@ import NIOCore
 /// A client's failed call only triggers a probe: its deadline may have been too short for any member.
 final class ClusterMonitor {
     /// The probe's timeout.
-    static let patience = TimeAmount.seconds(3)
+    static let timeout = TimeAmount.seconds(3)
     /// A read of the key `a`, which need not exist.
     static let read: [UInt8] = [0x0a, 1, UInt8(ascii: "a")]
     /// The same read, but serializable, so that it needs no quorum.
@@ -49,7 +49,7 @@ final class ClusterMonitor {
     private func ask() {
         guard !isAsking else { return }
         (isAsking, hasAskedLately, isSuspected) = (true, true, false)
-        forwarder.call(.range, Self.localRead, fields: [], isRepeatable: true, deadline: .now() + Self.patience) {
+        forwarder.call(.range, Self.localRead, fields: [], isRepeatable: true, deadline: .now() + Self.timeout) {
             [self] result in
             isAsking = false
             guard case .failure(let error) = result else { return heard(needsLogin: false) }

@@ -77,14 +77,14 @@ final class Upstream: @unchecked Sendable {
     private func begin(_ call: UpstreamCall, _ share: ClientShare) {
         guard call.completion != nil else { return ended(call, share) }
         do {
-            let place = try calls.take()
-            call.forwarded = place.forwarder.call(
+            let slot = try calls.take()
+            call.forwarded = slot.forwarder.call(
                 call.method, call.request, fields: call.caller.fields, isRepeatable: call.isRepeatable,
                 deadline: call.deadline
             ) { [self] result in
                 var code = Status.Code.ok
                 if case .failure(let error) = result { code = Status(error).code }
-                calls.release(place, wasReset: code == .cancelled || code == .deadlineExceeded)
+                calls.release(slot, wasReset: code == .cancelled || code == .deadlineExceeded)
                 if code == .unavailable || code == .deadlineExceeded { monitor.suspect() }
                 ended(call, share)
                 call.end(result)
@@ -111,15 +111,15 @@ final class Upstream: @unchecked Sendable {
 
     /// Reserves a slot for a stream, charging `cost` to `share`, which is nil if all clients share the stream. Call
     /// `release` once, when the stream ends.
-    func place(for share: ClientShare?, cost: Int = 1) throws -> (forwarder: Forwarder, release: () -> Void) {
+    func slot(for share: ClientShare?, cost: Int = 1) throws -> (forwarder: Forwarder, release: () -> Void) {
         guard share?.streams.take(cost) ?? true else { throw Status.tooManyRequests }
         do {
-            let place = try streams.take()
+            let slot = try streams.take()
             let release = { [streams] in
                 share?.streams.giveBack(cost)
-                streams.release(place, wasReset: true)
+                streams.release(slot, wasReset: true)
             }
-            return (place.forwarder, release)
+            return (slot.forwarder, release)
         } catch {
             share?.streams.giveBack(cost)
             throw error
@@ -130,7 +130,7 @@ final class Upstream: @unchecked Sendable {
 
     /// Replaces the endpoints with the members' client URLs.
     private func synchronize() {
-        forwarder.call(.memberList, [], fields: [], isRepeatable: true, deadline: .now() + ClusterMonitor.patience) {
+        forwarder.call(.memberList, [], fields: [], isRepeatable: true, deadline: .now() + ClusterMonitor.timeout) {
             [self] result in
             guard let list = try? Etcdserverpb_MemberListResponse(serializedBytes: result.get()) else { return }
             let named = list.members.filter { !$0.isLearner }.flatMap(\.clientUrls).compactMap {

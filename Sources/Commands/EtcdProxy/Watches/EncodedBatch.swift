@@ -8,20 +8,20 @@ struct EncodedEvents {
     var ends: [Int] = []
 
     /// Splits the events into fragments of at most `limit` bytes, but at least one event each.
-    func pieces(of limit: Int) -> [[UInt8]] {
+    func fragments(of limit: Int) -> [[UInt8]] {
         guard bytes.count > limit else { return [bytes] }
-        var pieces: [[UInt8]] = []
+        var fragments: [[UInt8]] = []
         var start = 0
         var last = 0
         for end in ends {
             if end - start > limit, last > start {
-                pieces.append(Array(bytes[start..<last]))
+                fragments.append(Array(bytes[start..<last]))
                 start = last
             }
             last = end
         }
-        pieces.append(Array(bytes[start...]))
-        return pieces
+        fragments.append(Array(bytes[start...]))
+        return fragments
     }
 }
 
@@ -29,7 +29,7 @@ struct EncodedEvents {
 struct EncodedBatch {
     private struct Form {
         var first: Int
-        var wishes: ClientWatch.Wishes
+        var options: ClientWatch.Options
         var events: EncodedEvents
     }
 
@@ -44,23 +44,23 @@ struct EncodedBatch {
     mutating func events(for watch: ClientWatch) -> EncodedEvents? {
         let next = Int(watch.next)
         let first = events[0].revision >= next ? 0 : events.firstIndex { $0.revision >= next } ?? events.count
-        let wishes = watch.wishes.aboutEvents
-        if let form = forms.first(where: { $0.first == first && $0.wishes == wishes }) {
+        let options = watch.options.aboutEvents
+        if let form = forms.first(where: { $0.first == first && $0.options == options }) {
             return form.events.ends.isEmpty ? nil : form.events
         }
         var encoded = EncodedEvents()
         var writer = WireWriter()
         for event in events[first...] {
-            if wishes.contains(event.kind == .deleted ? .noDeletions : .noPuts) { continue }
+            if options.contains(event.kind == .deleted ? .noDeletions : .noPuts) { continue }
             var fields = WireWriter()
             if event.kind == .deleted { fields.alwaysVarint(1, 1) }
             fields.alwaysBytes(2, event.pair.encoded)
-            if wishes.contains(.previous), let previous = event.previous { fields.alwaysBytes(3, previous.encoded) }
+            if options.contains(.previous), let previous = event.previous { fields.alwaysBytes(3, previous.encoded) }
             writer.alwaysBytes(11, fields.bytes)
             encoded.ends.append(writer.bytes.count)
         }
         encoded.bytes = writer.bytes
-        forms.append(Form(first: first, wishes: wishes, events: encoded))
+        forms.append(Form(first: first, options: options, events: encoded))
         return encoded.ends.isEmpty ? nil : encoded
     }
 

@@ -8,7 +8,7 @@ final class WatchLane {
     /// The interval for repeating a progress request. Older members ignore one while a watch lags.
     private static let progressInterval = TimeAmount.milliseconds(100)
     /// How often it is repeated before the client has to ask again.
-    private static let progressQuestions = 20
+    private static let progressAttempts = 20
     /// How long the last upstream watch outlives its clients. Closing it resets the stream, and a member closes a
     /// connection with too many resets.
     private static let lingering = TimeAmount.seconds(1)
@@ -20,7 +20,7 @@ final class WatchLane {
     private let forwarder: Forwarder
     private let keyspace: Keyspace?
     private let metrics: ProxyMetrics
-    private let joined = JoinedWatches()
+    private let joined = CoalescedWatches()
     private lazy var watches = ForwardedWatches(
         fields: caller.fields, over: forwarder, progressed: { [weak self] in self?.progressed($0) },
         failed: { [weak self] in self?.failed($0) })
@@ -35,7 +35,7 @@ final class WatchLane {
     private var sharedWatches = 0
     /// How many members in a row have reported no leader.
     private var leaderless = 0
-    private let revisions: RevisionQuestions
+    private let revisions: RevisionRequests
     /// The upstream watch that only keeps the stream open.
     private var lingerer: (id: Int, end: Scheduled<Void>)?
 
@@ -47,7 +47,7 @@ final class WatchLane {
         self.emptied = emptied
         self.keyspace = keyspace
         self.upstream = upstream
-        revisions = RevisionQuestions(upstream, caller)
+        revisions = RevisionRequests(upstream, caller)
         self.forwarder = forwarder
         self.metrics = metrics
         joined.open = { [unowned self] number, keys, start in
@@ -94,8 +94,8 @@ final class WatchLane {
     /// Fetches the start revision for a watch from now on. With `isPast`, only checks that the watch is permitted.
     func askRevision(
         for keys: WatchedKeys, isPast: Bool, _ share: ClientShare,
-        _ answer: @escaping (RevisionQuestions.Answer) -> Void
-    ) -> RevisionQuestions.Question {
+        _ answer: @escaping (RevisionRequests.Answer) -> Void
+    ) -> RevisionRequests.Request {
         let before = joined.present(of: keys) ?? 0
         return revisions.ask(about: keyspace?.full(keys) ?? keys, isExact: !isPast, for: share) { [joined] result in
             guard !isPast, case .success(var header) = result else { return answer(result) }
@@ -139,7 +139,7 @@ final class WatchLane {
     func requestProgress(_ stream: WatchStream) {
         guard joined.sourceCount > 0 else { return stream.reportRevision() }
         let isFirst = asksProgress.isEmpty
-        asksProgress[ObjectIdentifier(stream)] = Self.progressQuestions
+        asksProgress[ObjectIdentifier(stream)] = Self.progressAttempts
         if isFirst { askProgress() }
     }
 
@@ -153,7 +153,7 @@ final class WatchLane {
     }
 
     private func progressed(_ header: Etcd.ResponseHeader) {
-        let header = AnswerHeader(header)
+        let header = EncodedHeader(header)
         for id in asksProgress.keys where streams[id]?.reportProgress(header) ?? true { asksProgress[id] = nil }
     }
 

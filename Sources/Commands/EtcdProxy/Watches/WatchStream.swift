@@ -10,7 +10,7 @@ final class WatchStream: StreamHandler, WatchClient {
     /// How many bytes may be buffered for the client before its watches are paused.
     private static let pendingLimit = 4 << 20
     /// The fragment size, for clients that accept fragments: gRPC clients' receive limit, less a margin.
-    private static let pieceBytes = 2 << 20
+    private static let fragmentBytes = 2 << 20
     /// Responses up to this size are batched into one write.
     private static let smallBytes = 1_024
     /// How many requests may be pending before reading pauses.
@@ -25,7 +25,7 @@ final class WatchStream: StreamHandler, WatchClient {
     private final class Step {
         var act: (() -> Void)?
         /// What it waits for.
-        var question: RevisionQuestions.Question?
+        var lookup: RevisionRequests.Request?
     }
 
     private let call: StreamCall
@@ -38,7 +38,7 @@ final class WatchStream: StreamHandler, WatchClient {
     private var progress: Step?
     private var nextID: Int64 = 0
     private var steps: [Step] = []
-    private var header = AnswerHeader(Etcd.ResponseHeader())
+    private var header = EncodedHeader(Etcd.ResponseHeader())
     private var isOver = false
     /// Small responses with their prefixes, until ``flush()``.
     private var packed = WireWriter()
@@ -94,7 +94,7 @@ final class WatchStream: StreamHandler, WatchClient {
         guard hold(keys) else { return take { [unowned self] in refuse(Status.tooManyRequests.reason) } }
         let step = Step()
         steps.append(step)
-        step.question = lane.askRevision(for: keys, isPast: request.startRevision > 0, share) {
+        step.lookup = lane.askRevision(for: keys, isPast: request.startRevision > 0, share) {
             [weak self, weak step] result in
             guard let self, !isOver else { return }
             step?.act = { [unowned self] in answer(request, keys, result) }
@@ -104,11 +104,11 @@ final class WatchStream: StreamHandler, WatchClient {
 
     /// Responds to a create request after all earlier requests, since those determine which IDs are free.
     private func answer(
-        _ request: Etcdserverpb_WatchCreateRequest, _ keys: WatchedKeys, _ result: RevisionQuestions.Answer
+        _ request: Etcdserverpb_WatchCreateRequest, _ keys: WatchedKeys, _ result: RevisionRequests.Answer
     ) {
         switch result {
         case .success(let now):
-            header = AnswerHeader(now)
+            header = EncodedHeader(now)
             guard let fault = fault(in: request, keys) else {
                 return begin(request, request.watchID != 0 ? request.watchID : freeID(), keys, now)
             }
@@ -152,14 +152,14 @@ final class WatchStream: StreamHandler, WatchClient {
     private func begin(
         _ request: Etcdserverpb_WatchCreateRequest, _ id: Int64, _ keys: WatchedKeys, _ now: Etcd.ResponseHeader
     ) {
-        var wishes: ClientWatch.Wishes = []
-        if request.prevKv { wishes.insert(.previous) }
-        if request.filters.contains(.noput) { wishes.insert(.noPuts) }
-        if request.filters.contains(.nodelete) { wishes.insert(.noDeletions) }
-        if request.progressNotify { wishes.insert(.progress) }
-        if request.fragment { wishes.insert(.fragments) }
+        var options: ClientWatch.Options = []
+        if request.prevKv { options.insert(.previous) }
+        if request.filters.contains(.noput) { options.insert(.noPuts) }
+        if request.filters.contains(.nodelete) { options.insert(.noDeletions) }
+        if request.progressNotify { options.insert(.progress) }
+        if request.fragment { options.insert(.fragments) }
         let next = request.startRevision > 0 ? request.startRevision : Int64(now.revision) + 1
-        let watch = ClientWatch(id: id, keys: keys, wishes: wishes, next: next, client: self)
+        let watch = ClientWatch(id: id, keys: keys, options: options, next: next, client: self)
         watches[id] = watch
         var head = ResponseHead(watchID: id)
         head.created = true
@@ -186,7 +186,7 @@ final class WatchStream: StreamHandler, WatchClient {
 
     // MARK: Responses
 
-    func send(_ events: EncodedEvents, _ header: AnswerHeader, to watch: ClientWatch) -> Bool {
+    func send(_ events: EncodedEvents, _ header: EncodedHeader, to watch: ClientWatch) -> Bool {
         guard !isOver, call.pendingBytes + packed.bytes.count < Self.pendingLimit else { return false }
         self.header = header
         guard events.bytes.count > Self.smallBytes else {
@@ -196,15 +196,15 @@ final class WatchStream: StreamHandler, WatchClient {
             return true
         }
         flush()
-        guard watch.wishes.contains(.fragments), events.bytes.count > Self.pieceBytes else {
+        guard watch.options.contains(.fragments), events.bytes.count > Self.fragmentBytes else {
             call.send(parts: [header.response(to: watch.id), events.bytes])
             return true
         }
         var head = ResponseHead(watchID: watch.id)
-        let pieces = events.pieces(of: Self.pieceBytes)
-        for (number, piece) in pieces.enumerated() {
-            head.fragment = number < pieces.count - 1
-            call.send(parts: [header.response(head), piece])
+        let fragments = events.fragments(of: Self.fragmentBytes)
+        for (number, fragment) in fragments.enumerated() {
+            head.fragment = number < fragments.count - 1
+            call.send(parts: [header.response(head), fragment])
         }
         return true
     }
@@ -218,7 +218,7 @@ final class WatchStream: StreamHandler, WatchClient {
         packedCount = 0
     }
 
-    func report(_ header: AnswerHeader, to watch: ClientWatch) {
+    func report(_ header: EncodedHeader, to watch: ClientWatch) {
         guard !isOver, call.isWritable else { return }
         self.header = header
         call.send(header.response(to: watch.id))
@@ -229,16 +229,16 @@ final class WatchStream: StreamHandler, WatchClient {
         guard progress == nil else { return }
         let step = Step()
         progress = step
-        step.question = lane.askRevision(for: .least, isPast: true, share) { [weak self] result in
+        step.lookup = lane.askRevision(for: .least, isPast: true, share) { [weak self] result in
             self?.progress = nil
             // A watch created meanwhile may not have reached that revision.
             guard let self, watches.isEmpty, case .success(let header) = result else { return }
-            _ = reportProgress(AnswerHeader(header))
+            _ = reportProgress(EncodedHeader(header))
         }
     }
 
     /// All watches have seen everything up to the header's revision. Returns whether the notification was sent.
-    func reportProgress(_ header: AnswerHeader) -> Bool {
+    func reportProgress(_ header: EncodedHeader) -> Bool {
         guard !isOver else { return true }
         let isTrue = watches.values.allSatisfy { $0.isFollowing && $0.next <= header.revision + 1 }
         guard isTrue, steps.isEmpty, call.isWritable else { return false }
@@ -259,7 +259,7 @@ final class WatchStream: StreamHandler, WatchClient {
             // As from a member, whose header has no revision then.
             var header = compaction.header
             header.revision = 0
-            return call.send(AnswerHeader(header).response(head))
+            return call.send(EncodedHeader(header).response(head))
         }
         head.cancelReason = Status(reason).reason
         call.send(header.response(head))
@@ -299,8 +299,8 @@ final class WatchStream: StreamHandler, WatchClient {
         watches = [:]
         share.watchBytes.giveBack(heldBytes)
         heldBytes = 0
-        for step in steps { step.question?.cancel() }
-        progress?.question?.cancel()
+        for step in steps { step.lookup?.cancel() }
+        progress?.lookup?.cancel()
         steps = []
     }
 }

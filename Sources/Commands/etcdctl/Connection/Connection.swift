@@ -61,7 +61,7 @@ struct Connection: Sendable {
     // MARK: Calls
 
     /// A call's timeout.
-    enum Patience {
+    enum Timeout {
         /// `--command-timeout`.
         case command
         /// Long enough for a member to respond or time out itself, and at least `--command-timeout`.
@@ -89,11 +89,11 @@ struct Connection: Sendable {
 
     /// Makes a call.
     func call(
-        _ method: EtcdMethod, isRepeatable: Bool = false, _ patience: Patience = .command,
+        _ method: EtcdMethod, isRepeatable: Bool = false, _ allowed: Timeout = .command,
         _ write: (inout WireWriter) -> Void = { _ in }
     ) async throws -> Reply {
         var timeout: Duration? =
-            switch patience {
+            switch allowed {
             case .command: try commandTimeout
             case .answer: answerTimeout
             case .within(let limit): limit
@@ -235,14 +235,14 @@ struct Connection: Sendable {
 extension Etcd.Configuration {
     /// Sets the timeouts from the flags. 0 has the same meaning as in etcd's client.
     mutating func setTimeouts(_ invocation: Invocation) {
-        let (interval, patience) = (invocation[GlobalFlags.keepaliveTime], invocation[GlobalFlags.keepaliveTimeout])
+        let (interval, pingTimeout) = (invocation[GlobalFlags.keepaliveTime], invocation[GlobalFlags.keepaliveTimeout])
         let never = Duration.seconds(Int32.max)
         timeout = invocation[GlobalFlags.commandTimeout]
         connectTimeout = invocation[GlobalFlags.dialTimeout] > .zero ? invocation[GlobalFlags.dialTimeout] : never
         // Servers close connections that ping more often; etcd's client has the same minimum.
         keepaliveInterval = interval > .zero ? max(interval, .seconds(10)) : never
         // gRPC's default.
-        keepaliveTimeout = patience > .zero ? patience : .seconds(20)
+        keepaliveTimeout = pingTimeout > .zero ? pingTimeout : .seconds(20)
     }
 }
 

@@ -58,8 +58,8 @@ enum Get {
         // Each chunk is a part of the encoded response, so concatenating them is enough.
         return try await within(try connection.commandTimeout) {
             var whole: [UInt8] = []
-            for try await piece in connection.etcd.replies(.rangeStream, { request.encode(into: &$0) }) {
-                whole += try Message<Fields.RangeStreamResponse>(piece).bytes(.rangeResponse)
+            for try await chunk in connection.etcd.replies(.rangeStream, { request.encode(into: &$0) }) {
+                whole += try Message<Fields.RangeStreamResponse>(chunk).bytes(.rangeResponse)
             }
             return Reply(method: .range, bytes: whole)
         }

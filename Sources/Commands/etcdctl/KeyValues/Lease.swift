@@ -104,18 +104,18 @@ enum Lease {
         }
         // A single renewal comes first, and again whenever the keepalives stop: it reports why they fail, or that the
         // lease is still alive.
-        var patience = Connection.Patience.answer
+        var timeout = Connection.Timeout.answer
         while true {
             let began = ContinuousClock.now
             let reply = try await connecting {
-                try await connection.call(.leaseKeepAlive, isRepeatable: true, patience) {
+                try await connection.call(.leaseKeepAlive, isRepeatable: true, timeout) {
                     $0.int64(Fields.LeaseKeepAliveRequest.id, lease)
                 }
             }
             let seconds = try showRenewal(reply)
             guard seconds > 0 else { break }
             if invocation[once] { return }
-            patience = .within(.seconds(min(seconds, 2)))
+            timeout = .within(.seconds(min(seconds, 2)))
             // Renewing after a third of the TTL leaves time for two more attempts.
             try await Task.sleep(until: began + .seconds(seconds) / 3)
             let renewals = connection.etcd

@@ -30,7 +30,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     }
 
     /// The unsent rest of one write.
-    private struct Piece {
+    private struct PendingWrite {
         var bytes: ArraySlice<UInt8>
         var isChunk: Bool
         /// Whether none of it has gone to the socket yet.
@@ -65,7 +65,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     private var givenBytes = 0
     private var givenEnds = 0
     /// The writes that have yet to go to the socket.
-    private var waiting = CircularBuffer<Piece>()
+    private var waiting = CircularBuffer<PendingWrite>()
     /// Whether the body of the response goes out in chunks.
     private var isChunked = false
     private var isGiving = false
@@ -253,7 +253,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         pendingBytes += bytes.count
         server.configuration.responseMemory.note(bytes.count)
         if pendingBytes >= server.configuration.highWaterMark { producerWaits = true }
-        waiting.append(Piece(bytes: bytes[...], isChunk: isChunked))
+        waiting.append(PendingWrite(bytes: bytes[...], isChunk: isChunked))
         watchForStall()
         if flushes { give() }
     }
@@ -296,7 +296,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     private func give() {
         guard let context, !isGiving else { return }
         isGiving = true
-        while givenBytes < Self.window, let piece = waiting.popFirst() { giveSlice(of: piece) }
+        while givenBytes < Self.window, let pending = waiting.popFirst() { giveSlice(of: pending) }
         if case .ending(let keepsAlive) = phase, canGive { giveEnd(keepsAlive: keepsAlive, context) }
         context.flush()
         isGiving = false
@@ -313,19 +313,19 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     }
 
     /// Writes the first slice of a queued write. This bypasses the encoder, which would make each slice a chunk.
-    private func giveSlice(of piece: Piece) {
+    private func giveSlice(of pending: PendingWrite) {
         guard let encoder else { return }
-        let slice = piece.bytes.prefix(Self.slice)
-        var rest = piece
-        rest.bytes = piece.bytes.dropFirst(slice.count)
+        let slice = pending.bytes.prefix(Self.slice)
+        var rest = pending
+        rest.bytes = pending.bytes.dropFirst(slice.count)
         rest.isWhole = false
         let framing = 24
         var buffer = encoder.channel.allocator.buffer(capacity: slice.count + framing)
-        if piece.isChunk, piece.isWhole { buffer.writeString(String(piece.bytes.count, radix: 16) + "\r\n") }
+        if pending.isChunk, pending.isWhole { buffer.writeString(String(pending.bytes.count, radix: 16) + "\r\n") }
         buffer.writeBytes(slice)
         if !rest.bytes.isEmpty {
             waiting.prepend(rest)
-        } else if piece.isChunk {
+        } else if pending.isChunk {
             buffer.writeString("\r\n")
         }
         let count = slice.count

@@ -64,7 +64,7 @@ class HTTP2Connection: ChannelInboundHandler, HTTP2SessionDelegate, @unchecked S
     /// The channel is gone, and all streams have been closed.
     func closed() {}
 
-    func receivedPingAnswer(_ payload: UInt64) {
+    func receivedPingAcknowledgement(_ payload: UInt64) {
         if payload == Self.keepalivePayload { isPingOutstanding = false }
     }
 

@@ -512,7 +512,7 @@ extension HTTP2Session {
         case NGHTTP2_PING.rawValue:
             guard head.flags & Self.acknowledgement != 0 else { return delegate.receivedPing() }
             let payload = frame.pointee.ping.opaque_data
-            delegate.receivedPingAnswer(withUnsafeBytes(of: payload) { $0.loadUnaligned(as: UInt64.self) })
+            delegate.receivedPingAcknowledgement(withUnsafeBytes(of: payload) { $0.loadUnaligned(as: UInt64.self) })
         case NGHTTP2_RST_STREAM.rawValue:
             takenCalls += 1
             delegate.receivedReset()

@@ -6,7 +6,7 @@ protocol HTTP2SessionDelegate: AnyObject {
     /// A ping arrived; the session has acknowledged it.
     func receivedPing()
     /// The acknowledgement of one of our pings arrived.
-    func receivedPingAnswer(_ payload: UInt64)
+    func receivedPingAcknowledgement(_ payload: UInt64)
     /// The peer reset a stream.
     func receivedReset()
     /// A stream was reset for what the peer did wrong on it, or for an error of ours.

@@ -12,7 +12,7 @@ public protocol LocalCallReceiver: AnyObject {
     /// until the call finishes, or false to get it whole.
     func callBeginsReply(length: Int) -> Bool
     /// The next bytes of that response.
-    func callContinued(_ piece: [UInt8])
+    func callContinued(_ chunk: [UInt8])
     /// A response, in parts that belong together.
     func callReplied(_ parts: [[UInt8]])
     /// The call is over; nothing is called afterwards.
@@ -23,7 +23,7 @@ public protocol LocalCallReceiver: AnyObject {
 
 extension LocalCallReceiver {
     public func callBeginsReply(length: Int) -> Bool { false }
-    public func callContinued(_ piece: [UInt8]) {}
+    public func callContinued(_ chunk: [UInt8]) {}
 }
 
 /// A call to one of the server's methods from within this process, for example for a request that came as JSON. To the
@@ -202,17 +202,17 @@ public final class LocalCall: @unchecked Sendable {
         handler = source
     }
 
-    func continueReply(_ piece: [UInt8]) {
+    func continueReply(_ chunk: [UInt8]) {
         guard !isFinished else { return }
         if replyRest > 0 {
-            invariant(piece.count <= replyRest, "a chunked response does not exceed its announced length")
-            replyRest -= piece.count
-            receiver?.callContinued(piece)
+            invariant(chunk.count <= replyRest, "a chunked response does not exceed its announced length")
+            replyRest -= chunk.count
+            receiver?.callContinued(chunk)
             if pendingBytes >= server.configuration.highWaterMark { producerWaits = true }
             if replyRest == 0 { finish(.ok, trailers: Metadata()) }
             return
         }
-        gathered += piece
+        gathered += chunk
         guard gathered.count == gatheredLength else { return }
         var message: [UInt8] = []
         swap(&message, &gathered)

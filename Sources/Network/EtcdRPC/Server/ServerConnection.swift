@@ -20,7 +20,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     private var resets: TokenBucket
     private var isRejected = false
     private var isDraining = false
-    private var hasSaidFarewell = false
+    private var hasSentFinalGoAway = false
     private var requestBytes = 0
     /// How many bytes `memory` counts for this connection.
     private var notedBytes = 0
@@ -34,7 +34,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     /// How many oversized heads a client may send at once. Each costs as much as hundreds of requests.
     private static let oversizedHeads = 16
     /// Distinguishes this ping from others.
-    private static let farewellPayload: UInt64 = 0x6661_7265_7765_6C6C
+    private static let drainPayload: UInt64 = 0x6661_7265_7765_6C6C
 
     init(server: Server, endpoint: Server.Endpoint, loop: EventLoopContext, peer: Server.Peer) {
         self.server = server
@@ -217,20 +217,20 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         guard !isDraining, let session = sessionIfOpen else { return }
         isDraining = true
         session.submitShutdownNotice()
-        session.submitPing(Self.farewellPayload)
+        session.submitPing(Self.drainPayload)
         setDirty()
     }
 
-    override func receivedPingAnswer(_ payload: UInt64) {
-        super.receivedPingAnswer(payload)
-        guard payload == Self.farewellPayload, isDraining, !hasSaidFarewell, let session = sessionIfOpen else { return }
-        hasSaidFarewell = true
+    override func receivedPingAcknowledgement(_ payload: UInt64) {
+        super.receivedPingAcknowledgement(payload)
+        guard payload == Self.drainPayload, isDraining, !hasSentFinalGoAway, let session = sessionIfOpen else { return }
+        hasSentFinalGoAway = true
         session.submitGoAway(code: NGHTTP2_NO_ERROR.rawValue)
         if session.streams.isEmpty { closeAfterFlush() }
     }
 
     override func becameIdle() {
-        if hasSaidFarewell { closeAfterFlush() }
+        if hasSentFinalGoAway { closeAfterFlush() }
     }
 
 }

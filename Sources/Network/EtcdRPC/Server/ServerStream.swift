@@ -355,14 +355,14 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         .resourceExhausted,
         "grpc: the call was carried out, but its response was dropped: too many responses are unread")
 
-    func continueReply(_ piece: [UInt8]) {
+    func continueReply(_ chunk: [UInt8]) {
         guard !isFinished, !connection.takesNothing, let session else { return }
-        invariant(piece.count <= replyRest, "a chunked response does not exceed its announced length")
-        replyRest -= piece.count
-        outbound.append(continuation: piece)
-        session.queued(piece.count)
-        traffic.bytesSent += piece.count
-        entry?.observer?.sent(bytes: piece.count)
+        invariant(chunk.count <= replyRest, "a chunked response does not exceed its announced length")
+        replyRest -= chunk.count
+        outbound.append(continuation: chunk)
+        session.queued(chunk.count)
+        traffic.bytesSent += chunk.count
+        entry?.observer?.sent(bytes: chunk.count)
         if outbound.pendingBytes >= configuration.highWaterMark { producerWaits = true }
         if replyRest == 0 { return finish(.ok, trailers: Metadata()) }
         session.resume(self)

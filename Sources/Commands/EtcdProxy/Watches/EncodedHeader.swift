@@ -4,7 +4,7 @@ import EtcdWatch
 import EtcdWireFormat
 
 /// A response header, encoded once for many clients.
-final class AnswerHeader {
+final class EncodedHeader {
     let revision: Int
     /// The header as the first field of a response.
     let field: [UInt8]

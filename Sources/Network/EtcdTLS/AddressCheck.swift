@@ -14,7 +14,7 @@ import NIOPosix
 /// As in etcd, either an IP address in the certificate must be the client's, or a DNS name in it must match. A name
 /// matches if the address resolves back to it (where `*.` matches any prefix) or if the name resolves to the address. A
 /// certificate without IP addresses and DNS names is valid everywhere.
-struct AddressQuestion: Sendable {
+struct AddressCheck: Sendable {
     private let host: String
     private let dnsNames: [String]
     private let immediate: String?

@@ -3,9 +3,9 @@ import Glibc
 
 /// A client connection and its connection to an endpoint. Each direction closes separately, so a client that has
 /// half-closed still receives the response.
-final class CarriedConnection {
+final class RelayedConnection {
     /// The chunk size. At most one chunk is buffered for a blocked receiver; meanwhile the sender is not read.
-    static let piece = 64 << 10
+    static let chunkSize = 64 << 10
     /// How many chunks one connection relays before yielding to others.
     private static let turn = 16
 
@@ -21,7 +21,7 @@ final class CarriedConnection {
         /// Bytes from the other socket that could not be written yet.
         var waiting: ArraySlice<UInt8> = []
         /// Whether its write side was shut down, after EOF on the other socket.
-        var isToldTheEnd = false
+        var isShutDown = false
 
         mutating func note(_ events: UInt32) {
             let ends = EPOLLRDHUP.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue
@@ -54,7 +54,7 @@ final class CarriedConnection {
     func move(_ buffer: UnsafeMutableRawBufferPointer) -> Progress {
         let there = Self.move(from: &client, to: &server, buffer)
         let back = Self.move(from: &server, to: &client, buffer)
-        if there == .isOver || back == .isOver || client.isToldTheEnd && server.isToldTheEnd { return .isOver }
+        if there == .isOver || back == .isOver || client.isShutDown && server.isShutDown { return .isOver }
         return there == .goesOn || back == .goesOn ? .goesOn : .waits
     }
 
@@ -74,8 +74,8 @@ final class CarriedConnection {
                 receiver.waiting = []
             }
             if sender.hasEnded {
-                if !receiver.isToldTheEnd { shutdown(receiver.descriptor, Int32(SHUT_WR)) }
-                receiver.isToldTheEnd = true
+                if !receiver.isShutDown { shutdown(receiver.descriptor, Int32(SHUT_WR)) }
+                receiver.isShutDown = true
                 return .waits
             }
             guard sender.canRead else { return .waits }
@@ -83,10 +83,10 @@ final class CarriedConnection {
             if count > 0 {
                 // A short read has drained the socket, unless EOF follows.
                 if count < buffer.count, !sender.isEnding { sender.canRead = false }
-                let piece = UnsafeRawBufferPointer(rebasing: buffer[..<count])
-                guard let sent = send(receiver.descriptor, piece) else { return .isOver }
+                let chunk = UnsafeRawBufferPointer(rebasing: buffer[..<count])
+                guard let sent = send(receiver.descriptor, chunk) else { return .isOver }
                 if sent < count {
-                    receiver.waiting = Array(piece[sent...])[...]
+                    receiver.waiting = Array(chunk[sent...])[...]
                     receiver.canWrite = false
                 }
             } else if count == 0 {

@@ -2,9 +2,9 @@ import Testing
 
 @testable import EtcdProxy
 
-@Suite struct JoinedRenewalsTests {
+@Suite struct CoalescedRenewalsTests {
     @Test func whoAsksMeanwhileSharesTheNextRenewal() {
-        var renewals = JoinedRenewals<String>()
+        var renewals = CoalescedRenewals<String>()
         #expect(renewals.renew(7, for: "anna") && renewals.renew(8, for: "anna"))
         #expect(!renewals.renew(7, for: "ben") && !renewals.renew(7, for: "carla"))
         #expect(renewals.underWay == [7, 8])

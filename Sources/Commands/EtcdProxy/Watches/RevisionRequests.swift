@@ -3,11 +3,11 @@ import EtcdMessages
 import EtcdWireFormat
 
 /// Fetches the latest revision, and thereby checks that a caller may watch some keys.
-final class RevisionQuestions {
+final class RevisionRequests {
     typealias Answer = Result<Etcd.ResponseHeader, any Error>
 
     /// One client's cancellable request.
-    final class Question {
+    final class Request {
         fileprivate var call: UpstreamCall?
 
         func cancel() { call?.cancel() }
@@ -17,34 +17,34 @@ final class RevisionQuestions {
     private let caller: Caller
     /// Shared linearizable and serializable reads for callers without a token, whose access does not depend on the
     /// keys.
-    private let shared: (exact: SharedQuestion<Answer>, local: SharedQuestion<Answer>)
+    private let shared: (exact: CoalescedRequest<Answer>, local: CoalescedRequest<Answer>)
 
     init(_ upstream: Upstream, _ caller: Caller) {
         self.upstream = upstream
         self.caller = caller
-        func question(isExact: Bool) -> SharedQuestion<Answer> {
-            SharedQuestion { Self.send(Question(), .least, isExact: isExact, upstream, caller, ClientShare(), $0) }
+        func lookup(isExact: Bool) -> CoalescedRequest<Answer> {
+            CoalescedRequest { Self.send(Request(), .least, isExact: isExact, upstream, caller, ClientShare(), $0) }
         }
-        shared = (question(isExact: true), question(isExact: false))
+        shared = (lookup(isExact: true), lookup(isExact: false))
     }
 
     /// - Parameter isExact: whether the read is linearizable, so that it covers every earlier write.
     func ask(
         about keys: WatchedKeys, isExact: Bool, for share: ClientShare, _ answer: @escaping (Answer) -> Void
-    ) -> Question {
-        let question = Question()
+    ) -> Request {
+        let lookup = Request()
         if caller.token == nil {
             (isExact ? shared.exact : shared.local).ask(answer)
         } else {
             // A user may read only some keys, so the request names these.
-            Self.send(question, keys, isExact: isExact, upstream, caller, share, answer)
+            Self.send(lookup, keys, isExact: isExact, upstream, caller, share, answer)
         }
-        return question
+        return lookup
     }
 
     /// The member checks the caller's permission for the keys but never reads them, since no version is negative.
     private static func send(
-        _ question: Question, _ keys: WatchedKeys, isExact: Bool, _ upstream: Upstream, _ caller: Caller,
+        _ lookup: Request, _ keys: WatchedKeys, isExact: Bool, _ upstream: Upstream, _ caller: Caller,
         _ share: ClientShare, _ answer: @escaping (Answer) -> Void
     ) {
         var read = RangeRequest(key: keys.key, rangeEnd: keys.rangeEnd)
@@ -52,10 +52,10 @@ final class RevisionQuestions {
         let never = Compare(key: keys.key, target: .version, result: .equal, operand: .version(-1))
         var writer = WireWriter()
         TxnRequest(compare: [never], success: [.range(read)]).encode(into: &writer)
-        question.call = upstream.call(.txn, writer.bytes, as: caller, for: share, isRepeatable: true) { result in
+        lookup.call = upstream.call(.txn, writer.bytes, as: caller, for: share, isRepeatable: true) { result in
             // Without a quorum nothing is committed, so one member's revision will do.
             if isExact, case .failure(let error as EtcdClient.EtcdError) = result, error.code == .unavailable {
-                return send(question, keys, isExact: false, upstream, caller, share, answer)
+                return send(lookup, keys, isExact: false, upstream, caller, share, answer)
             }
             answer(result.flatMap { reply in Result { try Etcd.ResponseHeader(ofReply: reply) } })
         }

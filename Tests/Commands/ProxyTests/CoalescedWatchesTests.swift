@@ -4,7 +4,7 @@ import Testing
 @testable import EtcdProxy
 
 /// Many clients share few watches of the cluster, and nobody notices.
-@Suite struct JoinedWatchesTests {
+@Suite struct CoalescedWatchesTests {
     private static let keys = WatchedKeys(key: Array("k".utf8), rangeEnd: [])
 
     @Test func clientsOfTheSameKeysShareOneWatch() {
@@ -103,12 +103,12 @@ import Testing
             Etcd.WatchEvent(kind: .deleted, pair: Etcd.KeyValue(key: "k", value: "", modRevision: 3)),
         ]
         var batch = EncodedBatch(events)
-        func form(_ wishes: ClientWatch.Wishes, from next: Int64 = 1) -> EncodedEvents? {
+        func form(_ options: ClientWatch.Options, from next: Int64 = 1) -> EncodedEvents? {
             batch.events(
-                for: ClientWatch(id: 0, keys: Self.keys, wishes: wishes, next: next, client: Client(nil, first: 1)))
+                for: ClientWatch(id: 0, keys: Self.keys, options: options, next: next, client: Client(nil, first: 1)))
         }
         let all = try #require(form([]))
-        #expect(all.ends.count == 2 && all.pieces(of: 1).count == 2 && all.pieces(of: 1 << 20).count == 1)
+        #expect(all.ends.count == 2 && all.fragments(of: 1).count == 2 && all.fragments(of: 1 << 20).count == 1)
         #expect(try #require(form(.previous)).bytes.count > all.bytes.count)
         #expect(form(.noPuts)?.ends.count == 1 && form(.noDeletions)?.ends.count == 1)
         #expect(form([], from: 3)?.ends.count == 1 && form([], from: 4) == nil)
@@ -124,7 +124,7 @@ private final class Cluster {
         init(_ next: Int64) { self.next = next }
     }
 
-    let joined = JoinedWatches()
+    let joined = CoalescedWatches()
     private(set) var revision: Int64 = 0
     private var compacted: Int64 = 0
     private(set) var watches: [Int: Watch] = [:]
@@ -188,7 +188,7 @@ private final class Client: WatchClient {
     private weak var cluster: Cluster?
     let first: Int64
     private(set) lazy var watch = ClientWatch(
-        id: 0, keys: WatchedKeys(key: Array("k".utf8), rangeEnd: []), wishes: [], next: first, client: self)
+        id: 0, keys: WatchedKeys(key: Array("k".utf8), rangeEnd: []), options: [], next: first, client: self)
     private(set) var revisions: [Int64] = []
     private(set) var end: String?
     private(set) var hasLeft = false
@@ -199,14 +199,14 @@ private final class Client: WatchClient {
         self.first = first
     }
 
-    func send(_ events: EncodedEvents, _ header: AnswerHeader, to watch: ClientWatch) -> Bool {
+    func send(_ events: EncodedEvents, _ header: EncodedHeader, to watch: ClientWatch) -> Bool {
         guard isReading else { return false }
         // The model's events are one a revision.
         revisions += (0..<Int64(events.ends.count)).map { watch.next + $0 }
         return true
     }
 
-    func report(_ header: AnswerHeader, to watch: ClientWatch) {}
+    func report(_ header: EncodedHeader, to watch: ClientWatch) {}
     func end(_ watch: ClientWatch, _ reason: any Error) { end = "\(reason)" }
 
     func read() {

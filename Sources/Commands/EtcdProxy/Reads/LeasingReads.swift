@@ -6,7 +6,7 @@ import EtcdWireFormat
 /// Serves linearizable reads of single keys from memory: the proxy owns the keys it has read, and every write through a
 /// leasing proxy first revokes that ownership. Only for clients without a token, since the proxy has no user to own
 /// keys as.
-final class LeasedKeys: Sendable {
+final class LeasingReads: Sendable {
     private let etcd: Etcd
     private let prefix: String
     private let cache: Etcd.LeasingCache
@@ -19,7 +19,7 @@ final class LeasedKeys: Sendable {
     }
 
     /// An empty replacement, which owns no keys.
-    func withoutPossessions() -> LeasedKeys { LeasedKeys(etcd, prefix: prefix) }
+    func withoutOwnedKeys() -> LeasingReads { LeasingReads(etcd, prefix: prefix) }
 
     /// Responds to `call` if the request is for the current value of a single key.
     func answer(_ call: UnaryCall, _ request: RangeRequest) -> Bool {
@@ -71,7 +71,7 @@ final class LeasedKeys: Sendable {
                 let (reply, header) = try await body()
                 call.eventLoop.execute {
                     do {
-                        call.respond(AnswerHeader(header).field + (try finish(reply, header.revision)))
+                        call.respond(EncodedHeader(header).field + (try finish(reply, header.revision)))
                     } catch {
                         call.fail(Status(error))
                     }

@@ -2,7 +2,7 @@
 ///
 /// A server limits the streams per connection, and closes a connection on which too many are reset. Either would hit
 /// every client on it, so a connection near a limit gets no new streams.
-struct StreamPlaces {
+struct StreamSlots {
     enum Limit {
         /// Streams per connection: below the 100 that RFC 9113 asks of servers and haproxy allows. nginx allows 128.
         static let streams = 96

@@ -21,11 +21,11 @@ extension UnaryCall {
 
     /// Sends the next bytes of the response that was begun; with the last of them the call ends successfully. Only on
     /// `eventLoop`.
-    public func continueReply(_ piece: [UInt8]) {
+    public func continueReply(_ chunk: [UInt8]) {
         eventLoop.preconditionInEventLoop()
         switch carrier {
-        case .stream(let stream): stream.continueReply(piece)
-        case .local(let call): call.continueReply(piece)
+        case .stream(let stream): stream.continueReply(chunk)
+        case .local(let call): call.continueReply(chunk)
         }
     }
 

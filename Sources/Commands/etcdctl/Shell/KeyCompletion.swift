@@ -4,7 +4,7 @@ import EtcdCommandLine
 /// Completes keys like file names: up to the next slash.
 enum KeyCompletion {
     /// Short, because the user is waiting.
-    private static let patience = Duration.milliseconds(700)
+    private static let timeout = Duration.milliseconds(700)
     private static let most = 200
     private static let commands: Set<String> = ["get", "put", "del", "watch", "tree", "export", "lock", "elect"]
 
@@ -18,7 +18,7 @@ enum KeyCompletion {
         read.content = .keys
         read.limit = most
         read.consistency = .serializable
-        guard let listing = try? await connection.etcd.timingOut(after: patience).read(read) else { return [] }
+        guard let listing = try? await connection.etcd.timingOut(after: timeout).read(read) else { return [] }
         return names(listing.pairs.map { RawText.decode($0.key.array) }, after: word)
             .map { Completion.Candidate($0) }
     }

@@ -16,33 +16,33 @@ struct WatchedKeys: Hashable {
 /// A client's watch.
 final class ClientWatch {
     /// The options of the create request.
-    struct Wishes: OptionSet, Hashable {
+    struct Options: OptionSet, Hashable {
         var rawValue: UInt8
-        static let previous = Wishes(rawValue: 1)
-        static let noPuts = Wishes(rawValue: 2)
-        static let noDeletions = Wishes(rawValue: 4)
-        static let progress = Wishes(rawValue: 8)
-        static let fragments = Wishes(rawValue: 16)
+        static let previous = Options(rawValue: 1)
+        static let noPuts = Options(rawValue: 2)
+        static let noDeletions = Options(rawValue: 4)
+        static let progress = Options(rawValue: 8)
+        static let fragments = Options(rawValue: 16)
 
         /// The options that affect which events are sent and how they are encoded.
-        var aboutEvents: Wishes { intersection([.previous, .noPuts, .noDeletions]) }
+        var aboutEvents: Options { intersection([.previous, .noPuts, .noDeletions]) }
     }
 
     let id: Int64
     let keys: WatchedKeys
-    let wishes: Wishes
+    let options: Options
     let client: any WatchClient
     /// The first revision that the client has not received.
     fileprivate(set) var next: Int64
     fileprivate var source: WatchSource?
     /// Its index among the watches of its source.
-    fileprivate var place = 0
+    fileprivate var index = 0
 
     /// A watch that starts at revision `next`.
-    init(id: Int64, keys: WatchedKeys, wishes: Wishes, next: Int64, client: any WatchClient) {
+    init(id: Int64, keys: WatchedKeys, options: Options, next: Int64, client: any WatchClient) {
         self.id = id
         self.keys = keys
-        self.wishes = wishes
+        self.options = options
         self.next = next
         self.client = client
     }
@@ -55,9 +55,9 @@ final class ClientWatch {
 protocol WatchClient: AnyObject {
     /// Sends events. Returns false, sending nothing, if the client's buffer is full. The watch is then paused until it
     /// is added again.
-    func send(_ events: EncodedEvents, _ header: AnswerHeader, to watch: ClientWatch) -> Bool
+    func send(_ events: EncodedEvents, _ header: EncodedHeader, to watch: ClientWatch) -> Bool
     /// The watch has seen everything up to the header's revision.
-    func report(_ header: AnswerHeader, to watch: ClientWatch)
+    func report(_ header: EncodedHeader, to watch: ClientWatch)
     func end(_ watch: ClientWatch, _ reason: any Error)
 }
 
@@ -89,7 +89,7 @@ private final class WatchSource {
 /// A client watch joins an upstream watch that is not ahead of it. One that starts in the past gets its own until that
 /// catches up with a current one. A slow client is detached, and later rejoins as a watch from the past. So no client
 /// loses an event, gets one twice, or waits for others.
-final class JoinedWatches {
+final class CoalescedWatches {
     /// Opens an upstream watch with this number and start revision.
     var open: (_ number: Int, _ keys: WatchedKeys, _ start: Int64) -> Void = { _, _, _ in }
     /// Closes one.
@@ -142,7 +142,7 @@ final class JoinedWatches {
 
     private func join(_ watch: ClientWatch, _ source: WatchSource) {
         watch.source = source
-        watch.place = source.watches.count
+        watch.index = source.watches.count
         source.watches.append(watch)
         watchCount += 1
     }
@@ -150,8 +150,8 @@ final class JoinedWatches {
     private func leave(_ watch: ClientWatch, _ source: WatchSource) {
         let last = source.watches.removeLast()
         if last !== watch {
-            source.watches[watch.place] = last
-            last.place = watch.place
+            source.watches[watch.index] = last
+            last.index = watch.index
         }
         watch.source = nil
         watchCount -= 1
@@ -183,7 +183,7 @@ final class JoinedWatches {
         }
         let end = Int64(batch.revision) + 1
         var encoded = EncodedBatch(batch.events)
-        let header = AnswerHeader(batch.header)
+        let header = EncodedHeader(batch.header)
         var count = 0
         // Sending may detach a client.
         for watch in source.watches where watch.source === source {
@@ -203,11 +203,11 @@ final class JoinedWatches {
 
     private func reached(_ header: Etcd.ResponseHeader, _ source: WatchSource) {
         let revision = Int64(header.revision)
-        let header = AnswerHeader(header)
+        let header = EncodedHeader(header)
         source.next = max(source.next, revision + 1)
         for watch in source.watches where watch.next <= revision + 1 {
             watch.next = revision + 1
-            if watch.wishes.contains(.progress) { watch.client.report(header, to: watch) }
+            if watch.options.contains(.progress) { watch.client.report(header, to: watch) }
         }
         settle(source)
     }

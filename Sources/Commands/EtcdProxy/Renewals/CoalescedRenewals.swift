@@ -2,7 +2,7 @@
 ///
 /// Each lease has at most one renewal in flight. Clients that ask meanwhile share the next one, which starts after
 /// their requests, so no client gets a TTL longer than the lease has left.
-struct JoinedRenewals<Client> {
+struct CoalescedRenewals<Client> {
     private struct Lease {
         /// The clients that get the response in flight.
         var asked: [Client]

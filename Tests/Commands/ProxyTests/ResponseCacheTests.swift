@@ -3,19 +3,19 @@ import Testing
 @testable import EtcdProxy
 
 /// Answers from memory are as good as a member's.
-@Suite struct AnswerCacheTests {
+@Suite struct ResponseCacheTests {
     private static func key(_ text: String) -> WatchedKeys { WatchedKeys(key: Array(text.utf8), rangeEnd: []) }
 
     /// A cache that follows `keys` from `revision` on.
-    private static func following(_ keys: WatchedKeys, after revision: Int64 = 1) -> AnswerCache {
-        let cache = AnswerCache()
+    private static func following(_ keys: WatchedKeys, after revision: Int64 = 1) -> ResponseCache {
+        let cache = ResponseCache()
         for _ in 0..<2 { _ = cache.note([0], to: [1], about: keys, revision: revision, now: 0) }
         cache.isWatching(keys, after: revision)
         return cache
     }
 
     @Test func keysAreFollowedThatAreReadTwice() {
-        let cache = AnswerCache()
+        let cache = ResponseCache()
         var followed: [WatchedKeys] = []
         cache.follow = { followed.append($0) }
         _ = cache.note([7], to: [1], about: Self.key("a"), revision: 5, now: 0)
@@ -55,7 +55,7 @@ import Testing
     }
 
     @Test func everythingIsBounded() {
-        let cache = AnswerCache()
+        let cache = ResponseCache()
         var watched = 0
         cache.follow = { keys in
             watched += 1
@@ -66,7 +66,7 @@ import Testing
             let request = Array("\(number)".utf8)
             for _ in 0..<3 { _ = cache.note([1], to: request, about: Self.key("\(number)"), revision: 1, now: 0) }
         }
-        #expect(cache.count <= AnswerCache.Limit.answers && watched <= AnswerCache.Limit.answers && watched > 0)
+        #expect(cache.count <= ResponseCache.Limit.answers && watched <= ResponseCache.Limit.answers && watched > 0)
         cache.clear()
         #expect(cache.count == 0 && watched == 0)
     }
@@ -81,7 +81,7 @@ import Testing
     /// itself, or less than the cache has shown before.
     @Test(arguments: 0..<200) func noAnswerGoesBackInTime(seed: UInt64) {
         var random = SeededRandom(seed: seed)
-        let cache = AnswerCache()
+        let cache = ResponseCache()
         let names = ["a", "b", "c"]
         var revision: Int64 = 1
         /// The revision of the last change of each key, as it grows.

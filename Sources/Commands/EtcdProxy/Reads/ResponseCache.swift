@@ -4,7 +4,7 @@ import EtcdWatch
 ///
 /// Keys that are read twice are *followed*: an upstream watch reports their changes, which invalidate the cached
 /// responses. A response older than a known change is never cached, whichever member sent it.
-final class AnswerCache {
+final class ResponseCache {
     /// The cache's limits.
     enum Limit {
         /// The number of cached responses, as in etcd's proxy.
@@ -27,7 +27,7 @@ final class AnswerCache {
         case outdated
     }
 
-    private struct Answer {
+    private struct Entry {
         var bytes: [UInt8]
         var keys: WatchedKeys
         var revision: Int64
@@ -45,8 +45,8 @@ final class AnswerCache {
     }
 
     /// Two generations of responses. When the young one fills up, the old one is evicted.
-    private var young: [[UInt8]: Answer] = [:]
-    private var old: [[UInt8]: Answer] = [:]
+    private var young: [[UInt8]: Entry] = [:]
+    private var old: [[UInt8]: Entry] = [:]
     private var youngBytes = 0
     /// Keys that were recently read once.
     private var readOnce: Set<WatchedKeys> = []
@@ -97,11 +97,11 @@ final class AnswerCache {
         guard known.isWatched, bytes.count <= Limit.answer else { return .good }
         forget(request)
         followed[keys]?.requests.insert(request)
-        insert(Answer(bytes: bytes, keys: keys, revision: revision, time: now), for: request)
+        insert(Entry(bytes: bytes, keys: keys, revision: revision, time: now), for: request)
         return .good
     }
 
-    private func insert(_ answer: Answer, for request: [UInt8]) {
+    private func insert(_ answer: Entry, for request: [UInt8]) {
         if young.count >= Limit.answers / 2 || youngBytes + answer.bytes.count > Limit.bytes / 2 { grow() }
         young[request] = answer
         youngBytes += answer.bytes.count
