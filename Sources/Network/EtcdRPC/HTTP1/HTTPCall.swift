@@ -168,7 +168,7 @@ protocol HTTPExchange: AnyObject {
     func resumeReading()
 }
 
-/// A request awaiting its response. Send that at once with `respond`, now or later, on any thread; or in chunks with
+/// A request awaiting its response. Send that whole with `respond`, now or later, on any thread; or in chunks with
 /// `begin`, `write` and `end`, on `eventLoop`.
 public final class HTTPCall: @unchecked Sendable {
     /// How many bytes of a request that is refused before its end are read and dropped, so that its client gets to read

@@ -74,7 +74,7 @@ public final class Server: Sendable {
         public var resetsPerSecond = 1_000
         /// The largest body of a request that is not gRPC.
         public var maximumHTTPBody = 1024 * 1024
-        /// How long a new connection may take to send its first bytes, and how long an HTTP/1.1 connection may stay
+        /// How long a new connection may take to reveal its protocol, and how long an HTTP/1.1 connection may stay
         /// idle.
         public var idleTimeout = TimeAmount.seconds(120)
         /// The listen backlog.
