@@ -5,12 +5,12 @@ import NIOPosix
 import NIOSSL
 import NIOTLS
 
-/// The endpoints that the DNS names for a domain.
+/// Endpoint discovery through DNS SRV records.
 enum DiscoveredEndpoints {
-    private static let patience = TimeAmount.seconds(5)
+    private static let timeout = TimeAmount.seconds(5)
 
-    /// Those of `_etcd-client-ssl._tcp` and `_etcd-client._tcp`. Unless `isTrusting`, only those stay that show a certificate for the
-    /// domain.
+    /// The endpoints of `_etcd-client-ssl._tcp` and `_etcd-client._tcp`. Unless `isTrusting`, only those that present a
+    /// certificate for the domain are kept.
     static func find(
         _ domain: String, service: String, authorities: String, isTrusting: Bool, _ logger: Logger
     ) async throws -> [GatewayEndpoint] {
@@ -19,8 +19,8 @@ enum DiscoveredEndpoints {
             throw GatewayFailure("error querying DNS SRV records for \(reasons.joined(separator: "; "))")
         }
         let found = records.map { record, isSecure in
-            let place = EndpointChoice.Place(priority: Int(record.priority), weight: Int(record.weight))
-            return (GatewayEndpoint(host: record.target, port: "\(record.port)", place: place), isSecure: isSecure)
+            let rank = EndpointChoice.Rank(priority: Int(record.priority), weight: Int(record.weight))
+            return (GatewayEndpoint(host: record.target, port: "\(record.port)", rank: rank), isSecure: isSecure)
         }
         let names = found.map { "\($0.isSecure ? "https" : "http")://\($0.0.text)" }
         logger.info(
@@ -44,14 +44,14 @@ enum DiscoveredEndpoints {
         return kept
     }
 
-    /// Fails unless the endpoint shows a certificate for the domain that goes back to an authority.
+    /// Fails unless the endpoint presents a certificate for the domain that chains to a trusted CA.
     private static func check(_ endpoint: GatewayEndpoint, _ domain: String, _ authorities: String) async throws {
         var configuration = TLSConfiguration.makeClientConfiguration()
         if !authorities.isEmpty { configuration.trustRoots = .file(authorities) }
         let context = try NIOSSLContext(configuration: configuration)
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let outcome = loop.makePromise(of: Void.self)
-        let bootstrap = ClientBootstrap(group: loop).connectTimeout(patience).channelInitializer { channel in
+        let bootstrap = ClientBootstrap(group: loop).connectTimeout(timeout).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 try channel.pipeline.syncOperations.addHandler(
                     try NIOSSLClientHandler(context: context, serverHostname: domain))
@@ -60,7 +60,7 @@ enum DiscoveredEndpoints {
         }
         do {
             let channel = try await bootstrap.connect(host: endpoint.host, port: Int(endpoint.port) ?? 0).get()
-            loop.scheduleTask(in: patience) { outcome.fail(ChannelError.connectTimeout(patience)) }
+            loop.scheduleTask(in: timeout) { outcome.fail(ChannelError.connectTimeout(timeout)) }
             defer { channel.close(promise: nil) }
             try await outcome.futureResult.get()
         } catch {
@@ -70,7 +70,7 @@ enum DiscoveredEndpoints {
     }
 }
 
-/// Tells how a TLS handshake ended.
+/// Reports the outcome of a TLS handshake.
 private final class HandshakeObserver: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     private let outcome: EventLoopPromise<Void>

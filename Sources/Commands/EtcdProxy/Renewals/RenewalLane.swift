@@ -3,16 +3,16 @@ import EtcdMessages
 import EtcdRPC
 import EtcdWireFormat
 
-/// The renewals of all clients without a token, or those of one client with a token, on one stream.
+/// One upstream keepalive stream, for all clients without a token or for one client with a token.
 final class RenewalLane: ForwardedExchangeUser {
     private let emptied: () -> Void
     private let upstream: Upstream
     private let forwarder: Forwarder
     private let caller: Caller
     private lazy var stream = ForwardedExchange(.leaseKeepAlive, fields: caller.fields, over: forwarder, for: self)
-    private var renewals = JoinedRenewals<RenewalStream>()
+    private var renewals = CoalescedRenewals<RenewalStream>()
     private var clients: [ObjectIdentifier: RenewalStream] = [:]
-    /// How many members in a row have said that they have no leader.
+    /// How many members in a row have reported no leader.
     private var leaderless = 0
 
     init(_ caller: Caller, _ upstream: Upstream, _ forwarder: Forwarder, emptied: @escaping () -> Void) {
@@ -27,7 +27,7 @@ final class RenewalLane: ForwardedExchangeUser {
     func close(_ client: RenewalStream) {
         clients[ObjectIdentifier(client)] = nil
         guard clients.isEmpty else { return }
-        renewals = JoinedRenewals()
+        renewals = CoalescedRenewals()
         stream.close()
         emptied()
     }
@@ -84,15 +84,15 @@ final class RenewalLane: ForwardedExchangeUser {
         } else if error.code == .unavailable {
             return upstream.monitor.suspect()
         }
-        renewals = JoinedRenewals()
+        renewals = CoalescedRenewals()
         for client in clients.values { client.finish(Status(error)) }
     }
 }
 
-/// One stream of renewals of a client.
+/// A client's keepalive stream.
 final class RenewalStream: StreamHandler {
-    /// How many renewals of one client may wait. Beyond that, each of its streams is read one renewal at a time, so that those of
-    /// others are never far back in the line.
+    /// The limit of pending renewals per client. Beyond it, each of the client's streams is read one renewal at a time,
+    /// so that other clients never queue far behind.
     private static let waitingLimit = 1_000
 
     private let call: StreamCall

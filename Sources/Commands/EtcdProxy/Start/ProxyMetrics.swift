@@ -3,14 +3,14 @@ import EtcdMetrics
 import EtcdRPC
 import Logging
 
-/// What the proxy counts, under the names of etcd's.
+/// The proxy's metrics, under etcd's names.
 final class ProxyMetrics: Sendable {
     let registry: Registry
-    /// Watches that the cluster is spared, because clients share them.
+    /// Upstream watches saved by coalescing.
     let sharedWatches: Gauge
     /// Events that the cluster did not have to send.
     let sharedEvents: Counter
-    let cachedAnswers: Gauge
+    let cachedResponses: Gauge
     let cacheHits: Gauge
     let cacheMisses: Gauge
     private let calls: CallMetrics
@@ -24,12 +24,12 @@ final class ProxyMetrics: Sendable {
         sharedWatches = registry.gauge(
             name + "watchers_coalescing_total", "Total number of current watchers coalescing")
         sharedEvents = registry.counter(name + "events_coalescing_total", "Total number of events coalescing")
-        cachedAnswers = registry.gauge(name + "cache_keys_total", "Total number of keys/ranges cached")
+        cachedResponses = registry.gauge(name + "cache_keys_total", "Total number of keys/ranges cached")
         cacheHits = registry.gauge(name + "cache_hits_total", "Total number of cache hits")
         cacheMisses = registry.gauge(name + "cache_misses_total", "Total number of cache misses")
     }
 
-    /// Counts the calls of the method at `path`, and writes a line for each if there is a log.
+    /// Counts the calls of the method at `path`, and logs each if `log` is set.
     func observer(of path: String, _ log: Logger?) -> any CallObserver {
         let type = EtcdMethod.metricType(of: path)
         return CallCount(calls.method(path, type: type, codes: Status.Code.allCases.map(\.name)), log)

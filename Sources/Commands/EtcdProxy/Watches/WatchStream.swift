@@ -5,40 +5,40 @@ import EtcdRPC
 import EtcdWatch
 import EtcdWireFormat
 
-/// One stream of watches of a client.
+/// A client's watch stream.
 final class WatchStream: StreamHandler, WatchClient {
-    /// How many bytes may wait for the client before its watches rest.
+    /// How many bytes may be buffered for the client before its watches are paused.
     private static let pendingLimit = 4 << 20
-    /// The largest response for a client that takes them in pieces: what gRPC's clients accept, less some room.
-    private static let pieceBytes = 2 << 20
-    /// Responses up to this size are put together, so that many cost as much as one.
+    /// The fragment size, for clients that accept fragments: gRPC clients' receive limit, less a margin.
+    private static let fragmentBytes = 2 << 20
+    /// Responses up to this size are batched into one write.
     private static let smallBytes = 1_024
-    /// How many requests may wait for the cluster before no more are read.
+    /// How many requests may be pending before reading pauses.
     private static let waitingLimit = 1_000
-    /// The most bytes in the keys of a watch. A member ends the stream that all clients share at a request that is too large for
-    /// it, which may be one of 512 KiB.
+    /// The size limit of a watch's keys. On an oversized request, which may be as small as 512 KiB, a member ends the
+    /// stream that all clients share.
     private static let keyLimit = 64 << 10
-    /// What a watch takes besides its keys, roughly.
+    /// A watch's approximate memory besides its keys.
     private static let watchOverhead = 512
 
-    /// A request that was taken. They are answered in order, since clients may tell creations apart by nothing else.
+    /// A pending request. Responses keep the order of requests, since clients may have no other way to match creations.
     private final class Step {
         var act: (() -> Void)?
         /// What it waits for.
-        var question: RevisionQuestions.Question?
+        var lookup: RevisionRequests.Request?
     }
 
     private let call: StreamCall
     private let lane: WatchLane
     private var watches: [Int64: ClientWatch] = [:]
     private let share: ClientShare
-    /// How much of the client's share its watches take, those that wait to be created included.
+    /// How much of the client's quota this stream's watches use, including those not created yet.
     private var heldBytes = 0
-    /// What a request for progress waits for while there is no watch.
+    /// The pending progress request, while there is no watch.
     private var progress: Step?
     private var nextID: Int64 = 0
     private var steps: [Step] = []
-    private var header = AnswerHeader(Etcd.ResponseHeader())
+    private var header = EncodedHeader(Etcd.ResponseHeader())
     private var isOver = false
     /// Small responses with their prefixes, until ``flush()``.
     private var packed = WireWriter()
@@ -94,7 +94,7 @@ final class WatchStream: StreamHandler, WatchClient {
         guard hold(keys) else { return take { [unowned self] in refuse(Status.tooManyRequests.reason) } }
         let step = Step()
         steps.append(step)
-        step.question = lane.askRevision(for: keys, isPast: request.startRevision > 0, share) {
+        step.lookup = lane.askRevision(for: keys, isPast: request.startRevision > 0, share) {
             [weak self, weak step] result in
             guard let self, !isOver else { return }
             step?.act = { [unowned self] in answer(request, keys, result) }
@@ -102,13 +102,13 @@ final class WatchStream: StreamHandler, WatchClient {
         }
     }
 
-    /// Answers a creation when all requests before it are answered, since they decide which numbers are free.
+    /// Responds to a create request after all earlier requests, since those determine which IDs are free.
     private func answer(
-        _ request: Etcdserverpb_WatchCreateRequest, _ keys: WatchedKeys, _ result: RevisionQuestions.Answer
+        _ request: Etcdserverpb_WatchCreateRequest, _ keys: WatchedKeys, _ result: RevisionRequests.Answer
     ) {
         switch result {
         case .success(let now):
-            header = AnswerHeader(now)
+            header = EncodedHeader(now)
             guard let fault = fault(in: request, keys) else {
                 return begin(request, request.watchID != 0 ? request.watchID : freeID(), keys, now)
             }
@@ -133,7 +133,7 @@ final class WatchStream: StreamHandler, WatchClient {
         heldBytes -= keys.byteCount + Self.watchOverhead
     }
 
-    /// Why no member would take the request.
+    /// Why a member would reject the request; nil if it is valid.
     private func fault(in request: Etcdserverpb_WatchCreateRequest, _ keys: WatchedKeys) -> String? {
         guard request.startRevision >= 0 else { return EtcdMessages.EtcdError.compacted.message }
         guard !keys.isEmpty else { return "mvcc: watcher range is empty" }
@@ -152,14 +152,14 @@ final class WatchStream: StreamHandler, WatchClient {
     private func begin(
         _ request: Etcdserverpb_WatchCreateRequest, _ id: Int64, _ keys: WatchedKeys, _ now: Etcd.ResponseHeader
     ) {
-        var wishes: ClientWatch.Wishes = []
-        if request.prevKv { wishes.insert(.previous) }
-        if request.filters.contains(.noput) { wishes.insert(.noPuts) }
-        if request.filters.contains(.nodelete) { wishes.insert(.noDeletions) }
-        if request.progressNotify { wishes.insert(.progress) }
-        if request.fragment { wishes.insert(.fragments) }
+        var options: ClientWatch.Options = []
+        if request.prevKv { options.insert(.previous) }
+        if request.filters.contains(.noput) { options.insert(.noPuts) }
+        if request.filters.contains(.nodelete) { options.insert(.noDeletions) }
+        if request.progressNotify { options.insert(.progress) }
+        if request.fragment { options.insert(.fragments) }
         let next = request.startRevision > 0 ? request.startRevision : Int64(now.revision) + 1
-        let watch = ClientWatch(id: id, keys: keys, wishes: wishes, next: next, client: self)
+        let watch = ClientWatch(id: id, keys: keys, options: options, next: next, client: self)
         watches[id] = watch
         var head = ResponseHead(watchID: id)
         head.created = true
@@ -184,9 +184,9 @@ final class WatchStream: StreamHandler, WatchClient {
         call.send(header.response(head))
     }
 
-    // MARK: What the client is told
+    // MARK: Responses
 
-    func send(_ events: EncodedEvents, _ header: AnswerHeader, to watch: ClientWatch) -> Bool {
+    func send(_ events: EncodedEvents, _ header: EncodedHeader, to watch: ClientWatch) -> Bool {
         guard !isOver, call.pendingBytes + packed.bytes.count < Self.pendingLimit else { return false }
         self.header = header
         guard events.bytes.count > Self.smallBytes else {
@@ -196,15 +196,15 @@ final class WatchStream: StreamHandler, WatchClient {
             return true
         }
         flush()
-        guard watch.wishes.contains(.fragments), events.bytes.count > Self.pieceBytes else {
+        guard watch.options.contains(.fragments), events.bytes.count > Self.fragmentBytes else {
             call.send(parts: [header.response(to: watch.id), events.bytes])
             return true
         }
         var head = ResponseHead(watchID: watch.id)
-        let pieces = events.pieces(of: Self.pieceBytes)
-        for (number, piece) in pieces.enumerated() {
-            head.fragment = number < pieces.count - 1
-            call.send(parts: [header.response(head), piece])
+        let fragments = events.fragments(of: Self.fragmentBytes)
+        for (number, fragment) in fragments.enumerated() {
+            head.fragment = number < fragments.count - 1
+            call.send(parts: [header.response(head), fragment])
         }
         return true
     }
@@ -213,32 +213,32 @@ final class WatchStream: StreamHandler, WatchClient {
     func flush() {
         guard !packed.bytes.isEmpty, !isOver else { return }
         call.send(framed: packed.bytes, count: packedCount)
-        // The next event takes as much.
+        // The next event will need as much.
         packed = WireWriter(capacity: packed.bytes.count)
         packedCount = 0
     }
 
-    func report(_ header: AnswerHeader, to watch: ClientWatch) {
+    func report(_ header: EncodedHeader, to watch: ClientWatch) {
         guard !isOver, call.isWritable else { return }
         self.header = header
         call.send(header.response(to: watch.id))
     }
 
-    /// Answers a request for progress while the cluster has no watch to ask about.
+    /// Responds to a progress request while there is no upstream watch.
     func reportRevision() {
         guard progress == nil else { return }
         let step = Step()
         progress = step
-        step.question = lane.askRevision(for: .least, isPast: true, share) { [weak self] result in
+        step.lookup = lane.askRevision(for: .least, isPast: true, share) { [weak self] result in
             self?.progress = nil
-            // A watch that was created meanwhile may not have come that far.
+            // A watch created meanwhile may not have reached that revision.
             guard let self, watches.isEmpty, case .success(let header) = result else { return }
-            _ = reportProgress(AnswerHeader(header))
+            _ = reportProgress(EncodedHeader(header))
         }
     }
 
-    /// All watches have seen everything up to the header's revision. Returns whether the client could be told so.
-    func reportProgress(_ header: AnswerHeader) -> Bool {
+    /// All watches have seen everything up to the header's revision. Returns whether the notification was sent.
+    func reportProgress(_ header: EncodedHeader) -> Bool {
         guard !isOver else { return true }
         let isTrue = watches.values.allSatisfy { $0.isFollowing && $0.next <= header.revision + 1 }
         guard isTrue, steps.isEmpty, call.isWritable else { return false }
@@ -248,7 +248,7 @@ final class WatchStream: StreamHandler, WatchClient {
     }
 
     func end(_ watch: ClientWatch, _ reason: any Error) {
-        // The watch stays among the others until then, so that no progress is reported for it.
+        // The watch stays registered until then, so that no progress is reported for it.
         if Status(reason).refusesAccess { return startOver(Status(reason)) }
         guard !isOver, watches.removeValue(forKey: watch.id) != nil else { return }
         giveBack(watch.keys)
@@ -259,7 +259,7 @@ final class WatchStream: StreamHandler, WatchClient {
             // As from a member, whose header has no revision then.
             var header = compaction.header
             header.revision = 0
-            return call.send(AnswerHeader(header).response(head))
+            return call.send(EncodedHeader(header).response(head))
         }
         head.cancelReason = Status(reason).reason
         call.send(header.response(head))
@@ -267,12 +267,12 @@ final class WatchStream: StreamHandler, WatchClient {
 
     // MARK: The stream
 
-    /// Ends the stream so that the client opens another, because a member no longer lets it have a watch.
+    /// Ends the stream so that the client opens another, because a member no longer permits one of its watches.
     ///
-    /// etcd's Go client drops the reason of a cancellation, and gives up all watches at a code other than `unavailable`. At that one
-    /// it logs in again and creates them anew: those that are still refused then end with the reason.
+    /// etcd's Go client drops the cancel reason, and abandons all watches on any code but `unavailable`. On that code
+    /// it authenticates again and recreates them; those still denied then end with the reason.
     func startOver(_ refusal: Status) {
-        // Not while the lane is going through its watches.
+        // Deferred: the lane is iterating over its watches.
         call.eventLoop.assumeIsolated().execute { self.finish(Status(.unavailable, refusal.message)) }
     }
 
@@ -299,8 +299,8 @@ final class WatchStream: StreamHandler, WatchClient {
         watches = [:]
         share.watchBytes.giveBack(heldBytes)
         heldBytes = 0
-        for step in steps { step.question?.cancel() }
-        progress?.question?.cancel()
+        for step in steps { step.lookup?.cancel() }
+        progress?.lookup?.cancel()
         steps = []
     }
 }

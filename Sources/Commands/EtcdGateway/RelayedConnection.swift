@@ -1,12 +1,12 @@
 import CEtcdShims
 import Glibc
 
-/// A client's connection and the one to the endpoint that serves it. Each end is told of the other's end by itself, so that a client
-/// that has said all it wants to say still hears the answer.
-final class CarriedConnection {
-    /// What is carried at once. At most as much waits for a receiver that does not read; until it does, the sender is not read.
-    static let piece = 64 << 10
-    /// Pieces that one connection moves before others have their turn.
+/// A client connection and its connection to an endpoint. Each direction closes separately, so a client that has
+/// half-closed still receives the response.
+final class RelayedConnection {
+    /// The chunk size. At most one chunk is buffered for a blocked receiver; meanwhile the sender is not read.
+    static let chunkSize = 64 << 10
+    /// How many chunks one connection relays before yielding to others.
     private static let turn = 16
 
     /// One of the two sockets.
@@ -14,14 +14,14 @@ final class CarriedConnection {
         var descriptor: Int32
         var canRead = false
         var canWrite = true
-        /// Whether the system has told of the end or of an error, which the next reading finds.
+        /// Whether epoll has reported a hang-up or an error, which the next read will find.
         var isEnding = false
-        /// Whether it has sent all that it will.
+        /// Whether it has reached EOF.
         var hasEnded = false
-        /// What came from the other socket and could not be written yet.
+        /// Bytes from the other socket that could not be written yet.
         var waiting: ArraySlice<UInt8> = []
-        /// Whether it was told that the other socket has ended.
-        var isToldTheEnd = false
+        /// Whether its write side was shut down, after EOF on the other socket.
+        var isShutDown = false
 
         mutating func note(_ events: UInt32) {
             let ends = EPOLLRDHUP.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue
@@ -31,7 +31,7 @@ final class CarriedConnection {
         }
     }
 
-    /// The search for an endpoint that answers.
+    /// The attempt to connect to an endpoint.
     struct Attempt {
         var endpoint: Int
         var tried: [Int]
@@ -45,16 +45,16 @@ final class CarriedConnection {
 
     var client: Socket
     var server = Socket(descriptor: -1)
-    /// Nil once an endpoint has answered.
+    /// Nil once connected to an endpoint.
     var attempt: Attempt?
 
     init(client descriptor: Int32) { client = Socket(descriptor: descriptor) }
 
-    /// Moves what can be moved.
+    /// Relays as much as possible without blocking.
     func move(_ buffer: UnsafeMutableRawBufferPointer) -> Progress {
         let there = Self.move(from: &client, to: &server, buffer)
         let back = Self.move(from: &server, to: &client, buffer)
-        if there == .isOver || back == .isOver || client.isToldTheEnd && server.isToldTheEnd { return .isOver }
+        if there == .isOver || back == .isOver || client.isShutDown && server.isShutDown { return .isOver }
         return there == .goesOn || back == .goesOn ? .goesOn : .waits
     }
 
@@ -74,19 +74,19 @@ final class CarriedConnection {
                 receiver.waiting = []
             }
             if sender.hasEnded {
-                if !receiver.isToldTheEnd { shutdown(receiver.descriptor, Int32(SHUT_WR)) }
-                receiver.isToldTheEnd = true
+                if !receiver.isShutDown { shutdown(receiver.descriptor, Int32(SHUT_WR)) }
+                receiver.isShutDown = true
                 return .waits
             }
             guard sender.canRead else { return .waits }
             let count = recv(sender.descriptor, buffer.baseAddress, buffer.count, 0)
             if count > 0 {
-                // Less than was asked for is all there is, unless the end follows.
+                // A short read has drained the socket, unless EOF follows.
                 if count < buffer.count, !sender.isEnding { sender.canRead = false }
-                let piece = UnsafeRawBufferPointer(rebasing: buffer[..<count])
-                guard let sent = send(receiver.descriptor, piece) else { return .isOver }
+                let chunk = UnsafeRawBufferPointer(rebasing: buffer[..<count])
+                guard let sent = send(receiver.descriptor, chunk) else { return .isOver }
                 if sent < count {
-                    receiver.waiting = Array(piece[sent...])[...]
+                    receiver.waiting = Array(chunk[sent...])[...]
                     receiver.canWrite = false
                 }
             } else if count == 0 {
@@ -100,7 +100,7 @@ final class CarriedConnection {
         return .goesOn
     }
 
-    /// The number of bytes that the socket has taken; nil if it takes none any more.
+    /// The number of bytes sent; nil if the socket has failed.
     private static func send(_ descriptor: Int32, _ bytes: UnsafeRawBufferPointer) -> Int? {
         while true {
             let sent = Glibc.send(descriptor, bytes.baseAddress, bytes.count, Int32(MSG_NOSIGNAL))
