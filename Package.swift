@@ -88,7 +88,7 @@ let baseTargets = group(
         tests("InvariantsTests", ["EtcdInvariants"]),
         tests("FileTextTests", ["EtcdFileText"]),
         tests("WireFormatTests", ["EtcdWireFormat"]),
-        tests("DiskTests", ["EtcdDisk"]),
+        tests("DiskTests", ["EtcdDisk", "TestSupport"]),
         tests("MetricsTests", ["EtcdMetrics"]),
     ])
 
@@ -100,7 +100,9 @@ let consensusTargets = group(
     ],
     tests: [
         tests("RaftMessagesTests", ["EtcdRaftMessages", "EtcdWireFormat"]),
-        tests("RaftTests", ["EtcdRaft", "EtcdRaftMessages", "RaftTranscript"], resources: [.copy("testdata")]),
+        tests(
+            "RaftTests", ["EtcdRaft", "EtcdRaftMessages", "RaftTranscript", "TestSupport"],
+            resources: [.copy("testdata")]),
     ])
 
 let storageTargets = group(
@@ -115,12 +117,18 @@ let storageTargets = group(
     tests: [
         tests(
             "WriteAheadLogTests",
-            ["EtcdChecksum", "EtcdDisk", "EtcdRaftMessages", "EtcdWireFormat", "EtcdWriteAheadLog", "GenuineEtcd"]),
-        tests("BoltTests", ["EtcdBolt", "EtcdDisk", "GenuineEtcd"]),
-        tests("BackendTests", ["EtcdBackend", "EtcdBolt", "EtcdDisk"]),
+            [
+                "EtcdChecksum", "EtcdDisk", "EtcdRaftMessages", "EtcdWireFormat", "EtcdWriteAheadLog", "GenuineEtcd",
+                "TestSupport",
+            ]),
+        tests("BoltTests", ["EtcdBolt", "EtcdDisk", "GenuineEtcd", "TestSupport"]),
+        tests("BackendTests", ["EtcdBackend", "EtcdBolt", "EtcdDisk", "TestSupport"]),
         tests(
             "MVCCTests",
-            ["EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdDisk", "EtcdMVCC", "EtcdWireFormat", "GenuineEtcd"]),
+            [
+                "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdDisk", "EtcdMVCC", "EtcdWireFormat", "GenuineEtcd",
+                "TestSupport",
+            ]),
     ])
 
 let apiTargets = group(
@@ -132,7 +140,7 @@ let apiTargets = group(
         library("EtcdJSONMapping", ["EtcdInvariants", "EtcdWireFormat"]),
     ],
     tests: [
-        tests("EtcdAPITests", ["EtcdAPI", "EtcdWireFormat", protobuf]),
+        tests("EtcdAPITests", ["EtcdAPI", "EtcdWireFormat", "TestSupport", protobuf]),
         tests("ReflectionTests", ["EtcdAPI", "EtcdReflection", "EtcdWireFormat"]),
     ])
 
@@ -168,14 +176,15 @@ let memberTargets = group(
             ]),
     ],
     tests: [
-        tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat"]),
-        tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2"]),
+        tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat", "TestSupport"]),
+        tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2", "TestSupport"]),
         tests("ConfigurationTests", ["EtcdConfiguration", "EtcdFlags"]),
         tests(
             "ApplierTests",
             [
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdLease", "EtcdMembership",
-                "EtcdMVCC", "EtcdPassword", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat", protobuf,
+                "EtcdMVCC", "EtcdPassword", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat", "TestSupport",
+                protobuf,
             ]),
         tests(
             "MemberTests",
@@ -183,12 +192,12 @@ let memberTargets = group(
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMVCC",
                 "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog",
-                crypto, protobuf,
+                "TestSupport", crypto, protobuf,
             ]),
-        tests("LeaseTests", ["EtcdLease", "EtcdWireFormat"]),
+        tests("LeaseTests", ["EtcdLease", "EtcdWireFormat", "TestSupport"]),
         tests("PasswordTests", ["EtcdPassword"]),
-        tests("AuthTests", ["EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdWireFormat"]),
-        tests("WatchTests", ["EtcdWatch", "EtcdWireFormat"]),
+        tests("AuthTests", ["EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdWireFormat", "TestSupport"]),
+        tests("WatchTests", ["EtcdWatch", "EtcdWireFormat", "TestSupport"]),
     ])
 
 let networkTargets = group(
@@ -226,11 +235,11 @@ let networkTargets = group(
                 .product(name: "X509", package: "swift-certificates"),
             ] + nio),
         tests("SocketsTests", ["EtcdSockets"] + nio),
-        tests("GRPCTests", ["CEtcdNGHTTP2", "EtcdRPC", "EtcdWireFormat", nioEmbedded] + nio),
+        tests("GRPCTests", ["CEtcdNGHTTP2", "EtcdRPC", "EtcdWireFormat", "TestSupport", nioEmbedded] + nio),
         tests(
             "EtcdRPCClientTests",
             [
-                "EtcdMessages", "EtcdRPCClient", .product(name: "NIOCore", package: "swift-nio"),
+                "EtcdMessages", "EtcdRPCClient", "TestSupport", .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOHPACK", package: "swift-nio-http2"),
             ]),
     ])
@@ -328,7 +337,7 @@ let serverTargets = group(
                 "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdPeerTransport", "EtcdServer", "EtcdWatch",
                 "EtcdApplier", "EtcdTLS", "EtcdWriteAheadLog", log,
             ]),
-        tests("PeerProtocolTests", ["EtcdPeerTransport", "EtcdRaftMessages", "EtcdWireFormat"]),
+        tests("PeerProtocolTests", ["EtcdPeerTransport", "EtcdRaftMessages", "EtcdWireFormat", "TestSupport"]),
         tests(
             "PeerTransportTests",
             [
@@ -337,7 +346,7 @@ let serverTargets = group(
             ] + nio),
         tests(
             "JSONGatewayTests",
-            ["EtcdAPI", "EtcdJSONGateway", "EtcdJSONMapping", "EtcdRPC", nioEmbedded, protobuf] + nio),
+            ["EtcdAPI", "EtcdJSONGateway", "EtcdJSONMapping", "EtcdRPC", "TestSupport", nioEmbedded, protobuf] + nio),
         tests(
             "AuthTokenTests",
             [
@@ -392,10 +401,10 @@ let commandsTargets = group(
         library("EtcdPrograms", ["etcd", "etcdctl", "etcdutl"]),
     ],
     tests: [
-        tests("CommandLineTests", ["EtcdCommandLine"]),
-        tests("ControlTests", ["EtcdCommandLine", "EtcdMessages", "etcdctl"]),
+        tests("CommandLineTests", ["EtcdCommandLine", "TestSupport"]),
+        tests("ControlTests", ["EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
         tests("GatewayTests", ["EtcdGateway"]),
-        tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", protobuf]),
+        tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", "TestSupport", protobuf]),
     ])
 
 let formerTargets = group(
@@ -444,11 +453,11 @@ let toolTargets = place(
 
 let toolTests = place(
     [
-        tests("LinearizabilityTests", ["Linearizability"]),
+        tests("LinearizabilityTests", ["Linearizability", "TestSupport"]),
         tests("SimulationTests", ["EtcdDisk", "Simulation"]),
     ], in: "Tests/Tools")
 
-let testSupport = place([library("GenuineEtcd")], in: "Tests/Support")
+let testSupport = place([library("GenuineEtcd"), library("TestSupport")], in: "Tests/Support")
 
 let package = Package(
     name: "swift-etcd",

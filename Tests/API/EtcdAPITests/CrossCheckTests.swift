@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdWireFormat
 import Foundation
 import SwiftProtobuf
+import TestSupport
 import Testing
 
 /// The hand-coded messages and the generated ones are two implementations of one format: on random messages each

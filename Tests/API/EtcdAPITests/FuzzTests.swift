@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdWireFormat
 import Foundation
 import SwiftProtobuf
+import TestSupport
 import Testing
 
 /// Damages messages in the ways that find mistakes in decoders.

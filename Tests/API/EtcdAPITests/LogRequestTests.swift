@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdWireFormat
 import Foundation
 import SwiftProtobuf
+import TestSupport
 import Testing
 
 /// A client may write a request in many ways. What goes into the log is written in one, which is etcd's.

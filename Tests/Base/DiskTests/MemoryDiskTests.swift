@@ -1,25 +1,13 @@
 import EtcdDisk
 import Glibc
+import TestSupport
 import Testing
-
-/// The SplitMix64 generator: the same seed, the same numbers.
-private struct SplitMix64: RandomNumberGenerator {
-    var state: UInt64
-
-    mutating func next() -> UInt64 {
-        state &+= 0x9e37_79b9_7f4a_7c15
-        var mixed = state
-        mixed = (mixed ^ (mixed >> 30)) &* 0xbf58_476d_1ce4_e5b9
-        mixed = (mixed ^ (mixed >> 27)) &* 0x94d0_49bb_1331_11eb
-        return mixed ^ (mixed >> 31)
-    }
-}
 
 @Suite struct MemoryDiskTests {
     private let disk = MemoryDisk()
 
     private func crash(seed: UInt64) {
-        var random = SplitMix64(state: seed)
+        var random = SplitMix64(seed: seed)
         disk.crash(random: &random)
     }
 
@@ -175,7 +163,7 @@ private struct SplitMix64: RandomNumberGenerator {
     @Test func theSameSeedGivesTheSameCrash() throws {
         func outcome() throws -> [[UInt8]] {
             let disk = MemoryDisk()
-            var random = SplitMix64(state: 7)
+            var random = SplitMix64(seed: 7)
             for name in ["a", "b", "c", "d"] {
                 let file = try disk.open(name, .create)
                 for part in 0..<10 { try file.write([UInt8](repeating: UInt8(part), count: 900), at: part * 700) }

@@ -1,22 +1,13 @@
 import EtcdDisk
 import Glibc
+import TestSupport
 import Testing
 
-/// A new folder under the system's temporary one, removed when the value's last reference goes.
-private final class Scratch {
-    let path: String
-
-    init() {
-        var template = Array("/tmp/disk-tests-XXXXXX".utf8CString)
-        path = template.withUnsafeMutableBufferPointer { String(cString: mkdtemp($0.baseAddress!)) }
-    }
-
-    deinit { try? POSIXDisk().remove(path) }
-}
-
 @Suite struct POSIXDiskTests {
-    private let scratch = Scratch()
+    private let scratch: TemporaryFolder
     private let disk = POSIXDisk()
+
+    init() throws { scratch = try TemporaryFolder() }
 
     @Test func writesAreReadBackAndLengthenTheFile() throws {
         let file = try disk.open("\(scratch.path)/a", .create)

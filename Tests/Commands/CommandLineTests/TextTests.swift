@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 @testable import EtcdCommandLine
@@ -5,7 +6,7 @@ import Testing
 @Suite struct TextTests {
     /// Keys and values given as arguments need not be text. They must arrive as they are.
     @Test func anyBytesSurviveAsText() {
-        var generator = SystemRandomNumberGenerator()
+        var generator = SplitMix64(seed: 1)
         let seeds: [[UInt8]] = [
             [], Array("grüße".utf8), [0xFF], [0xC3], [0xC3, 0xA4, 0x80], [0xF4, 0x8F, 0xB8, 0x80],
             [0xF4, 0x90, 0x80, 0x80],
@@ -17,7 +18,7 @@ import Testing
                 // Many that begin a character, so that there are whole and broken ones.
                 Bool.random(using: &generator)
                     ? UInt8.random(in: 0...255, using: &generator)
-                    : [0xF4, 0x8F, 0xB8, 0xBA, 0x80, 0x41][Int.random(in: 0..<6)]
+                    : [0xF4, 0x8F, 0xB8, 0xBA, 0x80, 0x41][Int.random(in: 0..<6, using: &generator)]
             }
             #expect(RawText.bytes(RawText.decode(bytes)) == bytes)
         }

@@ -1,5 +1,6 @@
 import EtcdCommandLine
 import EtcdMessages
+import TestSupport
 import Testing
 
 @testable import etcdctl
@@ -72,8 +73,10 @@ import Testing
         let pieces = [
             "\"", "'", "\\", "x", "u00", " ", "mod(", "\"a\")", " > ", "\"1\"", "\\x4", "\u{0}", "ä", "(", "=",
         ]
+        var random = SplitMix64(seed: 1)
         for _ in 0..<5_000 {
-            let line = (0..<Int.random(in: 0...8)).map { _ in pieces[Int.random(in: 0..<pieces.count)] }.joined()
+            let count = Int.random(in: 0...8, using: &random)
+            let line = (0..<count).map { _ in pieces[Int.random(in: 0..<pieces.count, using: &random)] }.joined()
             _ = try? Words.split(line)
             _ = try? Comparison.read(line)
         }

@@ -1,4 +1,5 @@
 import EtcdRaftMessages
+import TestSupport
 import Testing
 
 @testable import EtcdRaft

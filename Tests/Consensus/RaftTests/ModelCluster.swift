@@ -1,4 +1,5 @@
 import EtcdRaftMessages
+import TestSupport
 
 @testable import EtcdRaft
 

@@ -1,4 +1,5 @@
 import EtcdRaft
+import TestSupport
 import Testing
 
 @Suite("Quorums against their definitions")

@@ -11,6 +11,7 @@ import EtcdStoreV2
 import EtcdWireFormat
 import FoundationEssentials
 import SwiftProtobuf
+import TestSupport
 import Testing
 
 @testable import EtcdApplier
@@ -240,7 +241,7 @@ import Testing
     /// Random requests of random callers: equal outcomes and equal state on members of which one restarts now and then.
     @Test(arguments: [ClusterVersion(3, 4), ClusterVersion(3, 7)])
     func membersAgree(_ version: ClusterVersion) throws {
-        var random = Generator(state: 20_261_121)
+        var random = SplitMix64(seed: 20_261_121)
         let steady = try Replica(version: version)
         let restarted = try Replica(version: version)
         for replica in [steady, restarted] { try furnish(replica) }
@@ -265,7 +266,7 @@ import Testing
     }
 
     private func request(
-        _ users: [String], _ roles: [String], _ random: inout Generator
+        _ users: [String], _ roles: [String], _ random: inout SplitMix64
     ) throws -> (RaftRequestView.Kind, [UInt8]) {
         let user = users.randomElement(using: &random) ?? ""
         let role = roles.randomElement(using: &random) ?? ""
@@ -316,16 +317,4 @@ import Testing
         }
     }
 
-    /// SplitMix64.
-    private struct Generator: RandomNumberGenerator {
-        var state: UInt64
-
-        mutating func next() -> UInt64 {
-            state &+= 0x9e37_79b9_7f4a_7c15
-            var value = state
-            value = (value ^ (value >> 30)) &* 0xbf58_476d_1ce4_e5b9
-            value = (value ^ (value >> 27)) &* 0x94d0_49bb_1331_11eb
-            return value ^ (value >> 31)
-        }
-    }
 }

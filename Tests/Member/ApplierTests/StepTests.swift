@@ -3,6 +3,7 @@ import EtcdDisk
 import EtcdMVCC
 import EtcdRaftMessages
 import EtcdWireFormat
+import TestSupport
 import Testing
 
 @testable import EtcdApplier

@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 @testable import EtcdAuth
@@ -71,20 +72,5 @@ import Testing
             if key.lexicographicallyPrecedes(permission.key) { return false }
             return permission.rangeEnd == [0] || key.lexicographicallyPrecedes(permission.rangeEnd)
         }
-    }
-}
-
-/// A small generator, so that a failure names the same choices again.
-struct SplitMix64: RandomNumberGenerator {
-    private var state: UInt64
-
-    init(seed: UInt64) { state = seed }
-
-    mutating func next() -> UInt64 {
-        state &+= 0x9e37_79b9_7f4a_7c15
-        var value = state
-        value = (value ^ (value >> 30)) &* 0xbf58_476d_1ce4_e5b9
-        value = (value ^ (value >> 27)) &* 0x94d0_49bb_1331_11eb
-        return value ^ (value >> 31)
     }
 }

@@ -1,4 +1,5 @@
 import EtcdLease
+import TestSupport
 import Testing
 
 /// Random grants, renewals, revokes and restarts against a model that looks at every lease each time.

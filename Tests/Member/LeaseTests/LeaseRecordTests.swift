@@ -1,5 +1,6 @@
 import EtcdLease
 import EtcdWireFormat
+import TestSupport
 import Testing
 
 /// Records in bucket `lease`: read back as written, and damage named.

@@ -1,4 +1,5 @@
 import EtcdLease
+import TestSupport
 import Testing
 
 /// What granting, renewing, attaching and revoking do. Times are in milliseconds, TTLs in seconds.

@@ -9,6 +9,7 @@ import EtcdRaft
 import EtcdRaftMessages
 import EtcdStoreV2
 import EtcdWireFormat
+import TestSupport
 import Testing
 
 @testable import EtcdBackend

@@ -1,5 +1,6 @@
 import EtcdDataDirectory
 import EtcdRaftMessages
+import TestSupport
 import Testing
 
 @testable import EtcdMemberCore

@@ -1,6 +1,7 @@
 import EtcdDisk
 import EtcdMembership
 import EtcdStoreV2
+import TestSupport
 import Testing
 
 @testable import EtcdMemberCore

@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdApplier
 import EtcdMembership
 import EtcdRaftMessages
+import TestSupport
 import Testing
 
 @testable import EtcdMemberCore

@@ -4,6 +4,7 @@ import EtcdBolt
 import EtcdConfiguration
 import EtcdDisk
 import EtcdMVCC
+import TestSupport
 import Testing
 
 @testable import EtcdDataDirectory

@@ -12,6 +12,7 @@ import EtcdRaft
 import EtcdRaftMessages
 import EtcdWireFormat
 import EtcdWriteAheadLog
+import TestSupport
 
 @testable import EtcdMemberCore
 

@@ -7,6 +7,7 @@ import EtcdMVCC
 import EtcdMembership
 import EtcdRaftMessages
 import EtcdWriteAheadLog
+import TestSupport
 import Testing
 
 @testable import EtcdMemberCore

@@ -3,6 +3,7 @@ import EtcdDisk
 import EtcdMVCC
 import EtcdRaftMessages
 import EtcdWriteAheadLog
+import TestSupport
 import Testing
 
 @testable import EtcdMemberCore

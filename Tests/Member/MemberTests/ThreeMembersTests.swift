@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdDisk
 import EtcdMVCC
 import EtcdRaftMessages
+import TestSupport
 import Testing
 
 @testable import EtcdMemberCore

@@ -3,6 +3,7 @@ import EtcdBackend
 import EtcdDataDirectory
 import EtcdMembership
 import EtcdRaftMessages
+import TestSupport
 import Testing
 
 @testable import EtcdMemberCore

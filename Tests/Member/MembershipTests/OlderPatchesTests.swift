@@ -1,5 +1,6 @@
 import EtcdMembership
 import EtcdRaftMessages
+import TestSupport
 import Testing
 
 @Suite struct OlderPatchesTests {

@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 @testable import EtcdStoreV2
@@ -165,7 +166,7 @@ extension KeyTree {
 
     @Test func aRandomHistoryAndItsImage() throws {
         for seed in 1...20 as ClosedRange<UInt64> {
-            var random = SplitMix64(state: seed)
+            var random = SplitMix64(seed: seed)
             let tree = KeyTree()
             for _ in 0..<400 { change(tree, &random) }
             let copy = try KeyTree(decoding: tree.encoded())
@@ -403,23 +404,10 @@ extension KeyTree {
     }
 }
 
-/// Numbers that are the same for the same seed.
-private struct SplitMix64 {
-    var state: UInt64
-
-    mutating func next() -> UInt64 {
-        state &+= 0x9e37_79b9_7f4a_7c15
-        var mixed = state
-        mixed = (mixed ^ mixed >> 30) &* 0xbf58_476d_1ce4_e5b9
-        mixed = (mixed ^ mixed >> 27) &* 0x94d0_49bb_1331_11eb
-        return mixed ^ mixed >> 31
-    }
-}
-
 @Suite struct DirectoryTests {
     /// Against a dictionary; and what was kept of it earlier stays.
     @Test func aDirectoryIsASortedMap() {
-        var random = SplitMix64(state: 7)
+        var random = SplitMix64(seed: 7)
         var directory = Directory()
         var model: [[UInt8]: UInt64] = [:]
         var kept: [(Directory, [[UInt8]: UInt64])] = []

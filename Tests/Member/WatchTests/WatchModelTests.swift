@@ -1,4 +1,5 @@
 import EtcdWatch
+import TestSupport
 import Testing
 
 /// Random schedules against the promise that a watch makes: each watcher gets exactly the changes of its keys from its

@@ -1,6 +1,7 @@
 import EtcdMessages
 import Foundation
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import EtcdRPCClient
@@ -207,7 +208,7 @@ import Testing
     /// traps, and each call ends once. `FUZZ_ROUNDS` makes it longer.
     @Test(arguments: 0..<8 as Range<UInt64>)
     func whateverComesEndsEachCallOnce(_ seed: UInt64) {
-        var random = SplitMix64(state: seed)
+        var random = SplitMix64(seed: seed)
         func below(_ bound: Int) -> Int { Int.random(in: 0..<bound, using: &random) }
         let rows = Self.table.filter { $0.frames.allSatisfy { $0.payload.count < 100 } }
         let mild = rows.filter { !$0.reaction.hasPrefix("GOAWAY") }

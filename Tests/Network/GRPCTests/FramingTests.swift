@@ -1,5 +1,6 @@
 import EtcdWireFormat
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import EtcdRPC

@@ -1,6 +1,7 @@
 import EtcdWireFormat
 import NIOCore
 import NIOEmbedded
+import TestSupport
 import Testing
 
 @testable import EtcdRPC

@@ -1,20 +1,10 @@
+import TestSupport
 import Testing
 
 @testable import EtcdJSONMapping
 
 /// Whatever comes is read or refused; nothing traps, and what was read can be written.
 @Suite struct FuzzTests {
-    /// SplitMix64, from a seed that a failure can be repeated with.
-    struct Generator: RandomNumberGenerator {
-        var state: UInt64
-        mutating func next() -> UInt64 {
-            state &+= 0x9E37_79B9_7F4A_7C15
-            var z = state
-            z = (z ^ (z >> 30)) &* 0xBF58_476D_1CE4_E5B9
-            z = (z ^ (z >> 27)) &* 0x94D0_49BB_1331_11EB
-            return z ^ (z >> 31)
-        }
-    }
 
     private static let seeds = [
         #"{"compare":[{"result":"EQUAL","target":2,"key":"Zm9v","mod_revision":"5"}],"success":[{"request_put":"#
@@ -31,7 +21,7 @@ import Testing
         "\"1\"", "{}", "[]", " ", "=", "\\ud800", "\n",
     ].map { Array($0.utf8) }
 
-    private func mutated(_ random: inout Generator) -> [UInt8] {
+    private func mutated(_ random: inout SplitMix64) -> [UInt8] {
         var bytes = Array(Self.seeds.randomElement(using: &random)!.utf8)
         for _ in 0..<Int.random(in: 1...6, using: &random) {
             let place = Int.random(in: 0...bytes.count, using: &random)
@@ -48,7 +38,7 @@ import Testing
     }
 
     @Test(arguments: 1...4 as ClosedRange<UInt64>) func requests(seed: UInt64) throws {
-        var random = Generator(state: seed)
+        var random = SplitMix64(seed: seed)
         var taken = 0
         for _ in 0..<5000 {
             let bytes = mutated(&random)
@@ -68,7 +58,7 @@ import Testing
 
     /// Bytes that may or may not be a message.
     @Test(arguments: 1...4 as ClosedRange<UInt64>) func responses(seed: UInt64) throws {
-        var random = Generator(state: seed)
+        var random = SplitMix64(seed: seed)
         for _ in 0..<3000 {
             let bytes = (0..<Int.random(in: 0..<40, using: &random)).map { _ in
                 UInt8.random(in: 0...255, using: &random) & [0x7F, 0x1F, 0xFF].randomElement(using: &random)!

@@ -1,6 +1,7 @@
 import EtcdAPI
 import Foundation
 import SwiftProtobuf
+import TestSupport
 import Testing
 
 @testable import EtcdJSONMapping
@@ -56,7 +57,7 @@ import Testing
 
     /// With a limit of a few bytes every message inside is written as it comes, with a large one none.
     @Test(arguments: [0, 40, 1_000, 1 << 20]) func anyMessageInAnyPieces(wholeBytes: Int) throws {
-        var random = FuzzTests.Generator(state: UInt64(wholeBytes))
+        var random = SplitMix64(seed: UInt64(wholeBytes))
         for _ in 0..<60 {
             let messages: [(String, [UInt8])] = [
                 (
@@ -99,7 +100,7 @@ import Testing
     }
 
     @Test(arguments: 1...4 as ClosedRange<UInt64>) func anyBytes(seed: UInt64) throws {
-        var random = FuzzTests.Generator(state: seed)
+        var random = SplitMix64(seed: seed)
         for _ in 0..<2_000 {
             let bytes = (0..<Int.random(in: 0..<40, using: &random)).map { _ in
                 UInt8.random(in: 0...255, using: &random) & [0x7F, 0x1F, 0xFF].randomElement(using: &random)!

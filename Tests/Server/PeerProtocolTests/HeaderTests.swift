@@ -1,5 +1,6 @@
 import EtcdPeerTransport
 import EtcdRaftMessages
+import TestSupport
 import Testing
 
 @Suite struct HeaderTests {
@@ -90,7 +91,7 @@ import Testing
         ] {
             #expect(ProbeAnswer(json: text) == nil, "\(text)")
         }
-        var random = SplitMix64(5)
+        var random = SplitMix64(seed: 5)
         let good = Array(ProbeAnswer(isWell: true, unixNanoseconds: 1_795_240_739_824_911_292).json.utf8)
         for _ in 0..<3000 {
             var bytes = good

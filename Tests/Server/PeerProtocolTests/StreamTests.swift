@@ -1,6 +1,7 @@
 import EtcdPeerTransport
 import EtcdRaftMessages
 import EtcdWireFormat
+import TestSupport
 import Testing
 
 private func append(
@@ -73,7 +74,7 @@ private func append(
 
     @Test("What one end writes the other reads, however the bytes are cut", arguments: StreamKind.allCases)
     func roundTrip(_ kind: StreamKind) throws {
-        var random = SplitMix64(kind == .appends ? 1 : 2)
+        var random = SplitMix64(seed: kind == .appends ? 1 : 2)
         for _ in 0..<200 {
             var encoder = StreamEncoder(kind)
             var sent: [Message] = []
@@ -146,7 +147,7 @@ private func append(
 
     @Test("Any bytes at all are decoded or refused", arguments: StreamKind.allCases)
     func fuzz(_ kind: StreamKind) {
-        var random = SplitMix64(kind == .appends ? 77 : 78)
+        var random = SplitMix64(seed: kind == .appends ? 77 : 78)
         var refused = 0
         for round in 0..<4000 {
             var encoder = StreamEncoder(kind)

@@ -1,6 +1,7 @@
 import EtcdBackend
 import EtcdBolt
 import EtcdDisk
+import TestSupport
 import Testing
 
 /// Defragmentation in small steps, with everything that a member does between them.

@@ -1,5 +1,6 @@
 import EtcdBolt
 import EtcdDisk
+import TestSupport
 import Testing
 
 /// Readers on other threads see whole states while the writer goes on, on the machine's own file system.

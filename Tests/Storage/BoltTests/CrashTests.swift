@@ -1,5 +1,6 @@
 import EtcdBolt
 import EtcdDisk
+import TestSupport
 import Testing
 
 /// Power losses and refusals of the disk at every single operation.

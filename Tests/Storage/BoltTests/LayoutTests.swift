@@ -1,5 +1,6 @@
 import EtcdBolt
 import EtcdDisk
+import TestSupport
 import Testing
 
 /// Every small layout: all numbers of records around the points where pages split, merge and leave or enter the parent.

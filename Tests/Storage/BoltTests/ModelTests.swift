@@ -1,5 +1,6 @@
 import EtcdBolt
 import EtcdDisk
+import TestSupport
 import Testing
 
 /// Random transactions over nested buckets do what a dictionary of dictionaries does.

@@ -1,4 +1,5 @@
 import EtcdDisk
+import TestSupport
 import Testing
 
 @testable import EtcdBolt

@@ -2,6 +2,7 @@ import EtcdBackend
 import EtcdDisk
 import EtcdMVCC
 import Synchronization
+import TestSupport
 import Testing
 
 /// Tells the readers that the writer is done.

@@ -3,6 +3,7 @@ import EtcdDisk
 import EtcdMVCC
 import Foundation
 import GenuineEtcd
+import TestSupport
 import Testing
 
 /// Data written by etcd 3.4.23 read here, and the other way round.

@@ -1,6 +1,7 @@
 import EtcdBackend
 import EtcdDisk
 import EtcdMVCC
+import TestSupport
 import Testing
 
 /// Key-values with random damage: the store refuses them with an error or takes them as they are, and then answers

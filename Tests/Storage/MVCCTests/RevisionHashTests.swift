@@ -1,6 +1,7 @@
 import EtcdBackend
 import EtcdDisk
 import EtcdMVCC
+import TestSupport
 import Testing
 
 @Suite struct RevisionHashTests {

@@ -1,5 +1,6 @@
 import EtcdChecksum
 import EtcdDisk
+import TestSupport
 import Testing
 
 @testable import EtcdBackend

@@ -1,6 +1,7 @@
 import EtcdBackend
 import EtcdDisk
 import EtcdMVCC
+import TestSupport
 import Testing
 
 /// Lists whose keys lie all over the file are looked up in groups, and that must not show.

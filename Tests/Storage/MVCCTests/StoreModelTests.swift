@@ -2,6 +2,7 @@ import EtcdBackend
 import EtcdBolt
 import EtcdDisk
 import EtcdMVCC
+import TestSupport
 import Testing
 
 /// Random histories against ``StoreModel``: whatever is written, compacted, committed, crashed and reopened, every read

@@ -2,6 +2,7 @@ import EtcdDisk
 import EtcdRaftMessages
 import EtcdWriteAheadLog
 import Glibc
+import TestSupport
 import Testing
 
 /// A log under a random load, and beside it what was appended and what was synchronised.

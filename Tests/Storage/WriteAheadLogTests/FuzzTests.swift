@@ -2,6 +2,7 @@ import EtcdChecksum
 import EtcdDisk
 import EtcdRaftMessages
 import EtcdWireFormat
+import TestSupport
 import Testing
 
 @testable import EtcdWriteAheadLog

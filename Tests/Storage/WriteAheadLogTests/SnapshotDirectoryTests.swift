@@ -1,6 +1,7 @@
 import EtcdDisk
 import EtcdRaftMessages
 import EtcdWriteAheadLog
+import TestSupport
 import Testing
 
 @Suite struct SnapshotDirectoryTests {

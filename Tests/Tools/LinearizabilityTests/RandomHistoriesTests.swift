@@ -1,4 +1,5 @@
 import Linearizability
+import TestSupport
 import Testing
 
 @Suite("Random histories")

@@ -1,4 +1,5 @@
 import Linearizability
+import TestSupport
 
 /// A real sequential store with concurrent clients in simulated time, and the history that they record.
 ///

@@ -1,12 +1,10 @@
-/// The seeded generator of the random tests (Steele, Lea and Flood, 2014).
-struct SplitMix64: RandomNumberGenerator {
+/// A generator whose numbers follow from its seed, so that a failed test can be repeated.
+package struct SplitMix64: RandomNumberGenerator, Sendable {
     private var state: UInt64
 
-    init(seed: UInt64) {
-        state = seed
-    }
+    package init(seed: UInt64) { state = seed }
 
-    mutating func next() -> UInt64 {
+    package mutating func next() -> UInt64 {
         state &+= 0x9e37_79b9_7f4a_7c15
         var mixed = state
         mixed = (mixed ^ (mixed >> 30)) &* 0xbf58_476d_1ce4_e5b9
