@@ -77,6 +77,7 @@ let baseTargets = group(
     [
         library("EtcdChecksum", ["CEtcdChecksum"]),
         library("EtcdInvariants"),
+        library("EtcdThreads", ["EtcdInvariants"]),
         library("EtcdFileText"),
         library("EtcdWireFormat", ["EtcdInvariants"]),
         library("EtcdDisk", ["EtcdInvariants"]),
@@ -213,7 +214,7 @@ let networkTargets = group(
                 .product(name: "X509", package: "swift-certificates"),
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
-        library("EtcdSockets", nio),
+        library("EtcdSockets", ["EtcdThreads"] + nio),
         library(
             "EtcdRPC",
             ["CEtcdNGHTTP2", "CEtcdZlib", "EtcdInvariants", "EtcdSockets", "EtcdTLS", "EtcdWireFormat"] + nio),
@@ -285,7 +286,7 @@ let clientTargets = group(
 let serverTargets = group(
     "Server",
     [
-        library("EtcdLogOutput", ["CEtcdZlib", "EtcdConfiguration", "EtcdInvariants", log]),
+        library("EtcdLogOutput", ["CEtcdZlib", "EtcdConfiguration", "EtcdInvariants", "EtcdThreads", log]),
         library("EtcdDiscovery", ["EtcdMembership", "EtcdServiceRecords", "EtcdStoreV2"]),
         library(
             "EtcdAuthToken",
@@ -307,17 +308,13 @@ let serverTargets = group(
         library(
             "EtcdServer",
             [
-                "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth",
-                "EtcdAuthToken", "EtcdBackend", "EtcdClient", "EtcdConfiguration", "EtcdCoordination",
-                "EtcdDataDirectory",
-                "EtcdDiscovery", "EtcdDisk", "EtcdFlags", "EtcdInvariants", "EtcdJSONGateway", "EtcdJSONMapping",
-                "EtcdLease", "EtcdLogOutput", "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC",
-                "EtcdPassword", "EtcdPeerTransport", "EtcdRaft", "EtcdRaftMessages", "EtcdReflection", "EtcdRPC",
-                "EtcdRPCClient",
-                "EtcdServiceRecords", "EtcdSockets", "EtcdStoreV2", "EtcdTLS", "EtcdTracing", "EtcdWatch",
-                "EtcdWireFormat",
-                "EtcdWriteAheadLog", crypto, log, protobuf,
-                lifecycle,
+                "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth", "EtcdAuthToken", "EtcdBackend",
+                "EtcdClient", "EtcdConfiguration", "EtcdCoordination", "EtcdDataDirectory", "EtcdDiscovery",
+                "EtcdDisk", "EtcdFlags", "EtcdInvariants", "EtcdJSONGateway", "EtcdJSONMapping", "EtcdLease",
+                "EtcdLogOutput", "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC", "EtcdPassword",
+                "EtcdPeerTransport", "EtcdRaft", "EtcdRaftMessages", "EtcdReflection", "EtcdRPC", "EtcdRPCClient",
+                "EtcdServiceRecords", "EtcdSockets", "EtcdStoreV2", "EtcdThreads", "EtcdTLS", "EtcdTracing",
+                "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog", crypto, log, protobuf, lifecycle,
             ] + nio),
         library("EtcdTesting", ["EtcdClient", "EtcdServer", log]),
     ],
@@ -333,9 +330,9 @@ let serverTargets = group(
         tests(
             "EtcdServerTests",
             [
-                "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDisk", "EtcdFlags", "EtcdMVCC",
-                "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdPeerTransport", "EtcdServer", "EtcdWatch",
-                "EtcdApplier", "EtcdTLS", "EtcdWriteAheadLog", log,
+                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDisk", "EtcdFlags",
+                "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC", "EtcdPeerTransport", "EtcdServer",
+                "EtcdThreads", "EtcdTLS", "EtcdWatch", "EtcdWriteAheadLog", log,
             ]),
         tests("PeerProtocolTests", ["EtcdPeerTransport", "EtcdRaftMessages", "EtcdWireFormat", "TestSupport"]),
         tests(
@@ -365,7 +362,7 @@ let commandsTargets = group(
         library(
             "EtcdGateway",
             [
-                "CEtcdShims", "EtcdCommandLine", "EtcdServiceRecords", "EtcdSockets", log,
+                "CEtcdShims", "EtcdCommandLine", "EtcdServiceRecords", "EtcdSockets", "EtcdThreads", log,
                 .product(name: "NIOSSL", package: "swift-nio-ssl"), .product(name: "NIOTLS", package: "swift-nio"),
             ] + nio),
         library(

@@ -1,5 +1,6 @@
 import EtcdCommandLine
 import EtcdSockets
+import EtcdThreads
 import Glibc
 import Logging
 
@@ -136,7 +137,7 @@ package enum GatewayCommand {
     /// Carries connections, on a thread for each processor, for ever.
     private static func serve(_ listener: Int32, _ table: EndpointTable) throws -> Never {
         for _ in 0..<max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) {
-            let isRunning = DetachedThread.run {
+            let isRunning = ServiceThread.detach(nil) {
                 guard let relay = Relay(listener, table) else {
                     complain("the system has no descriptor for the gateway")
                     exit(1)

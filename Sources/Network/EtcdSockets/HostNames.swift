@@ -1,3 +1,4 @@
+import EtcdThreads
 import Glibc
 import NIOCore
 import NIOPosix
@@ -55,7 +56,7 @@ public final class HostNames: @unchecked Sendable {
         }
         let promise = loop.makePromise(of: [SocketAddress].self)
         underWay[name] = promise
-        let isBegun = DetachedThread.run { [self] in
+        let isBegun = ServiceThread.detach(nil) { [self] in
             let found = lookup(host, port)
             // Under the lock, so that the event loop still exists.
             isStopped.withLock { isStopped in

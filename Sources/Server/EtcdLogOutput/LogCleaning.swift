@@ -1,5 +1,6 @@
 import CEtcdZlib
 import EtcdConfiguration
+import EtcdThreads
 import Glibc
 import Synchronization
 
@@ -13,17 +14,12 @@ enum LogCleaning {
     static func begin(_ names: RotatedNames, _ rotation: LogRotation, at now: timespec) {
         guard rotation.maximumBackups > 0 || rotation.maximumAgeDays > 0 || rotation.compresses else { return }
         guard !isRunning.exchange(true, ordering: .acquiring) else { return }
-        let work = CleaningWork(names: names, rotation: rotation, seconds: now.tv_sec)
-        let argument = Unmanaged.passRetained(work).toOpaque()
-        var handle = pthread_t()
-        if pthread_create(&handle, nil, runCleaning, argument) == 0 {
-            pthread_detach(handle)
-        } else {
-            runCleaningHere(argument)
+        let work = { @Sendable [seconds = now.tv_sec] in
+            clean(names, rotation, at: timespec(tv_sec: seconds, tv_nsec: 0))
+            isRunning.store(false, ordering: .releasing)
         }
+        if !ServiceThread.detach(nil, work) { work() }
     }
-
-    fileprivate static func finish() { isRunning.store(false, ordering: .releasing) }
 
     /// Does the work at once.
     static func clean(_ names: RotatedNames, _ rotation: LogRotation, at now: timespec) {
@@ -62,39 +58,14 @@ enum LogCleaning {
             close(file)
             return false
         }
-        var piece = [UInt8](repeating: 0, count: 256 * 1024)
+        var chunk = [UInt8](repeating: 0, count: 256 * 1024)
         while true {
-            let count = read(input, &piece, piece.count)
+            let count = read(input, &chunk, chunk.count)
             if count == 0 { return gzclose(output) == Z_OK }
-            guard count > 0, gzwrite(output, piece, UInt32(count)) == Int32(count) else {
+            guard count > 0, gzwrite(output, chunk, UInt32(count)) == Int32(count) else {
                 gzclose(output)
                 return false
             }
         }
     }
-}
-
-/// The argument of the cleaning thread.
-private final class CleaningWork: Sendable {
-    let names: RotatedNames
-    let rotation: LogRotation
-    let seconds: Int
-
-    init(names: RotatedNames, rotation: LogRotation, seconds: Int) {
-        self.names = names
-        self.rotation = rotation
-        self.seconds = seconds
-    }
-}
-
-/// The body of the cleaning thread.
-private func runCleaning(_ argument: UnsafeMutableRawPointer?) -> UnsafeMutableRawPointer? {
-    if let argument { runCleaningHere(argument) }
-    return nil
-}
-
-private func runCleaningHere(_ argument: UnsafeMutableRawPointer) {
-    let work = Unmanaged<CleaningWork>.fromOpaque(argument).takeRetainedValue()
-    LogCleaning.clean(work.names, work.rotation, at: timespec(tv_sec: work.seconds, tv_nsec: 0))
-    LogCleaning.finish()
 }

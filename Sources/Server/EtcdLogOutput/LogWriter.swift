@@ -1,5 +1,6 @@
 import EtcdConfiguration
 import EtcdInvariants
+import EtcdThreads
 import Glibc
 import Logging
 import Synchronization
@@ -11,13 +12,13 @@ import Synchronization
 /// their number is logged as soon as lines can be written again. Critical lines, which say why the process ends, always
 /// enter the queue, and ``flush(milliseconds:)`` waits for them.
 ///
-/// This is the end of the log's way: `LogLines` makes lines in etcd's form, `LogSampling` thins out floods of them, and
+/// This is the last stage of logging: `LogLines` makes lines in etcd's form, `LogSampling` thins out floods of them, and
 /// each `LogDestination` is a file, a stream or systemd's journal.
 package final class LogWriter: @unchecked Sendable {
     /// The bytes that may wait to be written: some tens of thousands of lines.
     package static let standardLimit = 8 * 1024 * 1024
     /// How long the end of the process waits for a destination that does not take lines.
-    package static let patienceMilliseconds: Int64 = 1000
+    package static let flushTimeoutMilliseconds: Int64 = 1000
 
     private struct Line {
         var text: String
@@ -51,16 +52,8 @@ package final class LogWriter: @unchecked Sendable {
         pthread_cond_init(arrived, &attributes)
         pthread_cond_init(drained, &attributes)
         pthread_condattr_destroy(&attributes)
-        var handle = pthread_t()
-        let result = pthread_create(
-            &handle, nil,
-            { argument in
-                guard let argument else { return nil }
-                nameThread("etcd-lines")
-                Unmanaged<LogWriter>.fromOpaque(argument).takeRetainedValue().run()
-            }, Unmanaged.passRetained(self).toOpaque())
-        invariant(result == 0, "the system gives no thread for the log")
-        pthread_detach(handle)
+        let isRunning = ServiceThread.detach("etcd-lines") { [self] in run() }
+        invariant(isRunning, "cannot create the thread for the log")
     }
 
     /// A writer to the destinations in `settings`. Throws if one of them is not available.
@@ -94,7 +87,7 @@ package final class LogWriter: @unchecked Sendable {
     }
 
     /// Waits until all queued lines are written, or until this time has passed.
-    package func flush(milliseconds: Int64 = patienceMilliseconds) {
+    package func flush(milliseconds: Int64 = flushTimeoutMilliseconds) {
         var deadline = timespec()
         clock_gettime(CLOCK_MONOTONIC, &deadline)
         let nanoseconds = deadline.tv_nsec + Int(milliseconds % 1000) * 1_000_000
@@ -143,13 +136,6 @@ package final class LogWriter: @unchecked Sendable {
             message: "dropped log lines since their destination did not take them",
             fields: ["count": .stringConvertible(count)])
     }
-}
-
-/// Names the calling thread for tools that list threads.
-private func nameThread(_ name: String) {
-    guard let file = fopen("/proc/thread-self/comm", "w") else { return }
-    fputs(name, file)
-    fclose(file)
 }
 
 /// A log destination that is not available.

@@ -1,3 +1,4 @@
+import EtcdThreads
 import Synchronization
 import Testing
 

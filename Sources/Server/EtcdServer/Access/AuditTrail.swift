@@ -3,6 +3,7 @@ import EtcdAuditLog
 import EtcdConfiguration
 import EtcdMetrics
 import EtcdRPC
+import EtcdThreads
 import Logging
 import NIOCore
 

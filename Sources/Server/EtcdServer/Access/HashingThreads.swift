@@ -1,5 +1,6 @@
 import EtcdInvariants
 import EtcdPassword
+import EtcdThreads
 import Glibc
 import Synchronization
 

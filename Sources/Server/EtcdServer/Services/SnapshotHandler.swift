@@ -6,6 +6,7 @@ import EtcdMemberCore
 import EtcdMembership
 import EtcdMetrics
 import EtcdRPC
+import EtcdThreads
 import FoundationEssentials
 import NIOCore
 import SwiftProtobuf

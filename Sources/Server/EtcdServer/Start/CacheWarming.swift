@@ -1,4 +1,5 @@
 import EtcdDisk
+import EtcdThreads
 import Glibc
 import Synchronization
 

@@ -9,6 +9,7 @@ import EtcdMembership
 import EtcdMetrics
 import EtcdPeerTransport
 import EtcdRPC
+import EtcdThreads
 import EtcdTracing
 import EtcdWatch
 import EtcdWriteAheadLog

@@ -2,6 +2,7 @@ import EtcdBackend
 import EtcdDisk
 import EtcdMemberCore
 import EtcdMetrics
+import EtcdThreads
 import Logging
 
 /// The thread that carries out the ``BackendWork``, and lets go of what takes long to free.

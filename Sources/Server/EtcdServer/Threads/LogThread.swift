@@ -1,6 +1,7 @@
 import EtcdMemberCore
 import EtcdMetrics
 import EtcdRaftMessages
+import EtcdThreads
 import EtcdWriteAheadLog
 import Logging
 

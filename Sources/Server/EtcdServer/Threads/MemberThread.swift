@@ -11,6 +11,7 @@ import EtcdMetrics
 import EtcdPeerTransport
 import EtcdRPC
 import EtcdRaftMessages
+import EtcdThreads
 import EtcdWriteAheadLog
 import Logging
 

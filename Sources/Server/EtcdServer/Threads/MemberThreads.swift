@@ -4,6 +4,7 @@ import EtcdDisk
 import EtcdMVCC
 import EtcdMemberCore
 import EtcdMetrics
+import EtcdThreads
 import EtcdWatch
 import Logging
 

@@ -3,6 +3,7 @@ import EtcdMVCC
 import EtcdMemberCore
 import EtcdMetrics
 import EtcdRPC
+import EtcdThreads
 import EtcdWatch
 import Synchronization
 

@@ -1,28 +1,29 @@
 import EtcdInvariants
 import Glibc
 
-/// A thread of the member's own, named for tools that list threads.
-final class ServiceThread: @unchecked Sendable {
+/// A POSIX thread, named for tools that list threads. Only the initialiser writes its handle.
+package final class ServiceThread: @unchecked Sendable {
     private var handle = pthread_t()
 
     private final class Start {
-        let name: String
+        let name: String?
         let body: () -> Void
 
-        init(name: String, body: @escaping () -> Void) {
+        init(name: String?, body: @escaping () -> Void) {
             self.name = name
             self.body = body
         }
     }
 
     /// Runs `body` on a new thread, which someone ``join()``s.
-    init(_ name: String, _ body: @escaping @Sendable () -> Void) {
+    package init(_ name: String, _ body: @escaping @Sendable () -> Void) {
         let result = Self.create(&handle, name, body)
-        invariant(result == 0, "the system gives no thread for \(name): \(String(cString: strerror(result)))")
+        invariant(result == 0, "cannot create the thread \(name): \(String(cString: strerror(result)))")
     }
 
-    /// Runs `body` on a new thread that nobody waits for; false when the system gives none.
-    static func detach(_ name: String, _ body: @escaping @Sendable () -> Void) -> Bool {
+    /// Runs `body` on a new thread that nobody waits for; false if it cannot be created. Without a name it
+    /// inherits its creator's.
+    package static func detach(_ name: String?, _ body: @escaping @Sendable () -> Void) -> Bool {
         var handle = pthread_t()
         guard create(&handle, name, body) == 0 else { return false }
         pthread_detach(handle)
@@ -30,7 +31,7 @@ final class ServiceThread: @unchecked Sendable {
     }
 
     private static func create(
-        _ handle: inout pthread_t, _ name: String, _ body: @escaping @Sendable () -> Void
+        _ handle: inout pthread_t, _ name: String?, _ body: @escaping @Sendable () -> Void
     ) -> Int32 {
         let start = Unmanaged.passRetained(Start(name: name, body: body))
         let result = pthread_create(
@@ -38,7 +39,7 @@ final class ServiceThread: @unchecked Sendable {
             { argument in
                 guard let argument else { return nil }
                 let start = Unmanaged<Start>.fromOpaque(argument).takeRetainedValue()
-                setName(start.name)
+                if let name = start.name { setName(name) }
                 start.body()
                 return nil
             }, start.toOpaque())
@@ -47,7 +48,7 @@ final class ServiceThread: @unchecked Sendable {
     }
 
     /// Waits for the end of the body.
-    func join() {
+    package func join() {
         pthread_join(handle, nil)
     }
 }
