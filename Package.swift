@@ -79,15 +79,17 @@ let baseTargets = group(
         library("EtcdInvariants"),
         library("EtcdThreads", ["EtcdInvariants"]),
         library("EtcdFileText"),
+        library("EtcdGoText"),
         library("EtcdWireFormat", ["EtcdInvariants"]),
         library("EtcdDisk", ["EtcdInvariants"]),
         library("EtcdMetrics", ["EtcdInvariants"]),
-        library("EtcdFlags", ["EtcdInvariants"]),
+        library("EtcdFlags", ["EtcdGoText", "EtcdInvariants"]),
     ],
     tests: [
         tests("ChecksumTests", ["EtcdChecksum"]),
         tests("InvariantsTests", ["EtcdInvariants"]),
         tests("FileTextTests", ["EtcdFileText"]),
+        tests("GoTextTests", ["EtcdGoText"]),
         tests("WireFormatTests", ["EtcdWireFormat"]),
         tests("DiskTests", ["EtcdDisk", "TestSupport"]),
         tests("MetricsTests", ["EtcdMetrics"]),
@@ -138,7 +140,7 @@ let apiTargets = group(
         library("EtcdReflection", ["EtcdInvariants", "EtcdWireFormat"]),
         library("EtcdMessages", ["EtcdWireFormat"]),
         library("EtcdAPI", ["EtcdMessages", "EtcdWireFormat", protobuf]),
-        library("EtcdJSONMapping", ["EtcdInvariants", "EtcdWireFormat"]),
+        library("EtcdJSONMapping", ["EtcdGoText", "EtcdInvariants", "EtcdWireFormat"]),
     ],
     tests: [
         tests("EtcdAPITests", ["EtcdAPI", "EtcdWireFormat", "TestSupport", protobuf]),
@@ -150,9 +152,9 @@ let memberTargets = group(
     [
         library("EtcdLease", ["EtcdInvariants", "EtcdWireFormat"]),
         library("EtcdWatch", ["EtcdInvariants", "EtcdWireFormat"]),
-        library("EtcdStoreV2", ["EtcdInvariants", "EtcdWireFormat"]),
-        library("EtcdMembership", ["EtcdRaftMessages", "EtcdStoreV2", crypto]),
-        library("EtcdConfiguration", ["CEtcdYAML", "EtcdFlags", "EtcdInvariants", "EtcdMembership"]),
+        library("EtcdStoreV2", ["EtcdGoText", "EtcdInvariants", "EtcdWireFormat"]),
+        library("EtcdMembership", ["EtcdGoText", "EtcdRaftMessages", "EtcdStoreV2", crypto]),
+        library("EtcdConfiguration", ["CEtcdYAML", "EtcdFlags", "EtcdGoText", "EtcdInvariants", "EtcdMembership"]),
         library("EtcdPassword", ["CEtcdCrypt", "EtcdInvariants"]),
         library("EtcdAuth", ["EtcdAPI", "EtcdBackend", "EtcdBolt", "EtcdWireFormat"]),
         library(
@@ -179,7 +181,7 @@ let memberTargets = group(
     tests: [
         tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat", "TestSupport"]),
         tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2", "TestSupport"]),
-        tests("ConfigurationTests", ["EtcdConfiguration", "EtcdFlags"]),
+        tests("ConfigurationTests", ["EtcdConfiguration", "EtcdFlags", "EtcdGoText"]),
         tests(
             "ApplierTests",
             [
@@ -217,7 +219,8 @@ let networkTargets = group(
         library("EtcdSockets", ["EtcdThreads"] + nio),
         library(
             "EtcdRPC",
-            ["CEtcdNGHTTP2", "CEtcdZlib", "EtcdInvariants", "EtcdSockets", "EtcdTLS", "EtcdWireFormat"] + nio),
+            ["CEtcdNGHTTP2", "CEtcdZlib", "EtcdGoText", "EtcdInvariants", "EtcdSockets", "EtcdTLS", "EtcdWireFormat"]
+                + nio),
         library(
             "EtcdRPCClient",
             [
@@ -286,23 +289,24 @@ let clientTargets = group(
 let serverTargets = group(
     "Server",
     [
-        library("EtcdLogOutput", ["CEtcdZlib", "EtcdConfiguration", "EtcdInvariants", "EtcdThreads", log]),
+        library(
+            "EtcdLogOutput", ["CEtcdZlib", "EtcdConfiguration", "EtcdGoText", "EtcdInvariants", "EtcdThreads", log]),
         library("EtcdDiscovery", ["EtcdMembership", "EtcdServiceRecords", "EtcdStoreV2"]),
         library(
             "EtcdAuthToken",
             [
-                "EtcdAuth", "EtcdConfiguration", "EtcdFileText", "EtcdFlags", crypto,
+                "EtcdAuth", "EtcdConfiguration", "EtcdFileText", "EtcdGoText", crypto,
                 .product(name: "CryptoExtras", package: "swift-crypto"),
                 .product(name: "X509", package: "swift-certificates"),
             ]),
         library("EtcdCoordination", ["EtcdAPI", "EtcdRPC", protobuf] + nio),
-        library("EtcdAuditLog", ["EtcdAPI", "EtcdWireFormat", crypto, protobuf]),
-        library("EtcdJSONGateway", ["EtcdInvariants", "EtcdJSONMapping", "EtcdRPC"] + nio),
+        library("EtcdAuditLog", ["EtcdAPI", "EtcdGoText", "EtcdWireFormat", crypto, protobuf]),
+        library("EtcdJSONGateway", ["EtcdGoText", "EtcdInvariants", "EtcdJSONMapping", "EtcdRPC"] + nio),
         library("EtcdTracing", ["EtcdInvariants", "EtcdRPC", "EtcdTLS", "EtcdWireFormat"] + nio),
         library(
             "EtcdPeerTransport",
             [
-                "EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdInvariants", "EtcdMembership", "EtcdMetrics",
+                "EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdGoText", "EtcdInvariants", "EtcdMembership", "EtcdMetrics",
                 "EtcdRaftMessages", "EtcdSockets", "EtcdTLS", "EtcdWireFormat", "EtcdWriteAheadLog", crypto, log,
             ] + nio),
         library(
@@ -310,11 +314,11 @@ let serverTargets = group(
             [
                 "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth", "EtcdAuthToken", "EtcdBackend",
                 "EtcdClient", "EtcdConfiguration", "EtcdCoordination", "EtcdDataDirectory", "EtcdDiscovery",
-                "EtcdDisk", "EtcdFlags", "EtcdInvariants", "EtcdJSONGateway", "EtcdJSONMapping", "EtcdLease",
-                "EtcdLogOutput", "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC", "EtcdPassword",
-                "EtcdPeerTransport", "EtcdRaft", "EtcdRaftMessages", "EtcdReflection", "EtcdRPC", "EtcdRPCClient",
-                "EtcdServiceRecords", "EtcdSockets", "EtcdStoreV2", "EtcdThreads", "EtcdTLS", "EtcdTracing",
-                "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog", crypto, log, protobuf, lifecycle,
+                "EtcdDisk", "EtcdFlags", "EtcdGoText", "EtcdInvariants", "EtcdJSONGateway", "EtcdJSONMapping",
+                "EtcdLease", "EtcdLogOutput", "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC",
+                "EtcdPassword", "EtcdPeerTransport", "EtcdRaft", "EtcdRaftMessages", "EtcdReflection", "EtcdRPC",
+                "EtcdRPCClient", "EtcdServiceRecords", "EtcdSockets", "EtcdStoreV2", "EtcdThreads", "EtcdTLS",
+                "EtcdTracing", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog", crypto, log, protobuf, lifecycle,
             ] + nio),
         library("EtcdTesting", ["EtcdClient", "EtcdServer", log]),
     ],
@@ -358,7 +362,7 @@ let serverTargets = group(
 let commandsTargets = group(
     "Commands",
     [
-        library("EtcdCommandLine", ["CEtcdShims", "EtcdFlags"]),
+        library("EtcdCommandLine", ["CEtcdShims", "EtcdFlags", "EtcdGoText"]),
         library(
             "EtcdGateway",
             [
@@ -368,9 +372,9 @@ let commandsTargets = group(
         library(
             "EtcdProxy",
             [
-                "EtcdAPI", "EtcdClient", "EtcdCommandLine", "EtcdConfiguration", "EtcdCoordination", "EtcdJSONGateway",
-                "EtcdJSONMapping", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC", "EtcdServiceRecords",
-                "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", log,
+                "EtcdAPI", "EtcdClient", "EtcdCommandLine", "EtcdConfiguration", "EtcdCoordination", "EtcdGoText",
+                "EtcdJSONGateway", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC",
+                "EtcdServiceRecords", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", log,
             ] + nio),
         shippedProgram(
             "etcd",
@@ -383,17 +387,16 @@ let commandsTargets = group(
         shippedProgram(
             "etcdctl",
             [
-                "EtcdClient", "EtcdCommandLine", "EtcdJSONMapping", "EtcdMessages", "EtcdPlainHTTP", "EtcdRPCClient",
-                "EtcdWireFormat",
-                log, .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHTTP1", package: "swift-nio"),
-                .product(name: "NIOPosix", package: "swift-nio"),
+                "EtcdClient", "EtcdCommandLine", "EtcdGoText", "EtcdJSONMapping", "EtcdMessages", "EtcdPlainHTTP",
+                "EtcdRPCClient", "EtcdWireFormat", log, .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
         shippedProgram(
             "etcdutl",
             [
                 "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
-                "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdJSONMapping", "EtcdMembership",
-                "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",
+                "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdGoText",
+                "EtcdMembership", "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",
             ]),
         library("EtcdPrograms", ["etcd", "etcdctl", "etcdutl"]),
     ],

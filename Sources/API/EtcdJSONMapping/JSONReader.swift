@@ -1,3 +1,4 @@
+import EtcdGoText
 import EtcdInvariants
 import EtcdWireFormat
 
@@ -52,7 +53,7 @@ struct JSONReader {
         var readings = [(reading: Reading, isCamel: Bool)?](repeating: nil, count: message.fields.count)
         position += 1
         while nextByte() != UInt8(ascii: "}") {
-            let key = JSONStrings.unescape(readString())
+            let key = JSONString.unescape(readString())
             skipSpaceAnd(UInt8(ascii: ":"))
             if let (place, isCamel) = message.names[key], isCamel || readings[place]?.isCamel != true {
                 readings[place] = (readField(message.fields[place]), isCamel)
@@ -155,11 +156,11 @@ struct JSONReader {
         default: return nil
         }
         while nextByte() != UInt8(ascii: "}") {
-            let key = String(decoding: JSONStrings.unescape(readString()), as: UTF8.self)
+            let key = String(decoding: JSONString.unescape(readString()), as: UTF8.self)
             skipSpaceAnd(UInt8(ascii: ":"))
             let kind = nextKind()
             if key.lowercased() == name, kind == .string {
-                text = String(decoding: JSONStrings.unescape(readString()), as: UTF8.self)
+                text = String(decoding: JSONString.unescape(readString()), as: UTF8.self)
             } else {
                 if key.lowercased() == name, kind != .null { isText = false }
                 skipValue()
@@ -174,10 +175,10 @@ struct JSONReader {
     private mutating func readBytes(_ kind: FieldKind) throws(JSONMappingError) -> [UInt8] {
         let valueKind = nextKind()
         if valueKind == .string {
-            let text = JSONStrings.unescape(readString())
+            let text = JSONString.unescape(readString())
             guard case .bytes = kind else { return text }
-            do throws(Base64Text.Corrupt) {
-                return try Base64Text.decode(text)
+            do throws(Base64.Corrupt) {
+                return try Base64.decode(text)
             } catch {
                 throw JSONMappingError(description: "illegal base64 data at input byte \(error.position)")
             }

@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// Finds where a JSON value ends, byte by byte, and refuses what is not JSON in the words of Go's decoder, which etcd's
 /// clients know. Its input may be cut anywhere, so it can follow a stream.
 ///
@@ -196,7 +198,7 @@ package struct JSONScanner: Sendable {
     }
 
     private mutating func inHexadecimal(_ byte: UInt8) throws(Failure) -> Event {
-        guard JSONStrings.hexadecimalValue(byte) != nil else {
+        guard Digits.hexadecimalValue(byte) != nil else {
             throw Self.failure(byte, "in \\u hexadecimal character escape")
         }
         hexadecimalDigits += 1
@@ -273,9 +275,9 @@ package struct JSONScanner: Sendable {
         case 0x09: return "'\\t'"
         case 0x0B: return "'\\v'"
         case 0x20..<0x7F: return "'\(Character(Unicode.Scalar(byte)))'"
-        case 0x00..<0x80: return "'\\x\(JSONStrings.twoDigits(byte))'"
+        case 0x00..<0x80: return "'\\x\(Digits.hexadecimal([byte]))'"
         // The soft hyphen and the controls above ASCII are not printable to Go.
-        case 0x80..<0xA1, 0xAD: return "'\\u00\(JSONStrings.twoDigits(byte))'"
+        case 0x80..<0xA1, 0xAD: return "'\\u00\(Digits.hexadecimal([byte]))'"
         default: return "'\(Character(Unicode.Scalar(byte)))'"
         }
     }

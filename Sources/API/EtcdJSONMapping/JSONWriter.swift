@@ -1,3 +1,4 @@
+import EtcdGoText
 import EtcdWireFormat
 
 /// Writes protobuf messages as JSON: fields in the order of their definition under their own names, 64-bit numbers and
@@ -156,10 +157,10 @@ struct JSONWriter {
     mutating func writeValue(_ value: Occurrence, _ kind: FieldKind, _ depth: Int) throws(JSONMappingError) {
         switch kind {
         case .message(let type): try write(value.bytes, as: type, depth: depth + 1)
-        case .string: JSONStrings.append(value.bytes, to: &json)
+        case .string: JSONString.append(value.bytes, to: &json)
         case .bytes:
             json.append(UInt8(ascii: "\""))
-            Base64Text.append(value.bytes, to: &json)
+            Base64.append(value.bytes, to: &json)
             json.append(UInt8(ascii: "\""))
         case .bool: json.append(contentsOf: (value.number == 0 ? "false" : "true").utf8)
         case .int32: json.append(contentsOf: String(Int32(truncatingIfNeeded: value.number)).utf8)

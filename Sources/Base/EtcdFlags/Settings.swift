@@ -1,3 +1,4 @@
+import EtcdGoText
 import EtcdInvariants
 
 /// The values given to a program, from any source, and the mistakes found while they are read.

@@ -4,7 +4,7 @@ import EtcdBolt
 import EtcdCommandLine
 import EtcdDataDirectory
 import EtcdDisk
-import EtcdJSONMapping
+import EtcdGoText
 import EtcdMembership
 import EtcdWriteAheadLog
 

@@ -1,6 +1,7 @@
 import EtcdBackend
 import EtcdCommandLine
 import EtcdDisk
+import EtcdGoText
 
 /// `etcdutl defrag`.
 enum Defragment {
@@ -27,7 +28,7 @@ enum Defragment {
             progress.finish()
             complain(
                 "finished defragmenting directory \(directory): \(NumberText.size(before)) became "
-                    + "\(NumberText.size(backend.fileSize)) in \(GoDurationText.of(.now - began))")
+                    + "\(NumberText.size(backend.fileSize)) in \(GoDuration.text(.now - began))")
         } catch {
             throw CommandFailure(.error, "Failed to defragment etcd data[\(directory)] (\(error))")
         }

@@ -1,5 +1,5 @@
 import EtcdCommandLine
-import EtcdJSONMapping
+import EtcdGoText
 
 /// The tool `etcdutl`, which works on files that no member uses.
 @main

@@ -1,4 +1,5 @@
 import EtcdFlags
+import EtcdGoText
 import EtcdMembership
 
 /// The configuration that a member starts with: etcd's flags, with etcd's defaults.

@@ -1,3 +1,4 @@
+import EtcdGoText
 import EtcdStoreV2
 import FoundationEssentials
 

@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// The response body for an event, made piece by piece, so that the body for a large directory need not be in memory as
 /// a whole.
 package struct EventText: Sendable {

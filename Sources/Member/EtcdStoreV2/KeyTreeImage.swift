@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// The JSON in which etcd's snapshot files carry the version-2 store.
 extension KeyTreeMoment {
     /// The version that etcd gives the store.

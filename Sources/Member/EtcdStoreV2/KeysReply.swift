@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// What a server of the version-2 API answered about keys, as a client reads it.
 package struct KeysReply: Equatable, Sendable {
     /// A node in an answer.

@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// Events and errors in the JSON of the version-2 API.
 package enum KeysText {
     /// The response body for `event`, with `prefix` removed from its keys. `now` is in nanoseconds since 1970.

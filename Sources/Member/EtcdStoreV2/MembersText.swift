@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// The JSON of `/v2/members` and of the API's messages.
 package enum MembersText {
     /// A member as this API lists it.

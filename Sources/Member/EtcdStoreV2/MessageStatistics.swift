@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// Statistics of a member's append messages, as `/v2/stats` shows them. Times are nanoseconds since 1970.
 package struct MessageStatistics: Sendable {
     /// The newest messages, from which rates are calculated.
@@ -112,7 +114,7 @@ package struct MessageStatistics: Sendable {
         text.name("leader")
         text.string(leader == 0 ? "" : String(leader, radix: 16))
         text.name("uptime")
-        text.string(GoTime.duration(now - leaderSince))
+        text.string(GoDuration.text(nanoseconds: max(0, now - leaderSince)))
         text.name("startTime")
         text.string(GoTime.text(leaderSince))
         text.endObject()

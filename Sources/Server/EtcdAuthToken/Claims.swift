@@ -1,3 +1,4 @@
+import EtcdGoText
 import FoundationEssentials
 
 /// What a token says about its user (RFC 7519), read as Go's library does: times are numbers, 0 counts as not given,
@@ -51,65 +52,30 @@ struct JSONMembers {
 
     /// The object in `bytes`; nil if they are not an object.
     init?(_ bytes: [UInt8]) {
-        // The JSON is valid, so it remains only to distinguish the outermost object's separators from those inside.
+        // `JSONTokens` does not check the grammar of the values that it skips.
         guard (try? JSONDecoder().decode(Anything.self, from: Data(bytes))) != nil else { return nil }
-        var rest = Self.trimmed(bytes[...])
-        guard rest.first == UInt8(ascii: "{"), rest.last == UInt8(ascii: "}") else { return nil }
-        rest = Self.trimmed(rest.dropFirst().dropLast())
-        while !rest.isEmpty {
-            let (member, following) = Self.split(rest, at: UInt8(ascii: ","))
-            let (name, value) = Self.split(member, at: UInt8(ascii: ":"))
-            guard let name = Self.decode(String.self, name), let value else { return nil }
-            values[name] = Array(value)
-            rest = following ?? []
+        var tokens = JSONTokens(bytes)
+        do {
+            try tokens.expect("{")
+            while try !tokens.take("}") {
+                guard let name = Self.decode(String.self, try tokens.undecodedValue()) else { return nil }
+                try tokens.expect(":")
+                values[name] = try tokens.undecodedValue()
+                _ = try tokens.take(",")
+            }
+        } catch {
+            return nil
         }
     }
 
     /// Whether there is a member `name`, of whatever type.
     func has(_ name: String) -> Bool { values[name] != nil }
 
-    func text(_ name: String) -> String? { values[name].flatMap { Self.decode(String.self, $0[...]) } }
+    func text(_ name: String) -> String? { values[name].flatMap { Self.decode(String.self, $0) } }
 
-    func number(_ name: String) -> Double? { values[name].flatMap { Self.decode(Double.self, $0[...]) } }
+    func number(_ name: String) -> Double? { values[name].flatMap { Self.decode(Double.self, $0) } }
 
-    private static func decode<Value: Decodable>(_ type: Value.Type, _ json: ArraySlice<UInt8>) -> Value? {
+    private static func decode<Value: Decodable>(_ type: Value.Type, _ json: [UInt8]) -> Value? {
         try? JSONDecoder().decode(type, from: Data(json))
-    }
-
-    /// The parts before and after the first `mark` that is neither in a string nor in an inner value. The second part
-    /// is nil if there is no such mark.
-    private static func split(
-        _ json: ArraySlice<UInt8>, at mark: UInt8
-    ) -> (ArraySlice<UInt8>, ArraySlice<UInt8>?) {
-        var depth = 0
-        var isText = false
-        var isEscaped = false
-        for (index, byte) in zip(json.indices, json) {
-            if isText {
-                if isEscaped {
-                    isEscaped = false
-                } else if byte == UInt8(ascii: "\\") {
-                    isEscaped = true
-                } else if byte == UInt8(ascii: "\"") {
-                    isText = false
-                }
-                continue
-            }
-            switch byte {
-            case UInt8(ascii: "\""): isText = true
-            case UInt8(ascii: "{"), UInt8(ascii: "["): depth += 1
-            case UInt8(ascii: "}"), UInt8(ascii: "]"): depth -= 1
-            case mark where depth == 0: return (json[..<index], json[(index + 1)...])
-            default: break
-            }
-        }
-        return (json, nil)
-    }
-
-    private static func trimmed(_ json: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
-        let isSpace = { (byte: UInt8) in [0x20, 0x09, 0x0a, 0x0d].contains(byte) }
-        var json = json.drop(while: isSpace)
-        while let last = json.last, isSpace(last) { json.removeLast() }
-        return json
     }
 }

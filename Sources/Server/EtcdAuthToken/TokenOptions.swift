@@ -1,5 +1,5 @@
 import EtcdConfiguration
-import EtcdFlags
+import EtcdGoText
 
 /// What the flag `--auth-token` asks for: a kind of token and its options, such as `jwt,sign-method=RS256,priv-key=…`.
 /// The tokens themselves are `SimpleTokens` and `WebTokens`.

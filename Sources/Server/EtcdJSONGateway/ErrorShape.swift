@@ -1,4 +1,4 @@
-import EtcdJSONMapping
+import EtcdGoText
 import EtcdRPC
 
 /// The form of errors in JSON. It changed with the version of grpc-gateway that etcd is built with.

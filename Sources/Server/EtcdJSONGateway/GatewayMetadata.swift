@@ -1,4 +1,4 @@
-import EtcdJSONMapping
+import EtcdGoText
 import EtcdRPC
 import NIOCore
 
@@ -29,7 +29,7 @@ enum GatewayMetadata {
                     metadata.add(key, value)
                     continue
                 }
-                guard let bytes = Base64Value.decode(value) else {
+                guard let bytes = Base64.decode(unpadded: value.utf8) else {
                     throw Refusal(text: "invalid binary header \(name): \(value.prefix(64))")
                 }
                 metadata.add(key, bytes)

@@ -1,9 +1,14 @@
 import EtcdConfiguration
+import EtcdGoText
 import Glibc
 import Logging
 
 /// The two forms of a line that etcd's zap has.
 struct LogEncoding: Sendable {
+    private static let quoted = JSONEscaping(short: ["\"", "\\", "\n", "\r", "\t"], numeric: ["\u{7f}"])
+    /// A console line's message has no quotes, and only what would end the line is escaped.
+    private static let unquoted = JSONEscaping(short: ["\n", "\r", "\t"], numeric: ["\u{7f}"])
+
     let format: LoggingSettings.Format
 
     /// One line with its newline, the fields in the order of their names.
@@ -26,7 +31,7 @@ struct LogEncoding: Sendable {
             line += "}\n"
         case .console:
             line += "\(time.text)\t\(Self.name(of: level))\t\(caller)\t"
-            Self.appendEscaped(message, isQuoted: false, to: &line)
+            line += Self.unquoted.escaped(message)
             if !sorted.isEmpty {
                 line += "\t{"
                 for (index, (key, value)) in sorted.enumerated() {
@@ -89,25 +94,8 @@ struct LogEncoding: Sendable {
 
     private static func appendQuoted(_ text: String, to line: inout String) {
         line += "\""
-        appendEscaped(text, isQuoted: true, to: &line)
+        line += quoted.escaped(text)
         line += "\""
-    }
-
-    /// Escapes the characters that would end the line or the string.
-    private static func appendEscaped(_ text: String, isQuoted: Bool, to line: inout String) {
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"" where isQuoted: line += "\\\""
-            case "\\" where isQuoted: line += "\\\\"
-            case "\n": line += "\\n"
-            case "\r": line += "\\r"
-            case "\t": line += "\\t"
-            case let other where other.value < 0x20 || other.value == 0x7F:
-                let digits = String(other.value, radix: 16)
-                line += "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
-            default: line.unicodeScalars.append(scalar)
-            }
-        }
     }
 }
 
@@ -133,30 +121,25 @@ struct LogTime {
 
     /// As etcd has it: `2026-11-21T09:32:49.014306Z`, or with the zone as `+0100`.
     var text: String {
-        "\(date)T\(time(separator: ":")).\(Self.padded(nanoseconds / 1000, 6))\(zone)"
+        "\(date)T\(time(separator: ":")).\(Digits.padded(nanoseconds / 1000, 6))\(zone)"
     }
 
     /// As in the name of a rotated file: `2026-11-21T09-32-49.014`.
     var fileText: String {
-        "\(date)T\(time(separator: "-")).\(Self.padded(nanoseconds / 1_000_000, 3))"
+        "\(date)T\(time(separator: "-")).\(Digits.padded(nanoseconds / 1_000_000, 3))"
     }
 
     private var date: String {
-        "\(parts.tm_year + 1900)-\(Self.padded(Int(parts.tm_mon) + 1, 2))-\(Self.padded(Int(parts.tm_mday), 2))"
+        "\(parts.tm_year + 1900)-\(Digits.padded(Int(parts.tm_mon) + 1, 2))-\(Digits.padded(Int(parts.tm_mday), 2))"
     }
 
     private func time(separator: String) -> String {
-        [parts.tm_hour, parts.tm_min, parts.tm_sec].map { Self.padded(Int($0), 2) }.joined(separator: separator)
+        [parts.tm_hour, parts.tm_min, parts.tm_sec].map { Digits.padded(Int($0), 2) }.joined(separator: separator)
     }
 
     private var zone: String {
         let minutes = parts.tm_gmtoff / 60
         if minutes == 0 { return "Z" }
-        return "\(minutes < 0 ? "-" : "+")\(Self.padded(abs(minutes) / 60, 2))\(Self.padded(abs(minutes) % 60, 2))"
-    }
-
-    private static func padded(_ number: Int, _ width: Int) -> String {
-        let text = String(number)
-        return String(repeating: "0", count: max(0, width - text.count)) + text
+        return "\(minutes < 0 ? "-" : "+")\(Digits.padded(abs(minutes) / 60, 2))\(Digits.padded(abs(minutes) % 60, 2))"
     }
 }

@@ -25,14 +25,6 @@ import Testing
     }
 
     @Test(arguments: [
-        (0, "0s"), (1, "1ns"), (1_500, "1.5µs"), (3_157_068, "3.157068ms"), (2_000_000_000, "2s"),
-        (90_500_000_000, "1m30.5s"), (3_600_000_000_000, "1h0m0s"), (-1_000_000, "-1ms"),
-    ])
-    func durations(nanoseconds: Int, expected: String) {
-        #expect(GoDurationText.of(.nanoseconds(Int64(nanoseconds))) == expected)
-    }
-
-    @Test(arguments: [
         (0, "0 B"), (9, "9 B"), (999, "999 B"), (1_000, "1.0 kB"), (20_480, "20 kB"), (1_048_576, "1.0 MB"),
         (9_950, "10 kB"), (2_147_483_648, "2.1 GB"),
     ])

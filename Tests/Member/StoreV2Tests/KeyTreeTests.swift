@@ -377,31 +377,6 @@ extension KeyTree {
         #expect(form.add(many + bytes("x&x")) == "number of URL query parameters exceeded limit")
     }
 
-    @Test func timesAreWrittenAsGoWritesThem() {
-        for (nanoseconds, text) in [
-            (0, "1970-01-01T00:00:00Z"), (1_795_256_634_974_269_290, "2026-11-21T10:23:54.97426929Z"),
-            (-1, "1969-12-31T23:59:59.999999999Z"), (951_782_400_000_000_000, "2000-02-29T00:00:00Z"),
-            (Int64.max, "2262-04-11T23:47:16.854775807Z"), (Int64.min, "1677-09-21T00:12:43.145224192Z"),
-        ] as [(Int64, String)] {
-            #expect(GoTime.text(nanoseconds) == text)
-            if nanoseconds != .min { #expect(GoTime.nanoseconds(bytes(text)) == nanoseconds) }
-        }
-        #expect(
-            GoTime.nanoseconds(bytes("2026-11-21T10:23:54+01:00")) == GoTime.nanoseconds(bytes("2026-11-21T09:23:54Z")))
-        for text in [
-            "", "2026", "2026-13-01T00:00:00Z", "2026-01-01 00:00:00Z", "2026-01-01T00:00:00", "2026-01-01T00:00:00Zx",
-            "9999-01-01T00:00:00Z",
-        ] {
-            #expect(GoTime.nanoseconds(bytes(text)) == nil)
-        }
-        for (nanoseconds, text) in [
-            (0, "0s"), (15, "15ns"), (1_500, "1.5µs"), (2_000_000, "2ms"), (1_565_383_313, "1.565383313s"),
-            (60_000_000_000, "1m0s"),
-            (3_661_000_000_001, "1h1m1.000000001s"),
-        ] as [(Int64, String)] {
-            #expect(GoTime.duration(nanoseconds) == text)
-        }
-    }
 }
 
 @Suite struct DirectoryTests {

@@ -52,18 +52,18 @@ import Testing
         ([], ""), ([0], "AA"), ([0, 255], "AP8"), ([0, 255, 1], "AP8B"), ([251, 255, 191], "+/+/"),
     ])
     func base64IsWrittenWithoutPadding(bytes: [UInt8], text: String) {
-        #expect(String(decoding: Base64.encode(bytes), as: UTF8.self) == text)
-        #expect(Base64.decode(text.utf8) == bytes)
+        #expect(String(decoding: BinaryValue.encode(bytes), as: UTF8.self) == text)
+        #expect(BinaryValue.decode(text.utf8) == bytes)
     }
 
     @Test(arguments: [("AA==", [0]), ("AP8=", [0, 255])] as [(String, [UInt8])])
     func base64IsReadWithPadding(text: String, bytes: [UInt8]) {
-        #expect(Base64.decode(text.utf8) == bytes)
+        #expect(BinaryValue.decode(text.utf8) == bytes)
     }
 
     @Test(arguments: ["A", "AA=A", "AA=", "AA===", "A-_A", "AAAAA"])
     func textThatIsNotBase64IsRefused(text: String) {
-        #expect(Base64.decode(text.utf8) == nil)
+        #expect(BinaryValue.decode(text.utf8) == nil)
     }
 
     @Test func gzipRoundTripAndBounds() throws {

@@ -134,6 +134,6 @@ import Testing
         (951_782_400_000, "2000-02-29T00:00:00.000Z"), (4_107_542_400_000, "2100-03-01T00:00:00.000Z"),
     ])
     func timesAreTextInUTC(time: UInt64, text: String) {
-        #expect(Timestamp.text(time) == text)
+        #expect(AuditLine.timestamp(time) == text)
     }
 }

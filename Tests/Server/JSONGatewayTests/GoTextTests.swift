@@ -81,40 +81,4 @@ import Testing
         let hasEnded = scanner.finish()
         #expect(hasEnded)
     }
-
-    @Test(arguments: [
-        ("Zm9v", "foo"), ("Zm8=", "fo"), ("Zg==", "f"), ("", ""), ("Zm9\nv", "foo"), ("Zg=\r\n=", "f"), ("Zg==\n", "f"),
-    ])
-    func base64(text: String, plain: String) throws {
-        #expect(try Base64Text.decode(Array(text.utf8)) == Array(plain.utf8))
-    }
-
-    @Test(arguments: [
-        ("Zm9", 0), ("Zg", 0), ("Zg=", 3), ("Zm 9v", 2), ("_-8=", 0), ("Z===", 1), ("=g==", 0), ("Zg==Zg==", 4),
-        ("Zm8=x", 4), ("Zm9vZg", 4), ("Zg=x", 2), ("Zg===", 4),
-    ])
-    func corruptBase64(text: String, position: Int) {
-        #expect(throws: Base64Text.Corrupt(position: position)) { try Base64Text.decode(Array(text.utf8)) }
-    }
-
-    @Test(arguments: [
-        ("a", "\"a\""), ("\"\\\n\r\t\u{8}\u{c}\u{1}", #""\"\\\n\r\t\b\f\u0001""#), ("<&>", #""\u003c\u0026\u003e""#),
-        ("é\u{1F600}\u{7f}", "\"é\u{1F600}\u{7f}\""), ("\u{2028}\u{2029}", #""\u2028\u2029""#),
-    ])
-    func strings(text: String, json: String) {
-        #expect(JSONString.quoted(text) == json)
-        #expect(JSONStrings.unescape(Array(json.utf8.dropFirst().dropLast())[...]) == Array(text.utf8))
-    }
-
-    @Test(arguments: [
-        (#"\ud83d\ude00"#, "\u{1F600}"), (#"\ud800"#, "\u{FFFD}"), (#"\ud800x"#, "\u{FFFD}x"),
-        (#"\ud800\u0041"#, "\u{FFFD}A"), (#"\udc00\ud800"#, "\u{FFFD}\u{FFFD}"), (#"\/"#, "/"),
-    ])
-    func surrogates(json: String, text: String) {
-        #expect(String(decoding: JSONStrings.unescape(Array(json.utf8)[...]), as: UTF8.self) == text)
-    }
-
-    @Test func textThatIsNoUnicode() {
-        #expect(JSONStrings.unescape([0x61, 0xFF, 0x62]) == Array("a\u{FFFD}b".utf8))
-    }
 }

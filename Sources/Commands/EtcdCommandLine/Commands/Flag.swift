@@ -1,4 +1,5 @@
 import EtcdFlags
+import EtcdGoText
 
 /// A flag of a command, with the type of its value. Reading it takes the definition, so that neither name nor type can be
 /// mistaken.
@@ -124,7 +125,7 @@ extension Duration: FlagValue {
         GoDuration.nanoseconds(text).map { .success(.nanoseconds($0)) }
             ?? .failure(FlagRefusal("time: invalid duration \"\(text)\""))
     }
-    package var defaultText: String? { self == .zero ? nil : GoDurationText.of(self) }
+    package var defaultText: String? { self == .zero ? nil : GoDuration.text(self) }
 }
 
 /// A list whose parts are separated by commas, or given one by one.

@@ -1,3 +1,5 @@
+import EtcdGoText
+
 #if canImport(Glibc)
     import Glibc
 #elseif canImport(Musl)
@@ -6,42 +8,14 @@
     import Darwin
 #endif
 
-/// Spans of time as Go writes them: `3.157068ms`, `1m0s`.
-package enum GoDurationText {
-    package static func of(_ duration: Duration) -> String {
-        let (seconds, attoseconds) = duration.components
-        let nanoseconds = seconds * 1_000_000_000 + attoseconds / 1_000_000_000
-        let size = nanoseconds.magnitude
-        let sign = nanoseconds < 0 ? "-" : ""
-        if size == 0 { return "0s" }
-        if size < 1_000 { return "\(sign)\(size)ns" }
-        if size < 1_000_000 { return "\(sign)\(decimal(size, 1_000))µs" }
-        if size < 1_000_000_000 { return "\(sign)\(decimal(size, 1_000_000))ms" }
-        let minutes = size / 60_000_000_000
-        let rest = "\(decimal(size % 60_000_000_000, 1_000_000_000))s"
-        if minutes == 0 { return sign + rest }
-        return minutes < 60 ? "\(sign)\(minutes)m\(rest)" : "\(sign)\(minutes / 60)h\(minutes % 60)m\(rest)"
-    }
-
-    /// `number` divided by a power of ten, without zeros at the end.
-    private static func decimal(_ number: UInt64, _ unit: UInt64) -> String {
-        let rest = number % unit
-        guard rest > 0 else { return String(number / unit) }
-        var digits = String(String(unit + rest).dropFirst())
-        while digits.last == "0" { digits.removeLast() }
-        return "\(number / unit).\(digits)"
-    }
-}
-
 /// Numbers as etcd's tools show them.
 package enum NumberText {
-    /// `number` in hexadecimal, with zeros in front until it has `length` digits.
+    /// `number` in hexadecimal, with leading zeros up to `length` digits.
     package static func hex(_ number: some FixedWidthInteger & UnsignedInteger, padded length: Int = 0) -> String {
-        let digits = String(number, radix: 16)
-        return String(repeating: "0", count: max(0, length - digits.count)) + digits
+        Digits.padded(number, length, radix: 16)
     }
 
-    /// `number` with so many digits behind the point.
+    /// `number` with `digits` decimal places.
     package static func fixed(_ number: Double, digits: Int) -> String {
         guard number.isFinite, number.magnitude < 1e15 else { return "\(number)" }
         var scale = 1.0
@@ -49,8 +23,7 @@ package enum NumberText {
         let scaled = UInt64((number.magnitude * scale).rounded(.toNearestOrEven))
         let sign = number < 0 && scaled > 0 ? "-" : ""
         guard digits > 0 else { return "\(sign)\(scaled)" }
-        let rest = String(scaled % UInt64(scale))
-        return "\(sign)\(scaled / UInt64(scale)).\(String(repeating: "0", count: digits - rest.count))\(rest)"
+        return "\(sign)\(scaled / UInt64(scale)).\(Digits.padded(scaled % UInt64(scale), digits))"
     }
 
     /// A number of bytes in the largest unit that leaves at least one: `20 kB`, `1.5 MB`.
@@ -63,7 +36,7 @@ package enum NumberText {
             number /= 1000
             unit += 1
         }
-        // One digit behind the point, rounded away from it.
+        // One decimal place, with halves rounded up.
         let rounded = (number * 10 + 0.5).rounded(.down) / 10
         return "\(fixed(rounded, digits: rounded < 10 ? 1 : 0)) \(units[unit])"
     }

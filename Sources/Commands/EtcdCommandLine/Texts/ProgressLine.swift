@@ -1,3 +1,5 @@
+import EtcdGoText
+
 #if canImport(Glibc)
     import Glibc
 #elseif canImport(Musl)
@@ -45,7 +47,7 @@ package struct ProgressLine {
         let share = "\(describe(done)) of \(describe(total)) (\(min(100, done * 100 / total)) %)"
         guard done > 0, total > done, time > .seconds(1) else { return share }
         let left = time * (Double(total - done) / Double(done))
-        return "\(share), \(GoDurationText.of(.seconds(left.components.seconds + 1))) left"
+        return "\(share), \(GoDuration.text(.seconds(left.components.seconds + 1))) left"
     }
 
     private func show(_ text: String) {

@@ -1,6 +1,6 @@
 import EtcdClient
+import EtcdGoText
 import EtcdJSONGateway
-import EtcdJSONMapping
 import EtcdMessages
 import EtcdMetrics
 import EtcdPlainHTTP

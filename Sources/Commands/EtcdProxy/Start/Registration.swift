@@ -1,5 +1,5 @@
 import EtcdClient
-import EtcdJSONMapping
+import EtcdGoText
 import EtcdMessages
 import EtcdRPC
 import EtcdWireFormat

@@ -1,5 +1,6 @@
 import EtcdClient
 import EtcdCommandLine
+import EtcdGoText
 import EtcdJSONMapping
 import EtcdMessages
 import EtcdWireFormat

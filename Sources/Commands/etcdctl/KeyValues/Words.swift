@@ -1,5 +1,5 @@
 import EtcdCommandLine
-import EtcdJSONMapping
+import EtcdGoText
 
 /// The words of a line that a command reads, quoted as etcd's `etcdctl` takes them. All of it works on bytes: among characters,
 /// a combining mark would join the quote or the space before it.

@@ -1,5 +1,6 @@
 import EtcdClient
 import EtcdCommandLine
+import EtcdGoText
 
 /// `etcdctl benchmark`: the loads of etcd's tool of that name.
 enum Benchmark {
@@ -115,7 +116,7 @@ enum Benchmark {
         let status = try await setting.pool[0].maintenance.status(of: endpoint)
         StandardOutput.write(
             "HashKV Summary:\n\tHashKV: \(hash.hash)\n\tEndpoint: \(endpoint)\n\tTime taken to get hashkv: "
-                + "\(GoDurationText.of(.now - began))\n\tDB size: \(NumberText.size(status.databaseSize))\n")
+                + "\(GoDuration.text(.now - began))\n\tDB size: \(NumberText.size(status.databaseSize))\n")
     }
 
     private static let limit = Flag("limit", nil, 0, "the most keys of an answer; 0 is no limit")

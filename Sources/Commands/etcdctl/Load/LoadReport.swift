@@ -1,4 +1,5 @@
 import EtcdCommandLine
+import EtcdGoText
 
 /// How long calls took, and how many failed. Its text is that of etcd's `benchmark`.
 struct LoadReport: Sendable {
@@ -103,7 +104,7 @@ struct LoadReport: Sendable {
         var text = "\nSample in one second (unix latency throughput):\n"
         text += "UNIX-SECOND,MIN-LATENCY-MS,AVG-LATENCY-MS,MAX-LATENCY-MS,AVG-THROUGHPUT\n"
         guard let first = seconds.keys.min(), let last = seconds.keys.max() else { return text }
-        func written(_ seconds: Double) -> String { GoDurationText.of(.nanoseconds(Int64(seconds * 1e9))) }
+        func written(_ seconds: Double) -> String { GoDuration.text(.nanoseconds(Int64(seconds * 1e9))) }
         for second in first...last {
             let latencies = seconds[second] ?? []
             let average = latencies.isEmpty ? 0 : latencies.reduce(0, +) / Double(latencies.count)

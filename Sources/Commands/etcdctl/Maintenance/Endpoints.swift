@@ -1,5 +1,6 @@
 import EtcdClient
 import EtcdCommandLine
+import EtcdGoText
 import EtcdMessages
 
 /// `etcdctl endpoint`.
@@ -49,9 +50,9 @@ enum Endpoints {
             } catch EtcdClient.EtcdError.permissionDenied {
                 // The quorum was asked all the same.
             }
-            health.took = GoDurationText.of(ContinuousClock.now - began)
+            health.took = GoDuration.text(ContinuousClock.now - began)
         } catch {
-            health.took = GoDurationText.of(ContinuousClock.now - began)
+            health.took = GoDuration.text(ContinuousClock.now - began)
             health.failure = CommandFailure(error)
             health.error = CommandFailure(error).description
             return health

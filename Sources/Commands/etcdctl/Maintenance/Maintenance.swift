@@ -1,5 +1,6 @@
 import EtcdClient
 import EtcdCommandLine
+import EtcdGoText
 import EtcdMessages
 import EtcdWireFormat
 
@@ -87,10 +88,10 @@ enum Maintenance {
                 _ = try await member.call(.defragment, isBounded ? .command : .endless)
                 await clock.stop()
                 StandardOutput.write(
-                    "Finished defragmenting etcd member[\(endpoint)]. took \(GoDurationText.of(.now - began))\n")
+                    "Finished defragmenting etcd member[\(endpoint)]. took \(GoDuration.text(.now - began))\n")
             } catch {
                 await clock.stop()
-                let (reason, took) = (CommandFailure(error), GoDurationText.of(.now - began))
+                let (reason, took) = (CommandFailure(error), GoDuration.text(.now - began))
                 reason.report(as: "Failed to defragment etcd member[\(endpoint)]. took \(took). (\(reason))")
                 failure = CommandFailure(exitCode: reason.code)
             }

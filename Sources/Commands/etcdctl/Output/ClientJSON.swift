@@ -1,4 +1,4 @@
-import EtcdJSONMapping
+import EtcdGoText
 import EtcdMessages
 
 /// JSON that etcd's client makes of its own types, and not of the messages: the header's fields stand beside the others.
@@ -32,6 +32,6 @@ enum ClientJSON {
 
     static func text(_ text: String) -> String { JSONString.quoted(text) }
     static func texts(_ texts: [String]) -> String { "[\(texts.map { text($0) }.joined(separator: ","))]" }
-    static func decode(_ base64: String) -> [UInt8]? { Base64Value.decode(base64) }
-    static func bytes(_ bytes: [UInt8]) -> String { "\"\(Base64Value.encode(bytes))\"" }
+    static func decode(_ base64: String) -> [UInt8]? { Base64.decode(unpadded: base64.utf8) }
+    static func bytes(_ bytes: [UInt8]) -> String { "\"\(Base64.encode(bytes))\"" }
 }

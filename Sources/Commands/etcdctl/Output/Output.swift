@@ -1,4 +1,5 @@
 import EtcdCommandLine
+import EtcdGoText
 import EtcdJSONMapping
 import EtcdMessages
 import EtcdWireFormat

@@ -1,6 +1,6 @@
 import EtcdClient
 import EtcdCommandLine
-import EtcdJSONMapping
+import EtcdGoText
 import EtcdPlainHTTP
 import NIOHTTP1
 
@@ -81,7 +81,7 @@ struct Version2Client: Sendable {
             }
             if let credentials {
                 let text = Array("\(credentials.user):\(credentials.password)".utf8)
-                plain.headers.append(("authorization", "Basic \(Base64Value.encode(text))"))
+                plain.headers.append(("authorization", "Basic \(Base64.encode(text))"))
             }
             do {
                 return try await plain.send(tls: tls)
@@ -141,11 +141,7 @@ struct Version2Client: Sendable {
     private static func encodedPath(_ path: String) -> String { encoded(path, also: "/") }
 
     private static func encoded(_ text: String, also allowed: String) -> String {
-        let plain = Set("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.~\(allowed)".utf8)
-        return RawText.bytes(text).map { byte in
-            plain.contains(byte)
-                ? String(Unicode.Scalar(byte)) : "%" + NumberText.hex(byte, padded: 2).uppercased()
-        }.joined()
+        URLText.escaped(RawText.bytes(text), keeping: allowed)
     }
 }
 

@@ -1,3 +1,4 @@
+import EtcdGoText
 import NIOCore
 
 /// A request that is not gRPC, over HTTP/1.1 or HTTP/2.
@@ -59,7 +60,7 @@ public struct HTTPRequest: Sendable {
     var fault: String? { path.isEmpty ? "400 Bad Request" : nil }
 
     /// `path` percent-encoded, as in a target.
-    public static func escaped(_ path: String) -> String { HTTPTarget.escaped(path.utf8) }
+    public static func escaped(_ path: String) -> String { URLText.escapedPath(path.utf8) }
 
     /// Whether it asks for a WebSocket instead of an answer.
     public var asksForWebSocket: Bool {

@@ -38,19 +38,4 @@ struct HTTPTarget {
         }
         return String(decoding: bytes, as: UTF8.self)
     }
-
-    /// `path` percent-encoded, as in a target.
-    static func escaped(_ path: some Sequence<UInt8>) -> String {
-        path.reduce(into: "") { text, byte in
-            if plain.contains(byte) {
-                text.unicodeScalars.append(Unicode.Scalar(byte))
-            } else {
-                let digits = String(byte, radix: 16, uppercase: true)
-                text += "%" + (digits.count < 2 ? "0" : "") + digits
-            }
-        }
-    }
-
-    private static let plain = Set(
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~$&+,/:;=@".utf8)
 }

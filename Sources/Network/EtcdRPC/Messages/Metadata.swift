@@ -55,7 +55,7 @@ public struct Metadata: Sendable, Equatable, ExpressibleByDictionaryLiteral {
             !lowered.isEmpty && lowered.count <= Self.maximumNameLength, "Metadata: a name has 1 to 65535 characters")
         let wire =
             lowered.hasSuffix("-bin")
-            ? Base64.encode(value) : value.map { $0 >= 0x20 && $0 <= 0x7E ? $0 : UInt8(ascii: "?") }
+            ? BinaryValue.encode(value) : value.map { $0 >= 0x20 && $0 <= 0x7E ? $0 : UInt8(ascii: "?") }
         lowered.withUnsafeBytes { name in
             wire.withUnsafeBytes { value in Self.append(name: name, value: value, to: &storage) }
         }
@@ -98,7 +98,9 @@ public struct Metadata: Sendable, Equatable, ExpressibleByDictionaryLiteral {
         forEachField { field, value in
             guard field.elementsEqual(name.utf8) else { return }
             if Self.isBinary(field) {
-                for part in value.split(separator: UInt8(ascii: ",")) { Base64.decode(part).map { values.append($0) } }
+                for part in value.split(separator: UInt8(ascii: ",")) {
+                    BinaryValue.decode(part).map { values.append($0) }
+                }
             } else {
                 values.append(Array(value))
             }
@@ -155,7 +157,7 @@ public struct Metadata: Sendable, Equatable, ExpressibleByDictionaryLiteral {
 
     private static func decoded(_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> [UInt8] {
         guard isBinary(name) else { return Array(value) }
-        return Base64.decode(value) ?? []
+        return BinaryValue.decode(value) ?? []
     }
 }
 

@@ -1,17 +1,19 @@
-/// The answer to a probe (`/raft/probing`): whether the member is well, and the time on its clock.
+import EtcdGoText
+
+/// The response to a probe (`/raft/probing`): whether the member is healthy, and the time on its clock.
 package struct ProbeAnswer: Equatable, Sendable {
     package var isWell: Bool
     /// The member's clock in nanoseconds since 1970.
     package var unixNanoseconds: Int64
 
-    /// An answer given at a time.
+    /// A response sent at `unixNanoseconds`.
     package init(isWell: Bool, unixNanoseconds: Int64) {
         self.isWell = isWell
         self.unixNanoseconds = unixNanoseconds
     }
 
     /// The JSON object that etcd's members send, with the newline that ends it.
-    package var json: String { "{\"OK\":\(isWell),\"Now\":\"\(Timestamp.text(unixNanoseconds))\"}\n" }
+    package var json: String { "{\"OK\":\(isWell),\"Now\":\"\(GoTime.text(unixNanoseconds))\"}\n" }
 
     /// Reads the JSON object; nil if `text` does not have this form.
     package init?(json text: String) {
@@ -37,34 +39,9 @@ package struct ProbeAnswer: Equatable, Sendable {
     }
 }
 
-/// Times as RFC 3339 writes them.
-enum Timestamp {
+/// Reads the time in a probe. Unlike `GoTime`, it ignores the separators and accepts only years near the present.
+private enum Timestamp {
     private static let nanosecondsPerSecond: Int64 = 1_000_000_000
-
-    /// `nanoseconds` since 1970 in UTC, with as many fractional digits as it takes.
-    static func text(_ nanoseconds: Int64) -> String {
-        var (seconds, fraction) = nanoseconds.quotientAndRemainder(dividingBy: nanosecondsPerSecond)
-        if fraction < 0 {
-            fraction += nanosecondsPerSecond
-            seconds -= 1
-        }
-        var days = seconds / 86_400
-        var rest = seconds % 86_400
-        if rest < 0 {
-            rest += 86_400
-            days -= 1
-        }
-        let (year, month, day) = date(days)
-        var text =
-            "\(padded(year, 4))-\(padded(month, 2))-\(padded(day, 2))T"
-            + "\(padded(rest / 3600, 2)):\(padded(rest / 60 % 60, 2)):\(padded(rest % 60, 2))"
-        if fraction > 0 {
-            var digits = padded(fraction, 9)
-            while digits.hasSuffix("0") { digits.removeLast() }
-            text += "." + digits
-        }
-        return text + "Z"
-    }
 
     /// The time that `text` names, in nanoseconds since 1970; nil if it is not a time between 1970 and 2200.
     static func nanoseconds(_ text: String) -> Int64? {
@@ -107,34 +84,8 @@ enum Timestamp {
         default: return nil
         }
         guard position == bytes.count else { return nil }
-        let seconds = days(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second - offset
+        let seconds =
+            GoTime.days(year: year, month: month, day: day) * 86_400 + hour * 3600 + minute * 60 + second - offset
         return seconds * nanosecondsPerSecond + fraction
-    }
-
-    private static func padded(_ number: Int64, _ width: Int) -> String {
-        let text = String(number)
-        return String(repeating: "0", count: max(0, width - text.count)) + text
-    }
-
-    // The calendar repeats every 400 years, which are 146,097 days. Years are counted from March, so that the leap day is
-    // the last of its year.
-
-    private static func days(_ year: Int64, _ month: Int64, _ day: Int64) -> Int64 {
-        let shifted = month <= 2 ? year - 1 : year
-        let monthFromMarch = (month + 9) % 12
-        let dayOfYear = (153 * monthFromMarch + 2) / 5 + day - 1
-        return shifted * 365 + shifted / 4 - shifted / 100 + shifted / 400 + dayOfYear - 719_468
-    }
-
-    private static func date(_ daysSince1970: Int64) -> (year: Int64, month: Int64, day: Int64) {
-        let total = daysSince1970 + 719_468
-        let era = (total >= 0 ? total : total - 146_096) / 146_097
-        let dayOfEra = total - era * 146_097
-        let yearOfEra = (dayOfEra - dayOfEra / 1460 + dayOfEra / 36_524 - dayOfEra / 146_096) / 365
-        let dayOfYear = dayOfEra - (365 * yearOfEra + yearOfEra / 4 - yearOfEra / 100)
-        let monthFromMarch = (5 * dayOfYear + 2) / 153
-        let month = monthFromMarch < 10 ? monthFromMarch + 3 : monthFromMarch - 9
-        let year = yearOfEra + era * 400 + (month <= 2 ? 1 : 0)
-        return (year, month, dayOfYear - (153 * monthFromMarch + 2) / 5 + 1)
     }
 }

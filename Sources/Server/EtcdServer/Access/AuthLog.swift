@@ -1,6 +1,7 @@
 import Crypto
 import EtcdAPI
 import EtcdAuth
+import EtcdGoText
 import Logging
 
 /// Writes log lines for logins and for changes of users, roles and permissions, in etcd's words. It also passes each
@@ -48,9 +49,7 @@ final class AuthLog: AuthObserver {
 
     /// What a log may show of a token: its readers must not be able to use the token.
     static func fingerprint(_ token: String) -> String {
-        let digits = Array("0123456789abcdef")
-        return String(
-            SHA256.hash(data: Array(token.utf8)).prefix(6).flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] })
+        Digits.hexadecimal(SHA256.hash(data: Array(token.utf8)).prefix(6))
     }
 
     // MARK: The lines

@@ -1,4 +1,4 @@
-import EtcdJSONMapping
+import EtcdGoText
 import EtcdMetrics
 import EtcdRaft
 import Glibc

@@ -1,7 +1,7 @@
 import EtcdAuth
 import EtcdConfiguration
+import EtcdGoText
 import EtcdJSONGateway
-import EtcdJSONMapping
 import EtcdRPC
 
 /// Decides which HTTP requests are served, and pages of which origins may read the responses.

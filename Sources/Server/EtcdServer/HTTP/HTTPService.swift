@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdAuth
 import EtcdConfiguration
+import EtcdGoText
 import EtcdJSONGateway
 import EtcdJSONMapping
 import EtcdLogOutput

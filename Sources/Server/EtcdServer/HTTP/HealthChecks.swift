@@ -1,5 +1,5 @@
 import EtcdAPI
-import EtcdJSONMapping
+import EtcdGoText
 import EtcdMetrics
 import EtcdRPC
 import Logging

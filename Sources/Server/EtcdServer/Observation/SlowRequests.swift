@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdApplier
+import EtcdGoText
 import EtcdMetrics
 import EtcdRPC
 import Logging
@@ -36,7 +37,7 @@ final class SlowRequests: Sendable {
     struct ReadStages {
         /// Until everything that was committed when the read arrived was known and applied here.
         var index: Int64
-        /// The read itself; for a read in pieces, until its length was known.
+        /// The read itself; for a read in chunks, until its length was known.
         var read: Int64
     }
 
@@ -53,14 +54,14 @@ final class SlowRequests: Sendable {
     private func fields(_ stages: ReadStages, _ prefix: String, _ request: String) -> Logger.Metadata {
         var fields = fields(stages.index + stages.read, prefix, request)
         fields["stage"] = stages.index > stages.read ? "read_index" : "read"
-        fields["read_index"] = .string(DurationText.of(stages.index))
-        fields["read"] = .string(DurationText.of(stages.read))
+        fields["read_index"] = .string(Self.text(stages.index))
+        fields["read"] = .string(Self.text(stages.read))
         return fields
     }
 
     private func fields(_ took: Int64, _ prefix: String, _ request: String) -> Logger.Metadata {
         [
-            "took": .string(DurationText.of(took)), "expected-duration": .string(DurationText.of(applyLimit)),
+            "took": .string(Self.text(took)), "expected-duration": .string(Self.text(applyLimit)),
             "prefix": .string(prefix), "request": .string(request),
         ]
     }
@@ -79,7 +80,7 @@ final class SlowRequests: Sendable {
         warn("apply request took too long", fields)
     }
 
-    /// A read that is answered in pieces took too long until its length was known, or until it failed.
+    /// A read that is sent in chunks took too long until its length was known, or until it failed.
     func noteRead(_ stages: ReadStages, prefix: String, request: String, outcome: Result<Int, EtcdError>) {
         slowApplies.add()
         var fields = fields(stages, prefix, request)
@@ -107,25 +108,32 @@ final class SlowRequests: Sendable {
             "request was slow",
             [
                 "method": .string(path), "remote": .string(peer), "stage": .string(slowest.0),
-                "took": .string(DurationText.of(all.reduce(0) { $0 + $1.1 })),
-                "queue": .string(DurationText.of(stages.queue)), "sync": .string(DurationText.of(stages.sync)),
-                "apply": .string(DurationText.of(stages.apply)),
-                "expected-duration": .string(DurationText.of(callLimit)),
+                "took": .string(Self.text(all.reduce(0) { $0 + $1.1 })),
+                "queue": .string(Self.text(stages.queue)), "sync": .string(Self.text(stages.sync)),
+                "apply": .string(Self.text(stages.apply)),
+                "expected-duration": .string(Self.text(callLimit)),
             ])
     }
 
-    /// A call with one answer took too long from its head to its answer.
+    /// A unary call took too long from its headers to its response.
     func noteCall(_ call: CallSummary) {
         warn(
             "request stats",
             [
-                "time spent": .string(DurationText.of(call.duration.nanoseconds)), "remote": .string(call.peer),
+                "time spent": .string(Self.text(call.duration.nanoseconds)), "remote": .string(call.peer),
                 "response type": .string(call.path), "code": .string(call.code.name),
                 "request count": .stringConvertible(call.traffic.messagesReceived),
                 "request size": .stringConvertible(call.traffic.bytesReceived),
                 "response count": .stringConvertible(call.traffic.messagesSent),
                 "response size": .stringConvertible(call.traffic.bytesSent),
             ])
+    }
+
+    /// A duration as Go writes it, except that less than a second beyond whole minutes is dropped.
+    private static func text(_ nanoseconds: Int64) -> String {
+        let rest = nanoseconds % 60_000_000_000
+        return GoDuration.text(
+            nanoseconds: rest < nanoseconds && rest < 1_000_000_000 ? nanoseconds - rest : nanoseconds)
     }
 
     private func warn(_ line: Logger.Message, _ fields: Logger.Metadata) {
@@ -144,27 +152,5 @@ final class SlowRequests: Sendable {
         var fields = fields
         if suppressed > 0 { fields["suppressed-lines"] = .stringConvertible(suppressed) }
         logger.warning(line, metadata: fields)
-    }
-}
-
-/// A time as Go prints it.
-enum DurationText {
-    /// Such as `1.234567ms`, for `nanoseconds` of at least 0.
-    static func of(_ nanoseconds: Int64) -> String {
-        let units: [(name: String, size: Int64)] = [("s", 1_000_000_000), ("ms", 1_000_000), ("µs", 1_000)]
-        if nanoseconds >= 60_000_000_000 {
-            let minutes = nanoseconds / 60_000_000_000
-            let rest = of(nanoseconds % 60_000_000_000)
-            let seconds = rest.hasSuffix("s") && !rest.hasSuffix("ms") && !rest.hasSuffix("µs") ? rest : "0s"
-            return minutes >= 60 ? "\(minutes / 60)h\(minutes % 60)m\(seconds)" : "\(minutes)m\(seconds)"
-        }
-        for unit in units where nanoseconds >= unit.size {
-            let whole = nanoseconds / unit.size
-            var digits = String(nanoseconds % unit.size)
-            digits = String(repeating: "0", count: String(unit.size).count - 1 - digits.count) + digits
-            while digits.hasSuffix("0") { digits.removeLast() }
-            return digits.isEmpty ? "\(whole)\(unit.name)" : "\(whole).\(digits)\(unit.name)"
-        }
-        return nanoseconds == 0 ? "0s" : "\(nanoseconds)ns"
     }
 }

@@ -1,5 +1,6 @@
 import EtcdDataDirectory
 import EtcdDiscovery
+import EtcdGoText
 import EtcdMemberCore
 import EtcdMembership
 import EtcdStoreV2
@@ -73,7 +74,7 @@ struct DiscoveryClientV2 {
                 answer = await ask(question, group, tls)
             case .create(let path, let value):
                 var question = HTTPQuestion(.PUT, path, "prevExist=false", timeout: Self.requestTimeout)
-                question.form = "value=" + Self.escaped(value)
+                question.form = "value=" + URLText.escaped(value.utf8)
                 answer = await ask(question, group, tls)
             case .watch(let path, let recursive, let since):
                 MemberDiscovery.note(found: discovery.found, wanted: discovery.wanted, logger)
@@ -119,17 +120,6 @@ struct DiscoveryClientV2 {
             return .reply(reply, index: answer.storeIndex)
         }
         return .unreachable("too many redirects")
-    }
-
-    private static func escaped(_ text: String) -> String {
-        let plain = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~".utf8)
-        return text.utf8.reduce(into: "") { escaped, byte in
-            if plain.contains(byte) {
-                escaped.unicodeScalars.append(Unicode.Scalar(byte))
-            } else {
-                escaped += "%" + (byte < 16 ? "0" : "") + String(byte, radix: 16, uppercase: true)
-            }
-        }
     }
 }
 

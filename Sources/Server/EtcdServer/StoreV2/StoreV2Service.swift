@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdConfiguration
+import EtcdGoText
 import EtcdMemberCore
 import EtcdMembership
 import EtcdMetrics
@@ -206,7 +207,7 @@ final class StoreV2Service: Sendable {
         let clean = Self.cleaned(path)
         guard clean != path else { return path }
         let query = String(decoding: call.request.target.utf8.drop { $0 != UInt8(ascii: "?") }, as: UTF8.self)
-        let location = Self.escaped(clean) + query
+        let location = URLText.escapedPath(clean) + query
         var response = HTTPResponse(status: 301, headers: [("location", location)])
         if ["GET", "HEAD"].contains(call.request.method) {
             response.headers.append(("content-type", "text/html; charset=utf-8"))
@@ -219,19 +220,6 @@ final class StoreV2Service: Sendable {
     private static func cleaned(_ path: [UInt8]) -> [UInt8] {
         let clean = KeyPath.clean(path)
         return path.last == UInt8(ascii: "/") && clean.count > 1 ? clean + [UInt8(ascii: "/")] : clean
-    }
-
-    /// A path as it stands in a URL.
-    private static func escaped(_ path: [UInt8]) -> String {
-        let plain = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~$&+,/:;=@".utf8)
-        return path.reduce(into: "") { text, byte in
-            if plain.contains(byte) {
-                text.unicodeScalars.append(Unicode.Scalar(byte))
-            } else {
-                let digits = String(byte, radix: 16, uppercase: true)
-                text += "%" + (digits.count < 2 ? "0" : "") + digits
-            }
-        }
     }
 }
 

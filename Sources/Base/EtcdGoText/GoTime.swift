@@ -1,29 +1,24 @@
 /// Times as Go writes them in JSON (RFC 3339, with as many fractional digits as needed).
-enum GoTime {
+package enum GoTime {
     /// Go's zero time.
-    static let zero = "0001-01-01T00:00:00Z"
+    package static let zero = "0001-01-01T00:00:00Z"
 
     /// The text of a time in nanoseconds since 1970, in UTC.
-    static func text(_ nanoseconds: Int64) -> String {
+    package static func text(_ nanoseconds: Int64) -> String {
         let (seconds, fraction) = floorDivided(nanoseconds, by: 1_000_000_000)
+        return dateAndTime(seconds: seconds) + Digits.fraction(fraction, 9) + "Z"
+    }
+
+    /// `2026-11-21T09:00:00` for seconds since 1970, without a fraction or a zone.
+    package static func dateAndTime(seconds: Int64) -> String {
         let (days, second) = floorDivided(seconds, by: 86_400)
         let date = civil(days: days)
-        func padded(_ number: Int64, _ width: Int) -> String {
-            let digits = String(number)
-            return String(repeating: "0", count: max(0, width - digits.count)) + digits
-        }
-        var text = "\(padded(date.year, 4))-\(padded(date.month, 2))-\(padded(date.day, 2))T"
-        text += "\(padded(second / 3_600, 2)):\(padded(second / 60 % 60, 2)):\(padded(second % 60, 2))"
-        if fraction != 0 {
-            var digits = padded(fraction, 9)
-            while digits.hasSuffix("0") { digits.removeLast() }
-            text += ".\(digits)"
-        }
-        return text + "Z"
+        return "\(Digits.padded(date.year, 4))-\(Digits.padded(date.month, 2))-\(Digits.padded(date.day, 2))T"
+            + [second / 3_600, second / 60 % 60, second % 60].map { Digits.padded($0, 2) }.joined(separator: ":")
     }
 
     /// The nanoseconds since 1970 of a text; nil if it is not a time, or too far away for this range.
-    static func nanoseconds(_ text: [UInt8]) -> Int64? {
+    package static func nanoseconds(_ text: [UInt8]) -> Int64? {
         var rest = text[...]
         func number(_ digits: Int, _ range: ClosedRange<Int64>) -> Int64? {
             guard rest.count >= digits else { return nil }
@@ -60,25 +55,6 @@ enum GoTime {
         return overflow || sumOverflow ? nil : sum
     }
 
-    /// A duration as Go writes it: hours, minutes and seconds, or one smaller unit.
-    static func duration(_ nanoseconds: Int64) -> String {
-        let total = max(0, nanoseconds)
-        func decimal(_ value: Int64, _ unit: Int64) -> String {
-            var digits = String(value % unit)
-            digits = String(repeating: "0", count: String(unit).count - 1 - digits.count) + digits
-            while digits.hasSuffix("0") { digits.removeLast() }
-            return "\(value / unit)" + (digits.isEmpty ? "" : ".\(digits)")
-        }
-        if total == 0 { return "0s" }
-        if total < 1_000 { return "\(total)ns" }
-        if total < 1_000_000 { return decimal(total, 1_000) + "µs" }
-        if total < 1_000_000_000 { return decimal(total, 1_000_000) + "ms" }
-        let seconds = decimal(total % 60_000_000_000, 1_000_000_000) + "s"
-        let minutes = total / 60_000_000_000
-        if minutes == 0 { return seconds }
-        return minutes < 60 ? "\(minutes)m\(seconds)" : "\(minutes / 60)h\(minutes % 60)m\(seconds)"
-    }
-
     private static func floorDivided(_ value: Int64, by divisor: Int64) -> (quotient: Int64, remainder: Int64) {
         let (quotient, remainder) = value.quotientAndRemainder(dividingBy: divisor)
         return remainder < 0 ? (quotient - 1, remainder + divisor) : (quotient, remainder)
@@ -88,7 +64,8 @@ enum GoTime {
     private static let daysOfCycle: Int64 = 146_097
     private static let daysFromCycleTo1970: Int64 = 719_468
 
-    private static func days(year: Int64, month: Int64, day: Int64) -> Int64 {
+    /// The days from 1970-01-01 to a date.
+    package static func days(year: Int64, month: Int64, day: Int64) -> Int64 {
         let year = month <= 2 ? year - 1 : year
         let (cycle, yearOfCycle) = floorDivided(year, by: 400)
         let dayOfYear = (153 * ((month + 9) % 12) + 2) / 5 + day - 1

@@ -1,5 +1,6 @@
-/// Bytes as they are in JSON: base64 with padding, in the alphabet with `+` and `/`.
-enum Base64Text {
+/// Standard base64 as Go reads and writes it. Unlike Foundation's, it encodes into the caller's buffer and says where
+/// a text is corrupt.
+package enum Base64 {
     private static let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
     private static let invalid: UInt8 = 0xFF
     private static let values: [UInt8] = {
@@ -11,8 +12,15 @@ enum Base64Text {
     /// How many groups of four letters are made at a time.
     private static let blockGroups = 256
 
-    /// Appends `bytes` as base64.
-    static func append(_ bytes: UnsafeRawBufferPointer, to json: inout [UInt8]) {
+    /// Padded base64.
+    package static func encode(_ bytes: [UInt8]) -> String {
+        var letters: [UInt8] = []
+        bytes.withUnsafeBytes { append($0, to: &letters) }
+        return String(decoding: letters, as: UTF8.self)
+    }
+
+    /// Appends `bytes` as padded base64.
+    package static func append(_ bytes: UnsafeRawBufferPointer, to json: inout [UInt8]) {
         json.reserveCapacity(json.count + (bytes.count + 2) / 3 * 4)
         var index = 0
         alphabet.withUnsafeBufferPointer { alphabet in
@@ -47,12 +55,17 @@ enum Base64Text {
     }
 
     /// Where base64 went wrong: the position that Go's decoder names.
-    struct Corrupt: Error, Equatable {
-        let position: Int
+    package struct Corrupt: Error, Equatable {
+        package let position: Int
+    }
+
+    /// The bytes of base64 whose padding may be missing; nil if `text` is not base64.
+    package static func decode(unpadded text: some Collection<UInt8>) -> [UInt8]? {
+        try? decode(Array(text) + repeatElement(UInt8(ascii: "="), count: -text.count & 3))
     }
 
     /// The bytes that `text` encodes. Line ends in it are skipped.
-    static func decode(_ text: [UInt8]) throws(Corrupt) -> [UInt8] {
+    package static func decode(_ text: [UInt8]) throws(Corrupt) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(text.count / 4 * 3)
         var position = 0

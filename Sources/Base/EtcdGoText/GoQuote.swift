@@ -10,7 +10,7 @@ package enum GoQuote {
                 append(scalar, to: &result)
                 rest = rest.dropFirst(length)
             } else {
-                result += "\\x\(JSONStrings.twoDigits(first))"
+                result += "\\x\(Digits.hexadecimal([first]))"
                 rest = rest.dropFirst()
             }
         }
@@ -28,13 +28,11 @@ package enum GoQuote {
         case 0x0D: result += "\\r"
         case 0x09: result += "\\t"
         case 0x0B: result += "\\v"
-        case 0..<0x20, 0x7F: result += "\\x\(JSONStrings.twoDigits(UInt8(truncatingIfNeeded: scalar.value)))"
+        case 0..<0x20, 0x7F: result += "\\x\(Digits.padded(scalar.value, 2, radix: 16))"
         default:
             guard !isPrinted(scalar) else { return result.unicodeScalars.append(scalar) }
             let isLong = scalar.value > 0xFFFF
-            let digits = String(scalar.value, radix: 16)
-            let zeros = String(repeating: "0", count: max(0, (isLong ? 8 : 4) - digits.count))
-            result += "\(isLong ? "\\U" : "\\u")\(zeros)\(digits)"
+            result += (isLong ? "\\U" : "\\u") + Digits.padded(scalar.value, isLong ? 8 : 4, radix: 16)
         }
     }
 

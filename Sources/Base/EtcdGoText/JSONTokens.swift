@@ -1,50 +1,50 @@
-/// Reads JSON piece by piece. The text may come from anywhere, so nothing here trusts it, and nothing uses recursion,
+/// Reads JSON token by token. The text may come from anywhere, so nothing here trusts it, and nothing uses recursion,
 /// however deep it is.
-struct JSONTokens {
+package struct JSONTokens {
     /// What is wrong, and where.
-    struct Malformed: Error, CustomStringConvertible {
-        var description: String
+    package struct Malformed: Error, CustomStringConvertible {
+        package var description: String
     }
 
     private let bytes: [UInt8]
     private var position = 0
 
-    init(_ bytes: [UInt8]) {
+    package init(_ bytes: [UInt8]) {
         self.bytes = bytes
     }
 
-    func malformed(_ what: String) -> Malformed { Malformed(description: "\(what) at byte \(position)") }
+    package func malformed(_ what: String) -> Malformed { Malformed(description: "\(what) at byte \(position)") }
 
     /// The first byte of what comes next.
-    mutating func peek() throws(Malformed) -> UInt8 {
+    package mutating func peek() throws(Malformed) -> UInt8 {
         while position < bytes.count, [0x20, 0x0a, 0x0d, 0x09].contains(bytes[position]) { position += 1 }
         guard position < bytes.count else { throw malformed("the text ends early") }
         return bytes[position]
     }
 
     /// Takes `character`, which must come next.
-    mutating func expect(_ character: Unicode.Scalar) throws(Malformed) {
+    package mutating func expect(_ character: Unicode.Scalar) throws(Malformed) {
         guard try peek() == UInt8(ascii: character) else { throw malformed("\"\(character)\" is missing") }
         position += 1
     }
 
     /// Takes `character` if it comes next.
-    mutating func take(_ character: Unicode.Scalar) throws(Malformed) -> Bool {
+    package mutating func take(_ character: Unicode.Scalar) throws(Malformed) -> Bool {
         guard try peek() == UInt8(ascii: character) else { return false }
         position += 1
         return true
     }
 
     /// Takes `null` if it comes next.
-    mutating func takeNull() throws(Malformed) -> Bool {
+    package mutating func takeNull() throws(Malformed) -> Bool {
         guard try peek() == UInt8(ascii: "n") else { return false }
-        guard bytes[position...].starts(with: "null".utf8) else { throw malformed("an unknown word stands") }
+        guard bytes[position...].starts(with: "null".utf8) else { throw malformed("invalid literal") }
         position += 4
         return true
     }
 
     /// The next name of an object that was begun; nil at its end.
-    mutating func nextName(isFirst: Bool) throws(Malformed) -> [UInt8]? {
+    package mutating func nextName(isFirst: Bool) throws(Malformed) -> [UInt8]? {
         if try take("}") { return nil }
         if !isFirst { try expect(",") }
         let name = try string()
@@ -53,14 +53,14 @@ struct JSONTokens {
     }
 
     /// Whether another element of a list that was begun follows; otherwise its end is taken.
-    mutating func hasElement(isFirst: Bool) throws(Malformed) -> Bool {
+    package mutating func hasElement(isFirst: Bool) throws(Malformed) -> Bool {
         if try take("]") { return false }
         if !isFirst { try expect(",") }
         return true
     }
 
     /// A number, or 0 for null.
-    mutating func number() throws(Malformed) -> UInt64 {
+    package mutating func number() throws(Malformed) -> UInt64 {
         if try takeNull() { return 0 }
         _ = try peek()
         let start = position
@@ -68,25 +68,25 @@ struct JSONTokens {
             position += 1
         }
         guard let value = UInt64(String(decoding: bytes[start..<position], as: UTF8.self)) else {
-            throw malformed("no number stands")
+            throw malformed("expected a number")
         }
         return value
     }
 
-    mutating func boolean() throws(Malformed) -> Bool {
+    package mutating func boolean() throws(Malformed) -> Bool {
         let isTrue = try peek() == UInt8(ascii: "t")
         guard bytes[position...].starts(with: (isTrue ? "true" : "false").utf8) else {
-            throw malformed("neither true nor false stands")
+            throw malformed("expected true or false")
         }
         position += isTrue ? 4 : 5
         return isTrue
     }
 
-    mutating func string() throws(Malformed) -> [UInt8] {
+    package mutating func string() throws(Malformed) -> [UInt8] {
         try expect("\"")
         var value: [UInt8] = []
         while true {
-            guard position < bytes.count else { throw malformed("a string does not end") }
+            guard position < bytes.count else { throw malformed("unterminated string") }
             let byte = bytes[position]
             position += 1
             if byte == UInt8(ascii: "\"") { return value }
@@ -95,7 +95,7 @@ struct JSONTokens {
     }
 
     private mutating func escape(into value: inout [UInt8]) throws(Malformed) {
-        guard position < bytes.count else { throw malformed("a string does not end") }
+        guard position < bytes.count else { throw malformed("unterminated string") }
         let byte = bytes[position]
         position += 1
         switch byte {
@@ -108,7 +108,7 @@ struct JSONTokens {
         case UInt8(ascii: "u"):
             let unit = try hexadecimal()
             var scalar = Unicode.Scalar(unit)
-            // A character beyond the first plane comes as two halves.
+            // A character beyond the first plane comes as a surrogate pair.
             if (0xd800..<0xdc00).contains(unit), bytes[position...].starts(with: "\\u".utf8) {
                 let start = position
                 position += 2
@@ -120,22 +120,29 @@ struct JSONTokens {
                 }
             }
             value += Array(String(Character(scalar ?? "\u{fffd}")).utf8)
-        default: throw malformed("an unknown escape stands")
+        default: throw malformed("invalid escape")
         }
     }
 
     private mutating func hexadecimal() throws(Malformed) -> UInt32 {
-        let digits = bytes[position...].prefix(4)
-        // Swift would take a sign too.
-        guard digits.count == 4, digits.allSatisfy({ Character(Unicode.Scalar($0)).isHexDigit }),
-            let unit = UInt32(String(decoding: digits, as: UTF8.self), radix: 16)
-        else { throw malformed("a \\u has no four digits") }
+        let digits = bytes[position...].prefix(4).compactMap(Digits.hexadecimalValue)
+        guard digits.count == 4 else { throw malformed("expected four hexadecimal digits after \\u") }
         position += 4
-        return unit
+        return digits.reduce(0) { $0 << 4 | $1 }
     }
 
     /// Skips a value of any kind.
-    mutating func skip() throws(Malformed) {
+    package mutating func skip() throws(Malformed) { try skip(checksEscapes: true) }
+
+    /// The text of a value of any kind, for another decoder, which also checks its escapes.
+    package mutating func undecodedValue() throws(Malformed) -> [UInt8] {
+        _ = try peek()
+        let start = position
+        try skip(checksEscapes: false)
+        return Array(bytes[start..<position])
+    }
+
+    private mutating func skip(checksEscapes: Bool) throws(Malformed) {
         var depth = 0
         repeat {
             switch try peek() {
@@ -145,14 +152,22 @@ struct JSONTokens {
             case UInt8(ascii: "}"), UInt8(ascii: "]"):
                 depth -= 1
                 position += 1
-                guard depth >= 0 else { throw malformed("nothing was begun that could end") }
-            case UInt8(ascii: "\""): _ = try string()
+                guard depth >= 0 else { throw malformed("unmatched closing bracket") }
+            case UInt8(ascii: "\""): if checksEscapes { _ = try string() } else { try skipString() }
             case UInt8(ascii: ","), UInt8(ascii: ":"):
                 guard depth > 0 else { throw malformed("a value is missing") }
                 position += 1
             default: try skipWord()
             }
         } while depth > 0
+    }
+
+    private mutating func skipString() throws(Malformed) {
+        position += 1
+        while position < bytes.count, bytes[position] != UInt8(ascii: "\"") {
+            position += bytes[position] == UInt8(ascii: "\\") ? 2 : 1
+        }
+        try expect("\"")
     }
 
     private mutating func skipWord() throws(Malformed) {
