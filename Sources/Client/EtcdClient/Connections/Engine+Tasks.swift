@@ -50,23 +50,6 @@ extension Engine {
         _ = try await sleep.feed.next()
     }
 
-    /// Does `body`, but no longer than `limit`.
-    func within<Result: Sendable>(
-        _ limit: Duration?, _ body: @escaping @Sendable () async throws -> Result
-    ) async throws -> Result {
-        guard let limit else { return try await body() }
-        return try await withThrowingTaskGroup(of: Result.self) { group in
-            group.addTask { try await body() }
-            group.addTask {
-                try await self.sleep(for: limit)
-                throw EtcdError.deadlineExceeded
-            }
-            defer { group.cancelAll() }
-            guard let first = try await group.next() else { throw CancellationError() }
-            return first
-        }
-    }
-
     /// The timer belongs to the engine's owner.
     private final class Sleep: @unchecked Sendable {
         let feed = Feed<Never>()

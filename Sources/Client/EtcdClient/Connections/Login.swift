@@ -71,7 +71,9 @@ final class Login {
             nonisolated(unsafe) let done = done
             engine.spawn { [engine] in
                 let result: Result<String, any Error>
-                do { result = .success(try await engine.within(limit, source)) } catch { result = .failure(error) }
+                do { result = .success(try await withTimeout(limit, clockOf: engine, source)) } catch {
+                    result = .failure(error)
+                }
                 engine.post(.run { done(result) })
             }
         } else if let credentials = settings.credentials {

@@ -79,20 +79,3 @@ extension Etcd {
         }
     }
 }
-
-/// Does `body`, but no longer than `limit`.
-package func within<Result: Sendable>(
-    _ limit: Duration?, _ body: @escaping @Sendable () async throws -> Result
-) async throws -> Result {
-    guard let limit else { return try await body() }
-    return try await withThrowingTaskGroup(of: Result.self) { group in
-        group.addTask { try await body() }
-        group.addTask {
-            try await Task.sleep(for: limit)
-            throw EtcdError.deadlineExceeded
-        }
-        defer { group.cancelAll() }
-        guard let first = try await group.next() else { throw CancellationError() }
-        return first
-    }
-}

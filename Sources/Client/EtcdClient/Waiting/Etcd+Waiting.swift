@@ -76,22 +76,7 @@ extension Etcd {
     func within<Result: Sendable>(
         _ limit: Duration?, _ body: @escaping @Sendable () async throws -> Result
     ) async throws -> Result {
-        guard let limit else { return try await body() }
-        return try await withThrowingTaskGroup(of: Result?.self) { group in
-            group.addTask { .some(try await body()) }
-            group.addTask {
-                try? await sleep(for: limit)
-                return .none
-            }
-            let first = try await group.next()
-            group.cancelAll()
-            if case .some(.some(let result)) = first { return result }
-            do {
-                if case .some(.some(let result)) = try await group.next() { return result }
-            } catch is CancellationError {}
-            try Task.checkCancellation()
-            throw EtcdError.deadlineExceeded
-        }
+        try await withTimeout(limit, clockOf: engine, keepsLateResult: true, body)
     }
 
     /// Does `body`, and still waits for it for the grace period when the task is cancelled: for writes whose answer must not be

@@ -65,26 +65,7 @@ extension EtcdClient.EtcdError {
 
 extension EtcdClient.EtcdError.Code {
     /// The name that Go has for the code.
-    var goName: String {
-        switch self {
-        case .cancelled: "Canceled"
-        case .unknown: "Unknown"
-        case .invalidArgument: "InvalidArgument"
-        case .deadlineExceeded: "DeadlineExceeded"
-        case .notFound: "NotFound"
-        case .alreadyExists: "AlreadyExists"
-        case .permissionDenied: "PermissionDenied"
-        case .resourceExhausted: "ResourceExhausted"
-        case .failedPrecondition: "FailedPrecondition"
-        case .aborted: "Aborted"
-        case .outOfRange: "OutOfRange"
-        case .unimplemented: "Unimplemented"
-        case .internal: "Internal"
-        case .unavailable: "Unavailable"
-        case .dataLoss: "DataLoss"
-        case .unauthenticated: "Unauthenticated"
-        }
-    }
+    var goName: String { (RPCCode(rawValue: rawValue) ?? .unknown).goName }
 }
 
 extension Command {
