@@ -47,28 +47,17 @@ final class KeyValueService: Sendable {
 
     var methods: [String: Method] {
         [
-            EtcdMethod.range.path: .unary { [self] call, message in handling(call) { try range(call, message) } },
-            EtcdMethod.put.path: .unary { [self] call, message in handling(call) { try put(call, message) } },
+            EtcdMethod.range.path: .unary { [self] call, message in call.answering { try range(call, message) } },
+            EtcdMethod.put.path: .unary { [self] call, message in call.answering { try put(call, message) } },
             EtcdMethod.deleteRange.path: .unary { [self] call, message in
-                handling(call) { try deleteRange(call, message) }
+                call.answering { try deleteRange(call, message) }
             },
-            EtcdMethod.txn.path: .unary { [self] call, message in handling(call) { try txn(call, message) } },
-            EtcdMethod.compact.path: .unary { [self] call, message in handling(call) { try compact(call, message) } },
+            EtcdMethod.txn.path: .unary { [self] call, message in call.answering { try txn(call, message) } },
+            EtcdMethod.compact.path: .unary { [self] call, message in call.answering { try compact(call, message) } },
             EtcdMethod.rangeStream.path: .stream { [self] call in
                 RangeStreamHandler(call: call, service: self, publisher: publisher)
             },
         ]
-    }
-
-    /// Answers a call with the error that `body` throws.
-    private func handling(_ call: UnaryCall, _ body: () throws -> Void) {
-        do {
-            try body()
-        } catch let error as EtcdError {
-            call.fail(Status(error))
-        } catch {
-            call.fail(Status(.internal, "grpc: error unmarshalling request: \(error)"))
-        }
     }
 
     /// A response's header; the revision comes from what is read.
@@ -103,19 +92,12 @@ final class KeyValueService: Sendable {
     }
 
     private func answer(_ call: UnaryCall, _ request: RangeRequest, _ view: StoreView, arrival: Int64) {
-        handling(call) {
-            // Many reads are confirmed together, and the first answers may already take this connection's share of the
-            // memory.
-            if call.isOverdrawn { throw EtcdError.tooManyRequests }
+        call.answering {
             let header = self.header
-            let checked: UInt64?
-            do throws(EtcdError) {
-                checked = try authority.permitReading(call) { state, caller throws(EtcdError) in
-                    try Authorisation.keys(state, caller).check(request)
-                }
-            } catch {
+            let checked = try admitRead(call) { walk throws(EtcdError) in
+                try walk.check(request)
+            } refused: {
                 reads.noteRefusedRange(arrival: arrival)
-                throw error
             }
             if isSmall(request, view), let response = try run(request, on: view, header, arrival) {
                 try authority.confirm(checked)
@@ -130,13 +112,30 @@ final class KeyValueService: Sendable {
         }
     }
 
-    /// Sends an answer that was made on the event loop. It may be large even so, because a single value may be.
+    /// Checks that the caller may read. Returns the auth revision to confirm after the read, if there is one.
+    private func admitRead(
+        _ call: UnaryCall, _ check: (Authorisation) throws(EtcdError) -> Void, refused: () -> Void
+    ) throws(EtcdError) -> UInt64? {
+        // Many reads are confirmed together, and the first responses may already take this connection's share of the
+        // memory.
+        if call.isOverdrawn { throw .tooManyRequests }
+        do throws(EtcdError) {
+            return try authority.permitReading(call) { state, caller throws(EtcdError) in
+                try check(.keys(state, caller))
+            }
+        } catch {
+            refused()
+            throw error
+        }
+    }
+
+    /// Sends a response that was made on the event loop. It may be large even so, because a single value may be.
     private func respond(_ call: UnaryCall, _ response: [UInt8]) throws(EtcdError) {
         if response.count > ResponseMemory.dueOfConnection && large.memory.isUsedUp { throw .tooManyRequests }
         call.respond(response)
     }
 
-    /// The whole answer, or nil when it is large.
+    /// The whole response, or nil when it is large.
     private func run(
         _ request: RangeRequest, on view: StoreView, _ header: ResponseHeader, _ arrival: Int64
     ) throws(EtcdError) -> [UInt8]? {
@@ -232,17 +231,12 @@ final class KeyValueService: Sendable {
 
     /// Answers a transaction of a few single keys at once, and one that may read much on the readers' threads.
     private func answer(_ call: UnaryCall, _ request: TxnRequest, _ view: StoreView, arrival: Int64) {
-        handling(call) {
-            if call.isOverdrawn { throw EtcdError.tooManyRequests }
+        call.answering {
             let header = self.header
-            let checked: UInt64?
-            do throws(EtcdError) {
-                checked = try authority.permitReading(call) { state, caller throws(EtcdError) in
-                    try Authorisation.keys(state, caller).check(request)
-                }
-            } catch {
+            let checked = try admitRead(call) { walk throws(EtcdError) in
+                try walk.check(request)
+            } refused: {
                 reads.noteRefusedTransaction(arrival: arrival)
-                throw error
             }
             if request.readsFewKeys {
                 let response = try run(request, on: view, header, arrival)
@@ -276,7 +270,7 @@ final class KeyValueService: Sendable {
     private func proposeTxn(_ request: TxnRequest, readingAt revisions: [Int64], _ call: UnaryCall) throws {
         if let version = status.clusterVersion, version >= Self.checkedRanges { return try proposeTxn(request, call) }
         batcher(call).readLinearizably { [self] view in
-            handling(call) {
+            call.answering {
                 let view = try view.get()
                 if revisions.contains(where: { $0 > view.currentRevision }) { throw EtcdError.futureRevision }
                 if revisions.contains(where: { $0 < view.compactedRevision }) { throw EtcdError.compacted }
@@ -309,14 +303,14 @@ final class KeyValueService: Sendable {
             try check(.keys(state, caller))
         } _: { [self] in
             guard !leases.isEmpty else {
-                return handling(call) { try propose(kind, request, cost: cost, call, answer: answer) }
+                return call.answering { try propose(kind, request, cost: cost, call, answer: answer) }
             }
-            handling(call) {
+            call.answering {
                 let caller = try authority.caller(of: call) ?? .nobody
                 member.ask(
                     .checkAttaching(leases: leases, caller: caller) { [self] refusal in
                         call.eventLoop.execute { [self] in
-                            handling(call) {
+                            call.answering {
                                 if let refusal { throw refusal }
                                 try propose(kind, request, cost: cost, call, answer: answer)
                                 batcher(call).flush()
@@ -327,7 +321,7 @@ final class KeyValueService: Sendable {
         }
     }
 
-    /// Proposes a write whose answer is expected to take `answer` bytes; 0 if that is little.
+    /// Proposes a write whose response is expected to take `answer` bytes; 0 if that is little.
     private func propose(
         _ kind: RaftRequestView.Kind, _ request: some LogRequest, cost: Int, _ call: UnaryCall, answer: Int = 0
     ) throws(EtcdError) {
@@ -350,12 +344,12 @@ final class KeyValueService: Sendable {
         }
     }
 
-    // MARK: Answers to writes
+    // MARK: Responses to writes
 
-    /// No memory is reserved for the answer to a write if it is expected to have at most this many bytes.
+    /// No memory is reserved for the response to a write if it is expected to have at most this many bytes.
     private static let smallAnswer = 64 << 10
 
-    /// What a write reads for its answer.
+    /// What a write reads for its response.
     private struct ExpectedReads {
         var keys: [[UInt8]] = []
         var ranges: [(key: [UInt8], end: [UInt8], limit: Int)] = []
@@ -379,7 +373,7 @@ final class KeyValueService: Sendable {
         }
     }
 
-    /// The approximate size of the pairs in the answer to `request`, in bytes; 0 if it is small.
+    /// The approximate size of the pairs in the response to `request`, in bytes; 0 if it is small.
     private func expectedAnswer(to request: DeleteRangeRequest) -> Int {
         guard request.prevKV else { return 0 }
         var reads = ExpectedReads()
@@ -387,7 +381,7 @@ final class KeyValueService: Sendable {
         return expectedBytes(of: reads)
     }
 
-    /// The approximate size of the pairs in the answers of both branches of `request`, in bytes; 0 if it is small.
+    /// The approximate size of the pairs in the responses of both branches of `request`, in bytes; 0 if it is small.
     private func expectedAnswer(to request: TxnRequest) -> Int {
         var reads = ExpectedReads()
         reads.add(request)
@@ -408,7 +402,7 @@ final class KeyValueService: Sendable {
             let pairs = reads.ranges.reduce(0) { $0 + min($1.limit, count($1.key, $1.end)) }
             bytes += pairs * (status.databaseBytesInUse.load(ordering: .relaxed) / all + 64)
         }
-        // At most half of the memory, so that an answer larger than the memory can still be made.
+        // At most half of the memory, so that a response larger than the memory can still be made.
         return bytes > Self.smallAnswer ? min(bytes, large.memory.limit / 2) : 0
     }
 }
@@ -428,7 +422,7 @@ extension TxnRequest {
         return revisions
     }
 
-    /// An answer with up to this many values, each as large as a request may be, is made on the event loop.
+    /// A response with up to this many values, each as large as a request may be, is made on the event loop.
     private static let fewKeys = 8
 
     /// Whether every comparison and every operation is about one key, without nested transactions, and there are few
