@@ -6,21 +6,17 @@ import Synchronization
 
 /// A request of HTTP/1.1, for what etcd serves only there: metrics, health and the version-2 API.
 package struct PlainRequest: Sendable {
-    package struct Reply: Sendable {
-        package var status: Int
-        package var headers: HTTPHeaders
-        package var body: [UInt8]
-    }
+    package typealias Reply = PlainResponse
 
     package var endpoint: Etcd.Endpoint
     package var path: String
     package var method = HTTPMethod.GET
     package var headers: [(String, String)] = []
     package var body: [UInt8] = []
-    /// How long the answer may take; nil waits for ever.
+    /// How long the response may take; nil waits without limit.
     package var timeout: Duration? = .seconds(5)
 
-    /// The member went away before it had answered.
+    /// The member went away before it had responded.
     package struct NoAnswer: Error, CustomStringConvertible {
         package var description: String { "the member closed the connection" }
     }
@@ -40,15 +36,15 @@ package struct PlainRequest: Sendable {
     package func send(tls: Etcd.TLS?) async throws -> Reply {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let securing = try await securing(tls)
-        let answer = loop.makePromise(of: Reply.self)
+        let response = loop.makePromise(of: Reply.self)
         // Without a connection, nothing else would complete it.
-        defer { answer.fail(NoAnswer()) }
+        defer { response.fail(NoAnswer()) }
         let bootstrap = ClientBootstrap(group: loop).connectTimeout(.seconds(5)).channelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
                 try pipeline.addHandlers(try securing())
                 try pipeline.addHTTPClientHandlers()
-                try pipeline.addHandler(Collector(answer))
+                try pipeline.addHandler(ResponseCollector(response, whenClosed: NoAnswer()))
             }
         }
         let channel: any Channel
@@ -70,18 +66,14 @@ package struct PlainRequest: Sendable {
         let isSent = Atomic(false)
         let written = loop.makePromise(of: Void.self)
         written.futureResult.whenSuccess { isSent.store(true, ordering: .releasing) }
-        channel.write(HTTPClientRequestPart.head(head), promise: written)
-        if !body.isEmpty {
-            channel.write(HTTPClientRequestPart.body(.byteBuffer(ByteBuffer(bytes: body))), promise: nil)
-        }
-        channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
+        channel.sendRequest(head, body: body, written: written)
         do {
             return try await within(timeout) {
                 // A future ignores cancellation, and a frozen member would hold the request beyond its timeout.
                 try await withTaskCancellationHandler {
-                    try await answer.futureResult.get()
+                    try await response.futureResult.get()
                 } onCancel: {
-                    answer.fail(CancellationError())
+                    response.fail(CancellationError())
                 }
             }
         } catch let error where !(error is CancellationError || EtcdError.deadlineExceeded ~= error) {
@@ -95,35 +87,6 @@ package struct PlainRequest: Sendable {
         guard endpoint.isSecure ?? (tls != nil) else { return { [] } }
         return try await NIOThreadPool.singleton.runIfActive {
             try (tls ?? Etcd.TLS()).dialling(host: endpoint.serverName, protocols: ["http/1.1"])
-        }
-    }
-
-    /// Puts the parts of the answer together.
-    private final class Collector: ChannelInboundHandler {
-        typealias InboundIn = HTTPClientResponsePart
-
-        private let answer: EventLoopPromise<Reply>
-        private var reply: Reply?
-
-        init(_ answer: EventLoopPromise<Reply>) {
-            self.answer = answer
-        }
-
-        func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-            switch unwrapInboundIn(data) {
-            case .head(let head): reply = Reply(status: Int(head.status.code), headers: head.headers, body: [])
-            case .body(let part): reply?.body += part.readableBytesView
-            case .end: if let reply { answer.succeed(reply) }
-            }
-        }
-
-        func errorCaught(context: ChannelHandlerContext, error: any Error) {
-            answer.fail(error)
-            context.close(promise: nil)
-        }
-
-        func channelInactive(context: ChannelHandlerContext) {
-            answer.fail(NoAnswer())
         }
     }
 }

@@ -3,6 +3,7 @@ import EtcdDiscovery
 import EtcdGoText
 import EtcdMemberCore
 import EtcdMembership
+import EtcdPlainHTTP
 import EtcdStoreV2
 import EtcdTLS
 import Logging
@@ -22,7 +23,7 @@ struct DiscoveryClientV2 {
     /// How long connecting may take.
     static let connectTimeout = TimeAmount.seconds(30)
     /// The longest response that is accepted: a list of members is far shorter.
-    static let answerLimit = 1 << 20
+    static let responseLimit = 1 << 20
     /// The most redirects that a request follows.
     private static let redirects = 10
 
@@ -69,17 +70,17 @@ struct DiscoveryClientV2 {
             let answer: DiscoveryV2.Answer
             switch step {
             case .get(let path):
-                let question = HTTPQuestion(
+                let request = DiscoveryRequest(
                     .GET, path, "quorum=false&recursive=false&sorted=false", timeout: Self.requestTimeout)
-                answer = await ask(question, group, tls)
+                answer = await ask(request, group, tls)
             case .create(let path, let value):
-                var question = HTTPQuestion(.PUT, path, "prevExist=false", timeout: Self.requestTimeout)
-                question.form = "value=" + URLText.escaped(value.utf8)
-                answer = await ask(question, group, tls)
+                var request = DiscoveryRequest(.PUT, path, "prevExist=false", timeout: Self.requestTimeout)
+                request.form = "value=" + URLText.escaped(value.utf8)
+                answer = await ask(request, group, tls)
             case .watch(let path, let recursive, let since):
                 MemberDiscovery.note(found: discovery.found, wanted: discovery.wanted, logger)
                 answer = await ask(
-                    HTTPQuestion(.GET, path, "recursive=\(recursive)&wait=true&waitIndex=\(since)", timeout: nil),
+                    DiscoveryRequest(.GET, path, "recursive=\(recursive)&wait=true&waitIndex=\(since)", timeout: nil),
                     group, tls)
             case .pause(let seconds, let reason):
                 MemberDiscovery.notePause(seconds, reason, logger)
@@ -97,34 +98,34 @@ struct DiscoveryClientV2 {
     }
 
     private func ask(
-        _ question: HTTPQuestion, _ group: MultiThreadedEventLoopGroup, _ tls: TLSDialler
+        _ request: DiscoveryRequest, _ group: MultiThreadedEventLoopGroup, _ tls: TLSDialler
     ) async -> DiscoveryV2.Answer {
-        var question = question
+        var request = request
         var target = url
         for _ in 0..<Self.redirects {
-            let answer: HTTPReply
+            let response: PlainResponse
             do {
-                answer = try await HTTPReply.get(question, target, proxy: proxy, group: group, tls: tls)
+                response = try await request.send(to: target, proxy: proxy, group: group, tls: tls)
             } catch {
                 return .unreachable(ConnectionFailure.text(error))
             }
-            if answer.status >= 500 { return .unreachable("the service answers with status \(answer.status)") }
-            if answer.status / 100 == 3, let location = answer.location {
-                guard let next = HTTPQuestion.target(location, from: target) else { return .nonsense }
-                (target, question.path, question.query) = next
+            if response.status >= 500 { return .unreachable("the service answers with status \(response.status)") }
+            if response.status / 100 == 3, let location = response.headers.first(name: "location") {
+                guard let next = DiscoveryRequest.target(location, from: target) else { return .nonsense }
+                (target, request.path, request.query) = next
                 continue
             }
             // A proxy may end a request that has waited too long.
-            if answer.body.isEmpty && question.timeout == nil { return .nothing }
-            guard let reply = KeysReply(decoding: answer.body) else { return .nonsense }
-            return .reply(reply, index: answer.storeIndex)
+            if response.body.isEmpty && request.timeout == nil { return .nothing }
+            guard let reply = KeysReply(decoding: response.body) else { return .nonsense }
+            return .reply(reply, index: response.headers.first(name: "x-etcd-index").flatMap(UInt64.init) ?? 0)
         }
         return .unreachable("too many redirects")
     }
 }
 
 /// A request of a discovery.
-struct HTTPQuestion: Sendable {
+struct DiscoveryRequest: Sendable {
     var method: HTTPMethod
     var path: String
     var query: String
@@ -151,28 +152,22 @@ struct HTTPQuestion: Sendable {
     }
 }
 
-/// What a service answered.
-struct HTTPReply: Sendable {
-    var status: Int
-    var location: String?
-    var storeIndex: UInt64
-    var body: [UInt8]
-
+extension DiscoveryRequest {
     private struct Failure: Error, CustomStringConvertible {
         var description: String
     }
 
-    /// Sends `question` to `url`, by way of `proxy` when there is one.
-    static func get(
-        _ question: HTTPQuestion, _ url: DiscoveryURL, proxy: DiscoveryURL?, group: MultiThreadedEventLoopGroup,
+    /// Sends the request to `url`, through `proxy` if there is one.
+    func send(
+        to url: DiscoveryURL, proxy: DiscoveryURL?, group: MultiThreadedEventLoopGroup,
         tls: TLSDialler
-    ) async throws -> HTTPReply {
+    ) async throws -> PlainResponse {
         if proxy != nil && url.isSecure {
-            throw Failure(description: "a proxy is not gone through on the way to https URLs")
+            throw Failure(description: "https URLs cannot be reached through a proxy")
         }
         let loop = group.next()
-        let promise = loop.makePromise(of: HTTPReply.self)
-        let place = proxy ?? url
+        let promise = loop.makePromise(of: PlainResponse.self)
+        let server = proxy ?? url
         let connect = { @Sendable in
             ClientBootstrap(group: loop)
                 .connectTimeout(DiscoveryClientV2.connectTimeout)
@@ -180,79 +175,44 @@ struct HTTPReply: Sendable {
                 .channelOption(.socketOption(.so_keepalive), value: 1)
                 .channelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {
-                        if place.isSecure {
-                            try tls.secure(channel, host: place.host, timeout: DiscoveryClientV2.connectTimeout)
+                        if server.isSecure {
+                            try tls.secure(channel, host: server.host, timeout: DiscoveryClientV2.connectTimeout)
                         }
                         try channel.pipeline.syncOperations.addHTTPClientHandlers()
-                        try channel.pipeline.syncOperations.addHandler(ReplyCollector(promise))
+                        try channel.pipeline.syncOperations.addHandler(
+                            ResponseCollector(
+                                promise, whenClosed: Failure(description: "the service has closed the connection"),
+                                limit: (
+                                    DiscoveryClientV2.responseLimit,
+                                    Failure(description: "the service's response is too long")
+                                )))
                     }
                 }
-                .connect(host: place.host, port: place.port)
+                .connect(host: server.host, port: server.port)
         }
         let channel: any Channel
         do {
-            channel = try await (place.isSecure ? TLSDialler.secured(on: loop, connect) : connect()).get()
+            channel = try await (server.isSecure ? TLSDialler.secured(on: loop, connect) : connect()).get()
         } catch {
             promise.fail(error)
             throw error
         }
-        let timer = question.timeout.map { limit in
+        let timer = timeout.map { limit in
             loop.scheduleTask(in: limit) { promise.fail(Failure(description: "the service has not answered in time")) }
         }
-        var uri = question.path + (question.query.isEmpty ? "" : "?\(question.query)")
+        var uri = path + (query.isEmpty ? "" : "?\(query)")
         if proxy != nil { uri = "http://\(url.authority)\(uri)" }
         var headers: HTTPHeaders = ["Host": url.authority, "Connection": "close"]
-        let body = question.form.map { ByteBuffer(string: $0) }
-        if let body {
+        let body = Array((form ?? "").utf8)
+        if form != nil {
             headers.add(name: "Content-Type", value: "application/x-www-form-urlencoded")
-            headers.add(name: "Content-Length", value: "\(body.readableBytes)")
+            headers.add(name: "Content-Length", value: "\(body.count)")
         }
-        let head = HTTPRequestHead(version: .http1_1, method: question.method, uri: uri, headers: headers)
-        channel.write(HTTPClientRequestPart.head(head), promise: nil)
-        if let body { channel.write(HTTPClientRequestPart.body(.byteBuffer(body)), promise: nil) }
-        channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
+        channel.sendRequest(HTTPRequestHead(version: .http1_1, method: method, uri: uri, headers: headers), body: body)
         defer {
             timer?.cancel()
             channel.close(promise: nil)
         }
         return try await promise.futureResult.get()
-    }
-
-    /// Collects a response.
-    private final class ReplyCollector: ChannelInboundHandler, @unchecked Sendable {
-        typealias InboundIn = HTTPClientResponsePart
-
-        private let promise: EventLoopPromise<HTTPReply>
-        private var reply: HTTPReply?
-
-        init(_ promise: EventLoopPromise<HTTPReply>) {
-            self.promise = promise
-        }
-
-        func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-            switch unwrapInboundIn(data) {
-            case .head(let head):
-                if head.status.code < 200 { return }
-                reply = HTTPReply(
-                    status: Int(head.status.code), location: head.headers.first(name: "location"),
-                    storeIndex: head.headers.first(name: "x-etcd-index").flatMap(UInt64.init) ?? 0, body: [])
-            case .body(let piece):
-                guard let count = reply?.body.count, count + piece.readableBytes <= DiscoveryClientV2.answerLimit else {
-                    return promise.fail(Failure(description: "the service's answer is too long"))
-                }
-                reply?.body += piece.readableBytesView
-            case .end:
-                if let reply { promise.succeed(reply) }
-            }
-        }
-
-        func channelInactive(context: ChannelHandlerContext) {
-            promise.fail(Failure(description: "the service has closed the connection"))
-        }
-
-        func errorCaught(context: ChannelHandlerContext, error: any Error) {
-            promise.fail(error)
-            context.close(promise: nil)
-        }
     }
 }
