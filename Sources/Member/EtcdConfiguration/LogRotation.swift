@@ -32,19 +32,19 @@ package struct LogRotation: Equatable, Sendable {
             case ("maxbackups", .number(let number)): maximumBackups = number
             case ("localtime", .bool(let isOn)): usesLocalTime = isOn
             case ("compress", .bool(let isOn)): compresses = isOn
-            case ("maxsize", _), ("maxage", _), ("maxbackups", _): throw Invalid(reason: "\(key) is no number")
+            case ("maxsize", _), ("maxage", _), ("maxbackups", _): throw Invalid(reason: "\(key) is not a number")
             case ("localtime", _), ("compress", _): throw Invalid(reason: "\(key) is neither true nor false")
             default: throw Invalid(reason: "unknown key \"\(key)\"")
             }
         }
         for number in [maximumMegabytes, maximumAgeDays, maximumBackups] {
-            if number < 0 { throw Invalid(reason: "a number is below zero") }
+            if number < 0 { throw Invalid(reason: "a number is negative") }
             if number > Self.greatest { throw Invalid(reason: "\(number) is above \(Self.greatest)") }
         }
     }
 }
 
-/// A JSON object whose members are whole numbers, truth values and plain strings.
+/// A JSON object whose members are whole numbers, booleans and plain strings.
 private struct FlatJSON {
     enum Value {
         case number(Int)
@@ -105,7 +105,7 @@ private struct FlatJSON {
         rest = rest.dropFirst(word.count)
         if word == "true" { return .bool(true) }
         if word == "false" { return .bool(false) }
-        guard let number = Int(word) else { throw LogRotation.Invalid(reason: "\"\(word)\" is no value") }
+        guard let number = Int(word) else { throw LogRotation.Invalid(reason: "\"\(word)\" is not a valid value") }
         return .number(number)
     }
 }

@@ -20,9 +20,11 @@ import Testing
 
     @Test(
         arguments: [
-            ("", "expected '{' at \"\""), ("{", "expected '\"' at \"\""), ("{\"maxsize\":}", "\"\" is no value"),
-            ("{\"maxsize\":\"1\"}", "maxsize is no number"), ("{\"compress\":1}", "compress is neither true nor false"),
-            ("{\"maxsize\":-1}", "a number is below zero"), ("{\"other\":1}", "unknown key \"other\""),
+            ("", "expected '{' at \"\""), ("{", "expected '\"' at \"\""),
+            ("{\"maxsize\":}", "\"\" is not a valid value"),
+            ("{\"maxsize\":\"1\"}", "maxsize is not a number"),
+            ("{\"compress\":1}", "compress is neither true nor false"),
+            ("{\"maxsize\":-1}", "a number is negative"), ("{\"other\":1}", "unknown key \"other\""),
             ("{\"maxage\":9223372036854775807}", "9223372036854775807 is above 1000000000"),
             ("{\"maxsize\":17592186044416}", "17592186044416 is above 1000000000"),
             ("{} x", "expected the end at \"x\""),

@@ -258,7 +258,7 @@ extension KeyTree {
             "{\"Root\":{\"Children\":{\"\":{}}}}", "{\"Root\":{\"ExpireTime\":\"yesterday\"}}",
             "{\"Root\":{\"Value\":\"\\q\"}}",
             "{\"Root\":{\"Value\":\"\\u+abc\"}}",
-            // One from which there is none to go on with.
+            // An index that has no successor.
             "{\"Root\":{},\"CurrentIndex\":18446744073709551615}",
             "{\"Root\":{\"CreatedIndex\":-1}}", "{\"Root\":{\"CreatedIndex\":99999999999999999999}}", "{\"Root\":{]}",
             String(repeating: "[", count: 100_000),

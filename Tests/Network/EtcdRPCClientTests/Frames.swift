@@ -24,7 +24,7 @@ struct Frames {
             Array(block.readableBytesView))
     }
 
-    /// The answer to a unary call.
+    /// The response to a unary call.
     mutating func addReply(_ message: [UInt8], stream: UInt32, status: String = "0") throws {
         try addHead([(":status", "200"), ("content-type", "application/grpc")], stream: stream)
         add(.data, stream: stream, [0, 0, 0, 0, UInt8(message.count)] + message)

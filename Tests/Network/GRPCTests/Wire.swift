@@ -64,7 +64,7 @@ final class Wire {
     }
 }
 
-/// Collects what a streaming call is told on the server.
+/// Collects what a streaming call receives on the server.
 final class RecordingHandler: StreamHandler, @unchecked Sendable {
     enum Event: Equatable {
         case message([UInt8])
@@ -84,7 +84,7 @@ final class RecordingHandler: StreamHandler, @unchecked Sendable {
     func writable() { events.append(.writable) }
 }
 
-/// Collects what a call is told on the client.
+/// Collects what a call receives on the client.
 final class RecordingClientHandler: ClientStreamHandler, @unchecked Sendable {
     var headers: Metadata?
     var messages: [[UInt8]] = []

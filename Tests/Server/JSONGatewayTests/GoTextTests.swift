@@ -2,7 +2,7 @@ import Testing
 
 @testable import EtcdJSONMapping
 
-/// What Go says of JSON that is none; the lines were asked of etcd 3.4.23.
+/// Go's errors for invalid JSON, as etcd 3.4.23 gives them.
 @Suite struct GoTextTests {
     @Test(arguments: [
         ("x", "invalid character 'x' looking for beginning of value"),

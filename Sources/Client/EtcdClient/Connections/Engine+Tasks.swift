@@ -1,13 +1,13 @@
 internal import EtcdMessages
 internal import NIOCore
 
-/// What tasks want of the engine, from any thread.
+/// What tasks ask of the engine, from any thread.
 extension Engine {
     func deadline(_ limit: Duration?) -> NIODeadline {
         limit.map { surroundings.now + TimeAmount(max($0, .zero)) } ?? .distantFuture
     }
 
-    /// Makes a call and returns the reply's bytes.
+    /// Makes a call and returns the response's bytes.
     func call(
         _ method: EtcdMethod, _ request: [UInt8], isRepeatable: Bool, requiresLeader: Bool = false,
         timeout: Duration?? = .none

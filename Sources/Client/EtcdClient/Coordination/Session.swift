@@ -1,10 +1,10 @@
 extension Etcd {
-    /// A sign of life of this program: a lease that is kept alive. Locks, candidacies and registrations are bound to it, so that
+    /// A lease that is kept alive while this program runs. Locks, candidacies and registrations are bound to it, so that
     /// they end soon after the program does, however that happens.
     ///
-    /// It is kept alive while the value exists. ``close()`` ends it at once, otherwise it ends after its time.
+    /// It is kept alive while the value exists. ``close()`` ends it at once, otherwise it expires after its TTL.
     public final class Session: Sendable {
-        /// The time after which the locks of a dead program are free, unless the session has another one. etcd's own client has the
+        /// The TTL after which the locks of a dead program are free, unless the session has another one. etcd's own client has the
         /// same.
         public static let defaultDuration = Duration.seconds(60)
 
@@ -41,15 +41,15 @@ extension Etcd {
             try await keys.whileAlive(body)
         }
 
-        /// Ends the session and deletes its keys. It is no error if they are gone already. If it throws, the lease is renewed no
-        /// more and ends after its time.
+        /// Ends the session and deletes its keys. It is not an error if they are gone already. If it throws, the lease is no longer
+        /// renewed and expires after its TTL.
         public func close() async throws {
             // The holder of a lock hears of it before anybody else can have that lock.
             stop()
             try await etcd.shielded { [etcd, lease] in try await etcd.endLease(lease) }
         }
 
-        /// Renews the lease no more, and tells all who wait.
+        /// Stops renewing the lease, and wakes all waiters.
         func stop() {
             keys.end.open(LeaseLostError(lease: lease))
             renewer.cancel()
@@ -59,7 +59,7 @@ extension Etcd {
 
 extension Etcd {
     /// Begins a session. Others wait for `duration` after this program has died. With `lease` it takes over a lease that exists, such
-    /// as that of the same program before its restart, and its places at locks. Two sessions must not use one lease at the same time.
+    /// as that of the same program before its restart, and its positions in locks' queues. Two sessions must not use one lease at the same time.
     public func session(_ duration: Duration = Session.defaultDuration, lease: LeaseID? = nil) async throws -> Session {
         if let lease { return Session(self, lease: lease, renewals: keepAlive(lease)) }
         let (lease, renewals) = try await keptLease(duration)

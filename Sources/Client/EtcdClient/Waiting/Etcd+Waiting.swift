@@ -79,7 +79,7 @@ extension Etcd {
         try await withTimeout(limit, clockOf: engine, keepsLateResult: true, body)
     }
 
-    /// Does `body`, and still waits for it for the grace period when the task is cancelled: for writes whose answer must not be
+    /// Does `body`, and still waits for it for the grace period when the task is cancelled: for writes whose response must not be
     /// lost. After that it is cancelled, unless it is `goingOn`.
     func shielded<Result: Sendable>(
         goingOn: Bool = false, _ body: @escaping @Sendable () async throws -> Result

@@ -41,13 +41,13 @@ extension CommandFailure {
     private static func hint(for error: EtcdClient.EtcdError) -> String? {
         switch error.message {
         case EtcdMessages.EtcdError.noSpace.message:
-            "The store is at its quota. Make room (compact, then defrag) and take the alarm back: etcdctl alarm disarm"
+            "The store is at its quota. Make room (compact, then defrag) and disarm the alarm: etcdctl alarm disarm"
         case EtcdMessages.EtcdError.compacted.message: "That revision is gone. Ask without --rev, or for a newer one."
         case EtcdMessages.EtcdError.permissionDenied.message:
             "See what the user may do: etcdctl user get NAME --detail"
         case EtcdMessages.EtcdError.userEmpty.message: "The cluster needs a user: --user NAME"
         case EtcdClient.EtcdError.deadlineExceeded.message:
-            "The member did not answer in time. Is there a quorum (etcdctl endpoint health --cluster)? Long commands can have "
+            "The member did not respond in time. Is there a quorum (etcdctl endpoint health --cluster)? Long commands can have "
                 + "more time with --command-timeout."
         default: nil
         }

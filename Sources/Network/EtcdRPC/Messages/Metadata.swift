@@ -146,7 +146,7 @@ public struct Metadata: Sendable, Equatable, ExpressibleByDictionaryLiteral {
 
     /// Appends one field in wire form to a flat list.
     static func append(name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, to storage: inout [UInt8]) {
-        // In one piece, because this runs for each field of each call.
+        // All at once, because this runs for each field of each call.
         let lengths = UInt64(name.count) << 32 | UInt64(value.count)
         withUnsafeBytes(of: lengths) { storage.append(contentsOf: $0) }
         storage.append(contentsOf: name)

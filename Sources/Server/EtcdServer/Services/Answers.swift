@@ -4,7 +4,7 @@ import NIOCore
 import SwiftProtobuf
 
 extension UnaryCall {
-    /// Runs `body` and answers with the error that it throws. On the call's event loop.
+    /// Runs `body` and responds with the error that it throws. On the call's event loop.
     func answering(_ body: () throws -> Void) {
         do {
             try body()
@@ -27,17 +27,17 @@ extension UnaryCall {
         return isRequest
     }
 
-    /// Answers with a generated message, which is encoded on the event loop. Any thread.
+    /// Responds with a generated message, which is encoded on the event loop. Any thread.
     func reply(_ message: some SwiftProtobuf.Message) {
         eventLoop.execute { answering { respond(try message.serializedBytes()) } }
     }
 
-    /// Answers with the encoded message that `encode` makes on the event loop. Any thread.
+    /// Responds with the encoded message that `encode` makes on the event loop. Any thread.
     func reply(_ encode: @escaping @Sendable () -> [UInt8]) {
         eventLoop.execute { respond(encode()) }
     }
 
-    /// Answers with the error of `result`, or with its value, which `encode` encodes on the event loop. Any thread.
+    /// Responds with the error of `result`, or with its value, which `encode` encodes on the event loop. Any thread.
     func reply<Value: Sendable>(
         _ result: Result<Value, EtcdError>, encoding encode: @escaping @Sendable (Value) -> [UInt8]
     ) {
@@ -47,7 +47,7 @@ extension UnaryCall {
         }
     }
 
-    /// Answers with an error. Any thread.
+    /// Responds with an error. Any thread.
     func reply(_ error: EtcdError) {
         eventLoop.execute { fail(Status(error)) }
     }

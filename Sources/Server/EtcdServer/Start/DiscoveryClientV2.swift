@@ -109,7 +109,7 @@ struct DiscoveryClientV2 {
             } catch {
                 return .unreachable(ConnectionFailure.text(error))
             }
-            if response.status >= 500 { return .unreachable("the service answers with status \(response.status)") }
+            if response.status >= 500 { return .unreachable("the service responds with status \(response.status)") }
             if response.status / 100 == 3, let location = response.headers.first(name: "location") {
                 guard let next = DiscoveryRequest.target(location, from: target) else { return .nonsense }
                 (target, request.path, request.query) = next
@@ -198,7 +198,7 @@ extension DiscoveryRequest {
             throw error
         }
         let timer = timeout.map { limit in
-            loop.scheduleTask(in: limit) { promise.fail(Failure(description: "the service has not answered in time")) }
+            loop.scheduleTask(in: limit) { promise.fail(Failure(description: "the service has not responded in time")) }
         }
         var uri = path + (query.isEmpty ? "" : "?\(query)")
         if proxy != nil { uri = "http://\(url.authority)\(uri)" }

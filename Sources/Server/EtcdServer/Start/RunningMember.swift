@@ -56,7 +56,7 @@ package final class RunningMember: @unchecked Sendable {
 
     /// Starts a member, and returns when it serves clients.
     /// - Parameters:
-    ///   - group: the event loops, if the member shares them with the program that it is a part of.
+    ///   - group: the event loops, if the member shares them with the program that embeds it.
     ///   - isKnownToBeNew: whether no other member needs to be asked if this one was there before.
     ///   - willServe: called before the first client is answered.
     ///   - removed: called when the member was removed from its cluster and is to be stopped; then it may have never served.
@@ -250,7 +250,7 @@ package final class RunningMember: @unchecked Sendable {
             configuration, opened, parts, fragmentBytes: Server.Configuration(configuration).maximumMessageSize)
     }
 
-    /// Hands the leadership over, stops serving, finishes what is under way, and closes the files.
+    /// Transfers leadership, stops serving, finishes what is under way, and closes the files.
     package func stop() async {
         notice.memberStops()
         await withCheckedContinuation { continuation in
