@@ -1,5 +1,5 @@
 package import EtcdClient
-import NIOCore
+internal import NIOCore
 package import NIOHTTP1
 import NIOPosix
 import Synchronization
