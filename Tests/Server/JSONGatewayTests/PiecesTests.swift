@@ -8,7 +8,7 @@ import Testing
 
 /// A message whose bytes come in pieces gives the JSON that it gives whole.
 @Suite struct PiecesTests {
-    private func range(_ random: inout FuzzTests.Generator, _ pairs: Int) -> Etcdserverpb_RangeResponse {
+    private func range(_ random: inout SplitMix64, _ pairs: Int) -> Etcdserverpb_RangeResponse {
         var response = Etcdserverpb_RangeResponse()
         response.header.revision = .random(in: 0...5, using: &random)
         for _ in 0..<pairs {
@@ -24,7 +24,7 @@ import Testing
         return response
     }
 
-    private func transaction(_ random: inout FuzzTests.Generator, depth: Int) -> Etcdserverpb_TxnResponse {
+    private func transaction(_ random: inout SplitMix64, depth: Int) -> Etcdserverpb_TxnResponse {
         var response = Etcdserverpb_TxnResponse()
         if depth == 0 { response.header.revision = 7 }
         response.succeeded = .random(using: &random)
@@ -41,7 +41,7 @@ import Testing
     }
 
     private func written(
-        _ message: [UInt8], _ name: String, wholeBytes: Int, _ random: inout FuzzTests.Generator
+        _ message: [UInt8], _ name: String, wholeBytes: Int, _ random: inout SplitMix64
     ) throws -> String {
         let type = try #require(Schema.etcd.type(name))
         var pieces = JSONPieces(type.schema, type: type.type, wholeBytes: wholeBytes)
