@@ -405,7 +405,7 @@ let commandsTargets = group(
         tests("CommandLineTests", ["EtcdCommandLine", "TestSupport"]),
         tests("ControlTests", ["EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
         tests("GatewayTests", ["EtcdGateway"]),
-        tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", "TestSupport", protobuf]),
+        tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", protobuf]),
     ])
 
 let formerTargets = group(

@@ -1,4 +1,3 @@
-import TestSupport
 import Testing
 
 @testable import EtcdProxy
@@ -8,7 +7,7 @@ import Testing
     private typealias Limit = StreamPlaces.Limit
 
     @Test(arguments: 0..<5) func noConnectionHasMoreStreamsOrResetsThanServersAllow(seed: UInt64) {
-        var random = SplitMix64(seed: seed)
+        var random = SeededRandom(seed: seed)
         var places = StreamPlaces()
         var open: [Int] = []
         var streams: [Int: Int] = [:]
