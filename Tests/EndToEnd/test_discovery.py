@@ -283,7 +283,7 @@ def test_version_3_with_a_token_in_a_file(ours, make):
 
 # What bounds the wait for a discovery service that is silent: the flag that is looked at, and those that keep others from it.
 SILENCE = {
-    "discovery_dial_timeout": {},
+    "discovery_dial_timeout": {"discovery_request_timeout": "1h"},
     "discovery_request_timeout": {"discovery_keepalive_time": "1h"},
     "discovery_keepalive_time": {"discovery_request_timeout": "1h", "discovery_keepalive_timeout": "100ms"},
     "discovery_keepalive_timeout": {"discovery_request_timeout": "1h", "discovery_keepalive_time": "100ms"},
@@ -292,23 +292,35 @@ SILENCE = {
 
 @pytest.mark.parametrize("flag, others", SILENCE.items(), ids=SILENCE.keys())
 def test_version_3_with_a_service_that_is_silent(make, flag, others):
-    """One that takes the connection and says nothing, or does not even take it, is waited for as long as the flags say."""
-    with socket.socket() as listener, contextlib.ExitStack() as full:
-        listener.bind(("127.0.0.1", 0))
-        listener.listen(0 if flag == "discovery_dial_timeout" else 100)
-        address = listener.getsockname()
-        if flag == "discovery_dial_timeout":
-            # The queue is full, so that whoever else comes gets no answer.
-            for _ in range(4):
-                filler = full.enter_context(socket.socket())
-                filler.setblocking(False)
-                filler.connect_ex(address)
-        options = {"discovery_token": "t", "discovery_endpoints": f"{address[0]}:{address[1]}"} | others
-        patient = make(OURS, **options, **{flag: "1h"}).launch()
-        impatient = make(OURS, **options, **{flag: "100ms"}).launch()
-        wait_until(lambda: "discovering the cluster's members" in patient.log(), "the patient member to ask")
-        wait_until(lambda: "retry connecting to discovery service" in impatient.log(), "the other to give up")
-        assert "retry connecting to discovery service" not in patient.log()
+    """One that says nothing, or nothing after HTTP/2's first frame, is waited for as long as the flags say."""
+    with contextlib.ExitStack() as sockets:
+        def connect(value: str) -> tuple[Member, socket.socket]:
+            listener = sockets.enter_context(socket.create_server(("127.0.0.1", 0)))
+            listener.settimeout(20)
+            endpoint = f"127.0.0.1:{listener.getsockname()[1]}"
+            member = make(OURS, discovery_token="t", discovery_endpoints=endpoint, **others, **{flag: value}).launch()
+            connection = sockets.enter_context(listener.accept()[0])
+            if flag != "discovery_dial_timeout":
+                # An empty SETTINGS frame.
+                connection.sendall(bytes([0, 0, 0, 4, 0, 0, 0, 0, 0]))
+            connection.setblocking(False)
+            return member, connection
+
+        def has_given_up(member: Member, connection: socket.socket) -> bool:
+            if flag == "discovery_request_timeout":
+                return "retry connecting to discovery service" in member.log()
+            try:
+                while connection.recv(4096):
+                    pass
+            except BlockingIOError:
+                return False
+            except ConnectionResetError:
+                pass
+            return True
+
+        patient, impatient = connect("1h"), connect("100ms")
+        wait_until(lambda: has_given_up(*impatient), "the impatient member to give up")
+        assert not has_given_up(*patient)
 
 
 @pytest.mark.parametrize("shows", (True, False), ids=("a certificate", "a user"))
