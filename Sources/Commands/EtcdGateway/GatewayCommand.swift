@@ -1,5 +1,6 @@
 import EtcdCommandLine
 import EtcdSockets
+import EtcdThreads
 import Glibc
 import Logging
 
@@ -137,7 +138,7 @@ package enum GatewayCommand {
     /// Relays connections on one thread per processor. Never returns.
     private static func serve(_ listener: Int32, _ table: EndpointTable) throws -> Never {
         for _ in 0..<max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN))) {
-            let isRunning = DetachedThread.run {
+            let isRunning = ServiceThread.detach(nil) {
                 guard let relay = Relay(listener, table) else {
                     complain("cannot create an epoll instance for the gateway")
                     exit(1)

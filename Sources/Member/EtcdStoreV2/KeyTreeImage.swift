@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// The JSON in which etcd's snapshot files carry the v2 store.
 extension KeyTreeSnapshot {
     /// The version that etcd gives the store.

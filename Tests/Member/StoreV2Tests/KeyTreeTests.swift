@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 @testable import EtcdStoreV2
@@ -165,7 +166,7 @@ extension KeyTree {
 
     @Test func aRandomHistoryAndItsImage() throws {
         for seed in 1...20 as ClosedRange<UInt64> {
-            var random = SplitMix64(state: seed)
+            var random = SplitMix64(seed: seed)
             let tree = KeyTree()
             for _ in 0..<400 { change(tree, &random) }
             let copy = try KeyTree(decoding: tree.encoded())
@@ -257,7 +258,7 @@ extension KeyTree {
             "{\"Root\":{\"Children\":{\"\":{}}}}", "{\"Root\":{\"ExpireTime\":\"yesterday\"}}",
             "{\"Root\":{\"Value\":\"\\q\"}}",
             "{\"Root\":{\"Value\":\"\\u+abc\"}}",
-            // One from which there is none to go on with.
+            // An index that has no successor.
             "{\"Root\":{},\"CurrentIndex\":18446744073709551615}",
             "{\"Root\":{\"CreatedIndex\":-1}}", "{\"Root\":{\"CreatedIndex\":99999999999999999999}}", "{\"Root\":{]}",
             String(repeating: "[", count: 100_000),
@@ -376,50 +377,12 @@ extension KeyTree {
         #expect(form.add(many + bytes("x&x")) == "number of URL query parameters exceeded limit")
     }
 
-    @Test func timesAreWrittenAsGoWritesThem() {
-        for (nanoseconds, text) in [
-            (0, "1970-01-01T00:00:00Z"), (1_795_256_634_974_269_290, "2026-11-21T10:23:54.97426929Z"),
-            (-1, "1969-12-31T23:59:59.999999999Z"), (951_782_400_000_000_000, "2000-02-29T00:00:00Z"),
-            (Int64.max, "2262-04-11T23:47:16.854775807Z"), (Int64.min, "1677-09-21T00:12:43.145224192Z"),
-        ] as [(Int64, String)] {
-            #expect(GoTime.text(nanoseconds) == text)
-            if nanoseconds != .min { #expect(GoTime.nanoseconds(bytes(text)) == nanoseconds) }
-        }
-        #expect(
-            GoTime.nanoseconds(bytes("2026-11-21T10:23:54+01:00")) == GoTime.nanoseconds(bytes("2026-11-21T09:23:54Z")))
-        for text in [
-            "", "2026", "2026-13-01T00:00:00Z", "2026-01-01 00:00:00Z", "2026-01-01T00:00:00", "2026-01-01T00:00:00Zx",
-            "9999-01-01T00:00:00Z",
-        ] {
-            #expect(GoTime.nanoseconds(bytes(text)) == nil)
-        }
-        for (nanoseconds, text) in [
-            (0, "0s"), (15, "15ns"), (1_500, "1.5µs"), (2_000_000, "2ms"), (1_565_383_313, "1.565383313s"),
-            (60_000_000_000, "1m0s"),
-            (3_661_000_000_001, "1h1m1.000000001s"),
-        ] as [(Int64, String)] {
-            #expect(GoTime.duration(nanoseconds) == text)
-        }
-    }
-}
-
-/// Numbers that are the same for the same seed.
-private struct SplitMix64 {
-    var state: UInt64
-
-    mutating func next() -> UInt64 {
-        state &+= 0x9e37_79b9_7f4a_7c15
-        var mixed = state
-        mixed = (mixed ^ mixed >> 30) &* 0xbf58_476d_1ce4_e5b9
-        mixed = (mixed ^ mixed >> 27) &* 0x94d0_49bb_1331_11eb
-        return mixed ^ mixed >> 31
-    }
 }
 
 @Suite struct DirectoryTests {
     /// Against a dictionary; and what was kept of it earlier stays.
     @Test func aDirectoryIsASortedMap() {
-        var random = SplitMix64(state: 7)
+        var random = SplitMix64(seed: 7)
         var directory = Directory()
         var model: [[UInt8]: UInt64] = [:]
         var kept: [(Directory, [[UInt8]: UInt64])] = []

@@ -64,7 +64,7 @@ final class Wire {
     }
 }
 
-/// Collects what a streaming call is told on the server.
+/// Collects what a streaming call receives on the server.
 final class RecordingHandler: StreamHandler, @unchecked Sendable {
     enum Event: Equatable {
         case message([UInt8])
@@ -84,7 +84,7 @@ final class RecordingHandler: StreamHandler, @unchecked Sendable {
     func writable() { events.append(.writable) }
 }
 
-/// Collects what a call is told on the client.
+/// Collects what a call receives on the client.
 final class RecordingClientHandler: ClientStreamHandler, @unchecked Sendable {
     var headers: Metadata?
     var messages: [[UInt8]] = []
@@ -105,17 +105,4 @@ final class RecordingClientHandler: ClientStreamHandler, @unchecked Sendable {
 final class Box<Value>: @unchecked Sendable {
     var value: Value
     init(_ value: Value) { self.value = value }
-}
-
-/// A small generator with a seed, so that a failing run can be repeated.
-struct SplitMix64: RandomNumberGenerator {
-    var state: UInt64
-    init(seed: UInt64) { state = seed }
-    mutating func next() -> UInt64 {
-        state &+= 0x9E37_79B9_7F4A_7C15
-        var mixed = state
-        mixed = (mixed ^ (mixed >> 30)) &* 0xBF58_476D_1CE4_E5B9
-        mixed = (mixed ^ (mixed >> 27)) &* 0x94D0_49BB_1331_11EB
-        return mixed ^ (mixed >> 31)
-    }
 }

@@ -1,13 +1,14 @@
 import EtcdAPI
 import Foundation
 import SwiftProtobuf
+import TestSupport
 import Testing
 
 @testable import EtcdJSONMapping
 
 /// A message whose bytes come in pieces gives the JSON that it gives whole.
 @Suite struct PiecesTests {
-    private func range(_ random: inout FuzzTests.Generator, _ pairs: Int) -> Etcdserverpb_RangeResponse {
+    private func range(_ random: inout SplitMix64, _ pairs: Int) -> Etcdserverpb_RangeResponse {
         var response = Etcdserverpb_RangeResponse()
         response.header.revision = .random(in: 0...5, using: &random)
         for _ in 0..<pairs {
@@ -23,7 +24,7 @@ import Testing
         return response
     }
 
-    private func transaction(_ random: inout FuzzTests.Generator, depth: Int) -> Etcdserverpb_TxnResponse {
+    private func transaction(_ random: inout SplitMix64, depth: Int) -> Etcdserverpb_TxnResponse {
         var response = Etcdserverpb_TxnResponse()
         if depth == 0 { response.header.revision = 7 }
         response.succeeded = .random(using: &random)
@@ -40,7 +41,7 @@ import Testing
     }
 
     private func written(
-        _ message: [UInt8], _ name: String, wholeBytes: Int, _ random: inout FuzzTests.Generator
+        _ message: [UInt8], _ name: String, wholeBytes: Int, _ random: inout SplitMix64
     ) throws -> String {
         let type = try #require(Schema.etcd.type(name))
         var pieces = ChunkedJSONWriter(type.schema, type: type.type, wholeBytes: wholeBytes)
@@ -56,7 +57,7 @@ import Testing
 
     /// With a limit of a few bytes every message inside is written as it comes, with a large one none.
     @Test(arguments: [0, 40, 1_000, 1 << 20]) func anyMessageInAnyPieces(wholeBytes: Int) throws {
-        var random = FuzzTests.Generator(state: UInt64(wholeBytes))
+        var random = SplitMix64(seed: UInt64(wholeBytes))
         for _ in 0..<60 {
             let messages: [(String, [UInt8])] = [
                 (
@@ -99,7 +100,7 @@ import Testing
     }
 
     @Test(arguments: 1...4 as ClosedRange<UInt64>) func anyBytes(seed: UInt64) throws {
-        var random = FuzzTests.Generator(state: seed)
+        var random = SplitMix64(seed: seed)
         for _ in 0..<2_000 {
             let bytes = (0..<Int.random(in: 0..<40, using: &random)).map { _ in
                 UInt8.random(in: 0...255, using: &random) & [0x7F, 0x1F, 0xFF].randomElement(using: &random)!

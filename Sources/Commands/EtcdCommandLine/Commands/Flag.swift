@@ -1,4 +1,5 @@
 import EtcdFlags
+import EtcdGoText
 
 /// A typed flag definition. Values are looked up by definition, so neither name nor type can be mistaken.
 package struct Flag<Value: FlagValue>: Sendable {
@@ -123,7 +124,7 @@ extension Duration: FlagValue {
         GoDuration.nanoseconds(text).map { .success(.nanoseconds($0)) }
             ?? .failure(FlagRefusal("time: invalid duration \"\(text)\""))
     }
-    package var defaultText: String? { self == .zero ? nil : GoDurationText.of(self) }
+    package var defaultText: String? { self == .zero ? nil : GoDuration.text(self) }
 }
 
 /// A list, given comma-separated or by repeating the flag.

@@ -1,5 +1,5 @@
 import EtcdCommandLine
-import EtcdJSONMapping
+import EtcdGoText
 
 /// Splits an input line into words, with the quoting rules of etcd's `etcdctl`. It works on bytes, because a combining
 /// mark would form one character with the quote or space before it.

@@ -1,4 +1,5 @@
 import EtcdPassword
+import EtcdThreads
 import Glibc
 import Synchronization
 
