@@ -405,7 +405,7 @@ let commandsTargets = group(
         tests("CommandLineTests", ["EtcdCommandLine", "TestSupport"]),
         tests("ControlTests", ["EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
         tests("GatewayTests", ["EtcdGateway"]),
-        tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", protobuf]),
+        tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", "TestSupport", protobuf]),
     ])
 
 let formerTargets = group(

@@ -1,4 +1,5 @@
 import EtcdClient
+import TestSupport
 import Testing
 
 @testable import EtcdProxy
@@ -67,7 +68,7 @@ import Testing
 
     /// Whatever happens in whatever order, each client gets each event from its first revision on once, and in order.
     @Test(arguments: 0..<200) func nobodyMissesOrRepeatsAnEvent(seed: UInt64) {
-        var random = SeededRandom(seed: seed)
+        var random = SplitMix64(seed: seed)
         let cluster = Cluster()
         var clients: [Client] = []
         for _ in 0..<300 {
@@ -145,7 +146,7 @@ private final class Cluster {
         return client
     }
 
-    func deliverSome(using random: inout SeededRandom) {
+    func deliverSome(using random: inout SplitMix64) {
         guard let number = watches.keys.sorted().randomElement(using: &random) else { return }
         deliver(number, upTo: Int.random(in: 1...4, using: &random))
     }
@@ -217,19 +218,5 @@ private final class Client: WatchClient {
     func leave() {
         hasLeft = true
         cluster?.joined.remove(watch)
-    }
-}
-
-/// The same numbers for the same seed.
-struct SeededRandom: RandomNumberGenerator {
-    private var state: UInt64
-
-    init(seed: UInt64) { state = seed &* 0x9E37_79B9_7F4A_7C15 &+ 1 }
-
-    mutating func next() -> UInt64 {
-        state ^= state << 13
-        state ^= state >> 7
-        state ^= state << 17
-        return state &* 0x2545_F491_4F6C_DD1D
     }
 }

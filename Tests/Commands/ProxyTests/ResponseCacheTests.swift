@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 @testable import EtcdProxy
@@ -80,7 +81,7 @@ import Testing
     /// Members lag, watches lag, and clients write through the proxy and beside it. Still no client is shown less than it wrote
     /// itself, or less than the cache has shown before.
     @Test(arguments: 0..<200) func noAnswerGoesBackInTime(seed: UInt64) {
-        var random = SeededRandom(seed: seed)
+        var random = SplitMix64(seed: seed)
         let cache = ResponseCache()
         let names = ["a", "b", "c"]
         var revision: Int64 = 1

@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 @testable import EtcdProxy
@@ -7,7 +8,7 @@ import Testing
     private typealias Limit = StreamSlots.Limit
 
     @Test(arguments: 0..<5) func noConnectionHasMoreStreamsOrResetsThanServersAllow(seed: UInt64) {
-        var random = SeededRandom(seed: seed)
+        var random = SplitMix64(seed: seed)
         var slots = StreamSlots()
         var open: [Int] = []
         var streams: [Int: Int] = [:]

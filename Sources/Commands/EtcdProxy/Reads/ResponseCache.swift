@@ -94,6 +94,8 @@ final class ResponseCache {
             return .good
         }
         guard revision >= known.floor else { return .outdated }
+        // A member that lags must not undo what this response shows.
+        followed[keys]?.floor = revision
         guard known.isWatched, bytes.count <= Limit.answer else { return .good }
         forget(request)
         followed[keys]?.requests.insert(request)
