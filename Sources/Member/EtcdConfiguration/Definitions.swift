@@ -53,8 +53,8 @@ extension MemberConfiguration {
 
     private static func help(_ flag: FlagDefinition) -> String {
         var text = "  --\(flag.name) '\(flag.fallback)'\n    \(flag.help)\n"
-        if case .none(let reason) = flag.effect { text += "    Taken without effect: \(reason).\n" }
-        if let gate = flag.gate { text += "    The older way to say --feature-gates=\(gate)=….\n" }
+        if case .none(let reason) = flag.effect { text += "    Accepted but has no effect: \(reason).\n" }
+        if let gate = flag.gate { text += "    Older form of --feature-gates=\(gate)=….\n" }
         if !flag.formerNames.isEmpty {
             text += "    Also --\(flag.formerNames.joined(separator: ", --")).\n"
         }

@@ -133,7 +133,7 @@ package final class LogWriter: @unchecked Sendable {
     private func noteOfDropped(_ count: Int) -> String {
         encoding.line(
             level: .warning, time: LogTime.now(), caller: "LogOutput/LogWriter.swift:1",
-            message: "dropped log lines since their destination did not take them",
+            message: "dropped log lines because the destination did not accept them",
             fields: ["count": .stringConvertible(count)])
     }
 }

@@ -30,11 +30,11 @@ import Testing
         _ = session.opened(0)
         #expect(session.add(lease, end: 3, now: 0) == [renewal])
         // A second one on the same stream would make the answers ambiguous.
-        #expect(session.tick(1) == [] && session.patience == 0.5)
+        #expect(session.tick(1) == [] && session.responseTimeout == 0.5)
         session.lost()
         #expect(session.opened(2.5) == [renewal])
         #expect(try session.received(answer(3), now: 2.9) == [.renewed(lease, seconds: 3)])
-        #expect(session.patience == nil)
+        #expect(session.responseTimeout == nil)
         #expect(session.tick(3.5) == [renewal])
         #expect(session.tick(5.4) == [])
         #expect(session.tick(5.5) == [.ended(lease, isUnanswered: true)])

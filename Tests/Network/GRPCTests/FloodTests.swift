@@ -83,7 +83,7 @@ import Testing
             try client.write(Array("POST /a HTTP/1.1\r\nhost: a\r\ncontent-length: 36000\r\n\r\n".utf8))
             try client.write(half)
         }
-        #expect(memory.used <= 40_000 + RequestMemory.dueOfConnection)
+        #expect(memory.used <= 40_000 + RequestMemory.connectionAllowance)
         for client in clients { try client.write(half) }
         #expect(String(decoding: try clients[2].readBytes(), as: UTF8.self).hasPrefix("HTTP/1.1 503 "))
         for client in clients { client.channel.close(promise: nil) }

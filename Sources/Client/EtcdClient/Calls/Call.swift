@@ -128,7 +128,7 @@ final class Call: CallObserver, @unchecked Sendable {
 
     /// Triggers a probe of the member if the response is late.
     func checkPace(_ now: NIODeadline) {
-        guard let (_, way, began) = attempt, !hasStreamed, now - began >= way.link.patience else { return }
+        guard let (_, way, began) = attempt, !hasStreamed, now - began >= way.link.responseTimeout else { return }
         way.link.isSlow(on: way.connection)
         if plan.isRepeatable { way.link.checkReads() }
     }

@@ -3,7 +3,7 @@ internal import NIOCore
 /// An engine's pending calls. They share one timer, so a call that completes in time needs none of its own.
 final class CallList {
     /// How often pending calls are checked.
-    private static let paceInterval = Link.leastPatience.scaled(by: 0.25)
+    private static let paceInterval = Link.minimumTimeout.scaled(by: 0.25)
     /// Checking all calls more often would cost more than precise timeouts are worth.
     private static let precision = TimeAmount.milliseconds(2)
 

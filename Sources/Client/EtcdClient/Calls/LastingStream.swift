@@ -8,7 +8,7 @@ protocol LastingStreamUser: AnyObject {
     /// Whether there is anything to ask for.
     var needsStream: Bool { get }
     /// How long the member may be silent, while a request has no answer; otherwise nil.
-    var patience: TimeAmount? { get }
+    var responseTimeout: TimeAmount? { get }
     /// A new stream is there, on which nothing has been asked yet.
     func opened()
     /// The server sent `message`.
@@ -45,9 +45,9 @@ final class LastingStream {
     private static let longestPause = TimeAmount.milliseconds(500)
     /// So many streams in a row may fail at once, for a reason that does not speak of an outage, before the user is told.
     private static let setbacksAllowed = 10
-    /// How much more patience a stream gets at most after those before it have had no answer. The cluster may only be slow.
+    /// By how much a stream's timeout grows at most after those before it have had no response. The cluster may only be slow.
     private static let mostLeniency = 16.0
-    /// So many streams stay open for a late answer. Their patience adds up to more than most leases last.
+    /// So many streams stay open for a late answer. Their timeouts add up to more than most leases last.
     private static let mostFormer = 5
 
     private let method: EtcdMethod
@@ -124,6 +124,15 @@ final class LastingStream {
         if canMove, stream?.way.isForsaken == true { move() } else if isWaiting { open() }
     }
 
+    /// The token has been replaced because requests timed out. A member may hang on the old one, and a watch stream's timeout may
+    /// have grown long by now. Nothing is lost with a stream that has had no response.
+    func suspectedTokenReplaced() {
+        guard method == .watch, leniency > 1, let stream, stream.call.receivedBytes == 0,
+            stream.way.token != engine.login.generation
+        else { return }
+        replace()
+    }
+
     /// Asks the member at once whether it serves again.
     func probeAgain() { stream?.way.link.probeIfDoubted() }
 
@@ -169,7 +178,7 @@ final class LastingStream {
     }
 
     private func awaitAnswer() {
-        guard let stream, let patience = user?.patience else {
+        guard let stream, let responseTimeout = user?.responseTimeout else {
             quietSince = nil
             return
         }
@@ -179,12 +188,13 @@ final class LastingStream {
         quietSince = since
         guard watchdog == nil else { return }
         // What a link has learned of its distance counts for streams, too.
-        let end = since + max(patience, stream.way.link.patience - Link.leastPatience).scaled(by: leniency)
+        let end =
+            since + max(responseTimeout, stream.way.link.responseTimeout - Link.minimumTimeout).scaled(by: leniency)
         watchdog = engine.after(max(end - now, .zero)) { [self] in
             watchdog = nil
             // The answer may be behind a long message that is still coming, also one of a stream before this.
             if quietSince == since, progress > progressBefore { quietSince = nil }
-            guard quietSince == since, user?.patience != nil else { return awaitAnswer() }
+            guard quietSince == since, user?.responseTimeout != nil else { return awaitAnswer() }
             stream.way.link.isSlow(on: stream.way.connection)
             engine.login.suspect(stream.way.token)
             quietSince = nil
@@ -272,13 +282,13 @@ final class LastingStream {
         }
         stream.way.link.served(on: stream.way.connection)
         isOverdue = false
-        if let since = quietSince.take(), let patience = user?.patience {
+        if let since = quietSince.take(), let responseTimeout = user?.responseTimeout {
             // Where moving throws the answer away, the next one gets twice the time that this one has taken.
-            let taken = Double((engine.surroundings.now - since).nanoseconds) / Double(patience.nanoseconds)
+            let taken = Double((engine.surroundings.now - since).nanoseconds) / Double(responseTimeout.nanoseconds)
             leniency = user is any LateAnswerUser ? 1 : min(max(2 * taken, 1), Self.mostLeniency)
         }
         user?.received(message)
-        if !former.isEmpty, user?.patience == nil { for one in former { closeFormer(one.call) } }
+        if !former.isEmpty, user?.responseTimeout == nil { for one in former { closeFormer(one.call) } }
     }
 
     private func finished(_ outcome: CallOutcome, on call: RemoteCall) {

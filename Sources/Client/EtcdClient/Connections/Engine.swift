@@ -180,6 +180,10 @@ final class Engine: @unchecked Sendable {
         for link in balancer.links { link.connection?.setMetadata(login.metadata) }
     }
 
+    func suspectedTokenReplaced() {
+        for stream in streams { stream.suspectedTokenReplaced() }
+    }
+
     func loginRefused(_ error: any Error) {
         calls.refuseWaiting(error)
         for stream in streams { stream.loginRefused(error) }

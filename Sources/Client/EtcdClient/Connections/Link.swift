@@ -21,7 +21,7 @@ final class Link {
     /// The longest backoff. gRPC's two minutes would outlast every lease.
     private static let longestPause = TimeAmount.seconds(5)
     /// The response timeout for a nearby member: far more than it needs, and far less than a lease lasts.
-    static let leastPatience = TimeAmount.milliseconds(500)
+    static let minimumTimeout = TimeAmount.milliseconds(500)
     /// The cap on the timeout while another member responds quickly.
     private static let timeoutWithChoice = TimeAmount.milliseconds(750)
     /// The longest timeout: more than any network needs.
@@ -37,7 +37,7 @@ final class Link {
     /// Its last error.
     private(set) var failure: EtcdMessages.EtcdError?
     /// The adaptive timeout: its recent response time, with a margin.
-    private var learnedTimeout = leastPatience
+    private var learnedTimeout = minimumTimeout
 
     private let engine: Engine
     private var keepalive: Connection.Keepalive
@@ -74,7 +74,7 @@ final class Link {
     }
 
     /// How long a response may take before it counts as late.
-    var patience: TimeAmount {
+    var responseTimeout: TimeAmount {
         learnedTimeout > Self.timeoutWithChoice && engine.hasBriskLink ? Self.timeoutWithChoice : learnedTimeout
     }
 
@@ -88,7 +88,7 @@ final class Link {
     // MARK: Connections
 
     func begin() {
-        _ = surroundings.schedule(in: Self.leastPatience * 2) { [weak self] in
+        _ = surroundings.schedule(in: Self.minimumTimeout * 2) { [weak self] in
             guard let self, isPromising else { return }
             isPromising = false
             engine.linksChanged()
@@ -202,7 +202,7 @@ final class Link {
         isPromising = false
         if let present = connection as? Connection {
             // One late response may have been an outage, and must not make the link slow to notice the next.
-            if new == .good, learnedTimeout > Self.leastPatience, !isTimeoutConfirmed {
+            if new == .good, learnedTimeout > Self.minimumTimeout, !isTimeoutConfirmed {
                 isTimeoutConfirmed = true
                 probeTimer = surroundings.schedule(in: Self.doubtPause, sendProbe)
             }
@@ -235,20 +235,22 @@ final class Link {
 
     /// A call that began at `time` has succeeded. A link that was slow may be fast again.
     func succeeded(since time: NIODeadline) {
-        guard learnedTimeout > Self.leastPatience else { return }
-        learnedTimeout = min(learnedTimeout, max(Self.leastPatience, (surroundings.now - time) * 4))
+        guard learnedTimeout > Self.minimumTimeout else { return }
+        learnedTimeout = min(learnedTimeout, max(Self.minimumTimeout, (surroundings.now - time) * 4))
     }
 
     /// A call on `sender` is late.
     func isSlow(on sender: any CallConnection) {
         guard let sender = sender as? Connection else { return }
-        if sender !== connection { sender.checkLife(within: patience) }
+        if sender !== connection { sender.checkLife(within: responseTimeout) }
         if connection == nil, !sender.isForsaken {
             // There is no connection to probe the member on.
             sender.isForsaken = true
             engine.linksChanged()
         }
-        guard connection?.isUsable == true, standing == .good, surroundings.now - lastProbe >= patience else { return }
+        guard connection?.isUsable == true, standing == .good, surroundings.now - lastProbe >= responseTimeout else {
+            return
+        }
         standing = .slow
         isTimeoutConfirmed = false
         sendProbe()
@@ -275,11 +277,11 @@ final class Link {
         let asked = surroundings.now
         lastProbe = asked
         let probe = Probe(over: connection) { [self] objection in
-            learnedTimeout = min(max(Self.leastPatience, (surroundings.now - asked) * 4), Self.maximumTimeout)
+            learnedTimeout = min(max(Self.minimumTimeout, (surroundings.now - asked) * 4), Self.maximumTimeout)
             probed(objection ?? lag(knownAt: asked))
         }
         self.probe = probe
-        awaitProbe(on: connection, patience)
+        awaitProbe(on: connection, responseTimeout)
         probe.send()
     }
 
@@ -290,7 +292,7 @@ final class Link {
             learnedTimeout = min(learnedTimeout * 2, Self.maximumTimeout)
             isTimeoutConfirmed = false
             if connection.progress > before, standing <= .slow { return sendProbe() }
-            awaitProbe(on: connection, patience)
+            awaitProbe(on: connection, responseTimeout)
             guard standing != .silent else { return }
             connectLater()
             rate(.silent, EtcdMessages.EtcdError(.unavailable, "the member does not respond"))
@@ -332,7 +334,7 @@ final class Link {
 
     private func awaitRead(_ time: TimeAmount) {
         read?.timer = surroundings.schedule(in: time) { [self] in
-            awaitRead(patience)
+            awaitRead(responseTimeout)
             guard let connection else { return }
             isSlow(on: connection)
             // After a restore, etcd hangs on an old token, so try again with each new token.

@@ -58,7 +58,9 @@ final class Login {
             engine.surroundings.now - lastFetch >= TimeAmount(Self.attemptTimeout)
         else { return }
         fetch { [self] result in
-            if case .success(let token) = result, generation == self.generation, case .known = state { use(token) }
+            guard case .success(let token) = result, generation == self.generation, case .known = state else { return }
+            use(token)
+            engine.suspectedTokenReplaced()
         }
     }
 

@@ -65,7 +65,7 @@ final class ReadProbe: CallObserver {
         case .succeeded: answered.take()?()
         case .failed(let error), .unprocessed(let error):
             guard Etcd.isWorthRetrying(EtcdError(error.withKnownCode)) else { return answered.take()?() ?? () }
-            pause = engine.after(Link.leastPatience, send)
+            pause = engine.after(Link.minimumTimeout, send)
         }
     }
 }

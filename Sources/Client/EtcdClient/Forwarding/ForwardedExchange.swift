@@ -46,7 +46,7 @@ package final class ForwardedExchange: LastingStreamUser {
     package func close() { stream.close() }
 
     var needsStream: Bool { user.needsStream }
-    var patience: TimeAmount? { unanswered > 0 ? Link.leastPatience * 2 : nil }
+    var responseTimeout: TimeAmount? { unanswered > 0 ? Link.minimumTimeout * 2 : nil }
 
     func opened() {
         unanswered = 0

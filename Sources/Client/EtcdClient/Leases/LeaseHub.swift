@@ -94,7 +94,7 @@ final class LeaseHub: LateAnswerUser {
     // MARK: The stream
 
     var needsStream: Bool { !session.isEmpty }
-    var patience: TimeAmount? { session.patience.map { .microseconds(Int64($0 * 1e6)) } }
+    var responseTimeout: TimeAmount? { session.responseTimeout.map { .microseconds(Int64($0 * 1e6)) } }
     func opened() { perform(session.opened(now)) }
     func lost() { session.lost() }
     func superseded(_ stream: ObjectIdentifier) { session.superseded(as: stream) }

@@ -48,7 +48,7 @@ struct LeaseSession {
     /// Whether there is any lease to renew.
     var isEmpty: Bool { entries.isEmpty }
     /// The response timeout while a renewal is in flight. It leaves time to try two other members.
-    var patience: Double? { asked.isEmpty ? nil : min(Self.maximumTimeout, shortest / 6) }
+    var responseTimeout: Double? { asked.isEmpty ? nil : min(Self.maximumTimeout, shortest / 6) }
 
     /// Renews `lease` from now on. It counts as lost at `end` unless a member has renewed it by then.
     mutating func add(_ lease: LeaseID, end: Double, now: Double) -> [Action] {

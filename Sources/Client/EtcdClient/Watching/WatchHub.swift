@@ -16,9 +16,9 @@ extension Feed: WatchReceiver where Element == WatchBatch {}
 /// Carries out what ``WatchSession`` decides: all watches of a client share one stream. Belongs to the engine's owner.
 final class WatchHub: LastingStreamUser {
     /// A member creates a watch from what it has in memory.
-    private static let creationPatience = TimeAmount.seconds(1)
+    private static let creationTimeout = TimeAmount.seconds(1)
     /// How long the question after the cluster's revision may take before the watches move.
-    private static let verificationPatience = Duration.seconds(5)
+    private static let verificationTimeout = Duration.seconds(5)
 
     /// How long the first question before a move may take (later ones get more), and how long a stream gets to recover if the move would end a watch.
     private static let quorumTimeout = Duration.seconds(2)
@@ -136,7 +136,7 @@ final class WatchHub: LastingStreamUser {
     /// Asks the quorum for its revision, by a key that the user may read.
     private func verify(_ key: Bytes) {
         guard verification == nil else { return }
-        let call = count(RangeRequest(key: key.array), fields: fields ?? [], within: Self.verificationPatience)
+        let call = count(RangeRequest(key: key.array), fields: fields ?? [], within: Self.verificationTimeout)
         verification = call
         call.start { [self] result in
             guard verification.take() != nil else { return }
@@ -169,9 +169,9 @@ final class WatchHub: LastingStreamUser {
         awaitQuorum { [self] wouldEnd in
             guard wouldEnd else { return ready() }
             let time = session.awaitsAnswer ? Self.recoveryTimeBesideCreation : Self.recoveryTime
-            recovery = engine.after(time - Link.leastPatience) { [self] in
+            recovery = engine.after(time - Link.minimumTimeout) { [self] in
                 // Once more, since a member may take a moment to notice that its leader is gone.
-                recovery = engine.after(Link.leastPatience) { [self] in awaitQuorum { _ in ready() } }
+                recovery = engine.after(Link.minimumTimeout) { [self] in awaitQuorum { _ in ready() } }
                 stream.probeAgain()
             }
         }
@@ -190,7 +190,7 @@ final class WatchHub: LastingStreamUser {
             guard inquiry.take() != nil else { return }
             guard case .failure(let error) = result else { return done(false) }
             guard Etcd.isWorthRetrying(error) else { return done(!(EtcdError.futureRevision ~= error)) }
-            let pause = Link.leastPatience * (1 << min(round, 2))
+            let pause = Link.minimumTimeout * (1 << min(round, 2))
             recovery = engine.after(pause) { [self] in awaitQuorum(round: round + 1, done) }
         }
         engine.flush()
@@ -198,7 +198,7 @@ final class WatchHub: LastingStreamUser {
 
     var watchedKey: [UInt8]? { session.someKey?.array }
     var needsStream: Bool { session.needsStream }
-    var patience: TimeAmount? { session.awaitsAnswer ? Self.creationPatience : nil }
+    var responseTimeout: TimeAmount? { session.awaitsAnswer ? Self.creationTimeout : nil }
     func opened() { perform(session.opened()) }
     func refused(_ error: any Error) { perform(session.refuse(error)) }
 

@@ -135,7 +135,7 @@ final class HTTP1Exchange: HTTPExchange {
     func respond(_ response: HTTPResponse) {
         guard !hasBegun, let connection else { return }
         let memory = server.configuration.responseMemory
-        if response.body.count > ResponseMemory.dueOfConnection, memory.isUsedUp {
+        if response.body.count > ResponseMemory.connectionAllowance, memory.isUsedUp {
             return respond(HTTPResponse(status: 503, text: "too many responses are unread\n"))
         }
         var headers = response.headers.filter { $0.name.lowercased() != "content-length" }

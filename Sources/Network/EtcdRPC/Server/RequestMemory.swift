@@ -7,7 +7,7 @@ import Synchronization
 /// affected.
 public final class RequestMemory: Sendable {
     /// What a connection may hold while the memory is exhausted: enough for most requests.
-    static let dueOfConnection = 16 << 10
+    static let connectionAllowance = 16 << 10
 
     /// The limit in bytes. Each connection may exceed it by its allowance.
     public let limit: Int
@@ -25,7 +25,7 @@ public final class RequestMemory: Sendable {
     func note(_ count: Int) { bytes.wrappingAdd(count, ordering: .relaxed) }
 
     /// Whether a connection may take `count` bytes in all.
-    func allows(_ count: Int) -> Bool { count <= Self.dueOfConnection || used <= limit }
+    func allows(_ count: Int) -> Bool { count <= Self.connectionAllowance || used <= limit }
 }
 
 /// How much of that memory one plain HTTP request holds. It is released when this value is destroyed.

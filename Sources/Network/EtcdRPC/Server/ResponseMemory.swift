@@ -9,7 +9,10 @@ import Synchronization
 public final class ResponseMemory: Sendable {
     /// What a connection may leave unread while the memory is exhausted: enough for a client that reads. A larger
     /// response is rejected then.
-    public static let dueOfConnection = 64 << 10
+    public static let connectionAllowance = 64 << 10
+
+    @available(*, deprecated, renamed: "connectionAllowance")
+    public static var dueOfConnection: Int { connectionAllowance }
 
     /// The limit in bytes. One response may exceed it, and so may each connection, by its allowance.
     public let limit: Int

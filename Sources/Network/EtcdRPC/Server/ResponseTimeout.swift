@@ -3,17 +3,17 @@ import NIOCore
 /// Timeouts for a client that reads a chunked response, whose source cannot be kept open forever.
 ///
 /// Confined to one event loop.
-public final class ReplyPatience: @unchecked Sendable {
+public final class ResponseTimeout: @unchecked Sendable {
     /// The timeouts.
     public struct Limits: Sendable {
         /// The timeout from one chunk to the next.
-        public var piece: TimeAmount
-        /// The timeout for all chunks together; nil if only ``piece`` applies.
+        public var chunk: TimeAmount
+        /// The timeout for all chunks together; nil if only ``chunk`` applies.
         public var whole: TimeAmount?
 
         /// Timeouts for each chunk and for the whole response.
-        public init(piece: TimeAmount, whole: TimeAmount? = nil) {
-            self.piece = piece
+        public init(chunk: TimeAmount, whole: TimeAmount? = nil) {
+            self.chunk = chunk
             self.whole = whole
         }
     }
@@ -34,7 +34,7 @@ public final class ReplyPatience: @unchecked Sendable {
     }
 
     private var due: NIODeadline {
-        let next = last + limits.piece
+        let next = last + limits.chunk
         return limits.whole.map { min(next, started + $0) } ?? next
     }
 
@@ -53,4 +53,18 @@ public final class ReplyPatience: @unchecked Sendable {
         timer?.cancel()
         timer = nil
     }
+}
+
+@available(*, deprecated, renamed: "ResponseTimeout")
+public typealias ReplyPatience = ResponseTimeout
+
+extension ResponseTimeout.Limits {
+    @available(*, deprecated, renamed: "chunk")
+    public var piece: TimeAmount {
+        get { chunk }
+        set { chunk = newValue }
+    }
+
+    @available(*, deprecated, renamed: "init(chunk:whole:)")
+    public init(piece: TimeAmount, whole: TimeAmount? = nil) { self.init(chunk: piece, whole: whole) }
 }

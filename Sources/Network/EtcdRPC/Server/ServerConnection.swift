@@ -147,11 +147,11 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
 
     /// Whether the response memory is exhausted and this connection's unread responses exceed its allowance.
     var isOverdrawn: Bool {
-        memory.isUsedUp && (sessionIfOpen?.pendingBytes ?? 0) > ResponseMemory.dueOfConnection
+        memory.isUsedUp && (sessionIfOpen?.pendingBytes ?? 0) > ResponseMemory.connectionAllowance
     }
 
     /// Whether a response of `count` bytes is more than the memory allows.
-    func hasNoMemory(for count: Int) -> Bool { count > ResponseMemory.dueOfConnection && memory.isUsedUp }
+    func hasNoMemory(for count: Int) -> Bool { count > ResponseMemory.connectionAllowance && memory.isUsedUp }
 
     override func flushed(_ session: HTTP2Session) {
         if session.pendingBytes != notedBytes { noteQueued(session.pendingBytes) }
@@ -166,7 +166,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     func checkQueued() {
         guard let session = sessionIfOpen else { return }
         // Smaller changes are noted when the turn ends.
-        if session.pendingBytes - notedBytes > ResponseMemory.dueOfConnection { noteQueued(session.pendingBytes) }
+        if session.pendingBytes - notedBytes > ResponseMemory.connectionAllowance { noteQueued(session.pendingBytes) }
         guard session.pendingBytes > server.configuration.connectionPendingLimit else { return }
         // One huge response is not the client's fault; many that wait together are.
         guard session.streams.count > 1 else { return }

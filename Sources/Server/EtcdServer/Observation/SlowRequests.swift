@@ -54,14 +54,15 @@ final class SlowRequests: Sendable {
     private func fields(_ stages: ReadStages, _ prefix: String, _ request: String) -> Logger.Metadata {
         var fields = fields(stages.index + stages.read, prefix, request)
         fields["stage"] = stages.index > stages.read ? "read_index" : "read"
-        fields["read_index"] = .string(Self.text(stages.index))
-        fields["read"] = .string(Self.text(stages.read))
+        fields["read_index"] = .string(GoDuration.text(nanoseconds: stages.index))
+        fields["read"] = .string(GoDuration.text(nanoseconds: stages.read))
         return fields
     }
 
     private func fields(_ took: Int64, _ prefix: String, _ request: String) -> Logger.Metadata {
         [
-            "took": .string(Self.text(took)), "expected-duration": .string(Self.text(applyLimit)),
+            "took": .string(GoDuration.text(nanoseconds: took)),
+            "expected-duration": .string(GoDuration.text(nanoseconds: applyLimit)),
             "prefix": .string(prefix), "request": .string(request),
         ]
     }
@@ -108,10 +109,11 @@ final class SlowRequests: Sendable {
             "request was slow",
             [
                 "method": .string(path), "remote": .string(peer), "stage": .string(slowest.0),
-                "took": .string(Self.text(all.reduce(0) { $0 + $1.1 })),
-                "queue": .string(Self.text(stages.queue)), "sync": .string(Self.text(stages.sync)),
-                "apply": .string(Self.text(stages.apply)),
-                "expected-duration": .string(Self.text(callLimit)),
+                "took": .string(GoDuration.text(nanoseconds: all.reduce(0) { $0 + $1.1 })),
+                "queue": .string(GoDuration.text(nanoseconds: stages.queue)),
+                "sync": .string(GoDuration.text(nanoseconds: stages.sync)),
+                "apply": .string(GoDuration.text(nanoseconds: stages.apply)),
+                "expected-duration": .string(GoDuration.text(nanoseconds: callLimit)),
             ])
     }
 
@@ -120,20 +122,14 @@ final class SlowRequests: Sendable {
         warn(
             "request stats",
             [
-                "time spent": .string(Self.text(call.duration.nanoseconds)), "remote": .string(call.peer),
+                "time spent": .string(GoDuration.text(nanoseconds: call.duration.nanoseconds)),
+                "remote": .string(call.peer),
                 "response type": .string(call.path), "code": .string(call.code.name),
                 "request count": .stringConvertible(call.traffic.messagesReceived),
                 "request size": .stringConvertible(call.traffic.bytesReceived),
                 "response count": .stringConvertible(call.traffic.messagesSent),
                 "response size": .stringConvertible(call.traffic.bytesSent),
             ])
-    }
-
-    /// A duration as Go writes it, except that less than a second beyond whole minutes is dropped.
-    private static func text(_ nanoseconds: Int64) -> String {
-        let rest = nanoseconds % 60_000_000_000
-        return GoDuration.text(
-            nanoseconds: rest < nanoseconds && rest < 1_000_000_000 ? nanoseconds - rest : nanoseconds)
     }
 
     private func warn(_ line: Logger.Message, _ fields: Logger.Metadata) {

@@ -131,7 +131,7 @@ final class KeyValueService: Sendable {
 
     /// Sends a response that was made on the event loop. It may be large even so, because a single value may be.
     private func respond(_ call: UnaryCall, _ response: [UInt8]) throws(EtcdError) {
-        if response.count > ResponseMemory.dueOfConnection && large.memory.isUsedUp { throw .tooManyRequests }
+        if response.count > ResponseMemory.connectionAllowance && large.memory.isUsedUp { throw .tooManyRequests }
         call.respond(response)
     }
 

@@ -18,7 +18,7 @@ final class LargeReads: Sendable {
     /// The size of a chunk of a response. A response that is not larger is sent as a whole.
     static let chunkBytes = 512 << 10
     /// The timeouts for a client to read one chunk, and the whole response.
-    static let timeouts = ReplyPatience.Limits(piece: .seconds(60), whole: .minutes(10))
+    static let timeouts = ResponseTimeout.Limits(chunk: .seconds(60), whole: .minutes(10))
 
     let memory: ResponseMemory
     let readers: NIOThreadPool
@@ -105,7 +105,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private let started = Clock.nanoseconds
     private let isOver = Atomic<Bool>(false)
     private var answer: ReadAnswer?
-    private var progress: ReplyPatience?
+    private var progress: ResponseTimeout?
     private var isReading = false
 
     init(
@@ -164,7 +164,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         guard !isOver.load(ordering: .relaxed) else { return }
         // Queued chunks are counted separately.
         slot.shrink(to: LargeReads.chunkBytes / 2 + answer.heldBytes)
-        progress = ReplyPatience(call.eventLoop, LargeReads.timeouts) { [weak self] in self?.giveUp() }
+        progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts) { [weak self] in self?.giveUp() }
         call.beginReply(length: answer.length, source: self)
         call.continueReply(chunk)
         readNext()

@@ -20,7 +20,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     private let publisher: StorePublisher
     private var hasRequest = false
     private var slot: LargeReads.Slot?
-    private var progress: ReplyPatience?
+    private var progress: ResponseTimeout?
     private var source: (request: RangeRequest, view: StoreView)?
     private var range: ChunkedRange?
     /// The auth revision at which the caller was permitted to read; nil while permissions are not checked.
@@ -77,7 +77,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         guard let slot = service.large.takeSlot() else { return finish(Status(.tooManyRequests)) }
         self.slot = slot
         source = (request, view)
-        progress = ReplyPatience(call.eventLoop, LargeReads.timeouts) { [weak self] in
+        progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts) { [weak self] in
             self?.end()
             self?.call.finish(LargeReads.tooSlow)
         }

@@ -112,7 +112,7 @@ final class RequestBatcher: @unchecked Sendable {
     /// The bytes that a response is charged against the response memory until its call has it.
     private static func accountedBytes(_ answer: MemberLoop.Answer) -> Int {
         guard answer.ticket & 1 == 0, case .success(let message) = answer.reply,
-            message.count > ResponseMemory.dueOfConnection
+            message.count > ResponseMemory.connectionAllowance
         else { return 0 }
         return message.count
     }

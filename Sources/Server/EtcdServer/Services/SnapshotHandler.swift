@@ -21,7 +21,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
 
     /// The timeout for a client to read the chunks already sent. Meanwhile none of the file's pages can be reused, so
     /// the file grows with each write. Even a client that writes to a very slow disk reads a few chunks a second.
-    private static let timeouts = ReplyPatience.Limits(piece: .minutes(10))
+    private static let timeouts = ResponseTimeout.Limits(chunk: .minutes(10))
 
     private let call: StreamCall
     private let member: MemberThread
@@ -34,7 +34,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     private var isOver = false
     /// Lets the reading thread send one more chunk, or end when the stream is gone.
     private let permits = ChunkPermits()
-    private var waiting: ReplyPatience?
+    private var waiting: ResponseTimeout?
 
     init(
         call: StreamCall, member: MemberThread, authority: Authority, running: SharedCount, durations: Histogram
@@ -156,7 +156,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     }
 
     private func watch() {
-        waiting = ReplyPatience(call.eventLoop, Self.timeouts) { [weak self] in
+        waiting = ResponseTimeout(call.eventLoop, Self.timeouts) { [weak self] in
             self?.permits.close()
             self?.end(LargeReads.tooSlow)
         }

@@ -292,7 +292,7 @@ package final class RunningMember: @unchecked Sendable {
                 logger.warning("the last commit of the backend failed", metadata: ["error": .string("\(error)")])
             case .saving(let error):
                 logger.warning(
-                    "failed to save the key index or the free pages; the next start makes them from the database",
+                    "failed to save the key index or the free pages; the next start rebuilds them from the database",
                     metadata: ["error": .string("\(error)")])
             }
         }

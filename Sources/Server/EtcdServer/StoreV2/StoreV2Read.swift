@@ -28,7 +28,7 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
     /// Bytes of a response to HEAD, which are counted and not sent.
     private var length = 0
     private var slot: LargeReads.Slot?
-    private var progress: ReplyPatience?
+    private var progress: ResponseTimeout?
     private var isWriting = false
     private var hasBegun = false
     private var isOver = false
@@ -103,7 +103,7 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
         if !hasBegun {
             hasBegun = true
             call.begin(status: 200, headers: headers)
-            progress = ReplyPatience(call.eventLoop, LargeReads.timeouts) { [weak self] in self?.giveUp() }
+            progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts) { [weak self] in self?.giveUp() }
         }
         progress?.note()
         // A connection that accepts everything at once asks for the next chunk reentrantly.
