@@ -25,13 +25,23 @@ func tests(_ name: String, _ dependencies: [Target.Dependency], resources: [Reso
     .testTarget(name: name, dependencies: dependencies, resources: resources, swiftSettings: strict)
 }
 
+/// glibc warns of these functions in static executables, and none of its reasons holds here: CEtcdStaticLink keeps lookups from
+/// loading libraries, nothing calls `dlopen` unless the Swift runtime is being debugged, and Foundation opens what `mktemp` names
+/// exclusively. Calls reach the same functions by another name, which has no warning. Any other function still warns.
+let reviewedFunctions: [String] =
+    Context.environment["SWIFT_ETCD_LINKER"] != "gold"
+    ? []
+    : ["dlopen", "getaddrinfo", "getgrgid_r", "getgrnam_r", "getpwnam_r", "getpwuid_r", "mktemp"].flatMap { name in
+        ["--undefined=\(name)", "--wrap=\(name)", "--defsym=__wrap_\(name)=\(name)"].flatMap { ["-Xlinker", $0] }
+    }
+
 /// A program that runs on machines of any age, because it brings the C library along, too.
 func shippedProgram(_ name: String, _ dependencies: [Target.Dependency], _ libraries: [String] = []) -> Target {
     let shipped = BuildSettingCondition.when(platforms: [.linux], configuration: .release)
+    let flags = ["-static-executable", "-Xlinker", "--wrap=setpriority"] + reviewedFunctions
     return .executableTarget(
-        name: name, dependencies: dependencies + ["CEtcdStaticLink"], swiftSettings: strict,
-        linkerSettings: [.unsafeFlags(["-static-executable", "-Xlinker", "--wrap=setpriority"], shipped)]
-            + libraries.map { .linkedLibrary($0, shipped) })
+        name: name, dependencies: dependencies + ["CEtcdStaticLink", "EtcdRelease"], swiftSettings: strict,
+        linkerSettings: [.unsafeFlags(flags, shipped)] + libraries.map { .linkedLibrary($0, shipped) })
 }
 
 func place(_ targets: [Target], in folder: String) -> [Target] {
@@ -352,6 +362,8 @@ let serverTargets = group(
 let commandsTargets = group(
     "Commands",
     [
+        .plugin(name: "EtcdCommitStamp", capability: .buildTool()),
+        .target(name: "EtcdRelease", swiftSettings: strict, plugins: ["EtcdCommitStamp"]),
         library("EtcdCommandLine", ["CEtcdShims", "EtcdFlags"]),
         library(
             "EtcdGateway",

@@ -359,7 +359,7 @@ def refused(member: Member, *extra: str) -> list[str]:
     )
     assert done.returncode == 1, done.stderr
     assert done.stdout == ""
-    return [line for line in done.stderr.strip().split("\n") if '"level":"warn"' not in line]
+    return [line for line in done.stderr.strip().split("\n") if '"level":"warn"' not in line and "this is swift-etcd" not in line]
 
 
 @pytest.mark.ours_only

@@ -33,7 +33,8 @@ def test_warnings_are_errors_in_our_builds_alone(is_ours, tmp_path):
     said = subprocess.run(
         ["bash", "-c", command, settings.REPOSITORY if is_ours else tmp_path, tmp_path / "scratch"], cwd=settings.REPOSITORY,
         stdout=subprocess.PIPE, check=True).stdout
-    in_swift = [target for target in json.loads(said)["targets"] if not target["name"].startswith("CEtcd")]
+    targets = json.loads(said)["targets"]
+    in_swift = [target for target in targets if not target["name"].startswith("CEtcd") and target["type"] != "plugin"]
     assert {"treatAllWarnings" in json.dumps(target["settings"]) for target in in_swift} == {is_ours}
 
 

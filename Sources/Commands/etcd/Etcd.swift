@@ -6,6 +6,7 @@ import EtcdGateway
 import EtcdInvariants
 import EtcdLogOutput
 import EtcdProxy
+import EtcdRelease
 import EtcdServer
 import EtcdSockets
 import Glibc
@@ -29,6 +30,13 @@ struct Etcd {
             logger.critical("ends, since the program broke a rule of its own", metadata: ["error": .string(reason)])
             writer.flush()
         })
+        logger.info(
+            "this is swift-etcd",
+            metadata: [
+                "release": .string(Release.number), "git-sha": .string(Release.commit),
+                "etcd-version": .string(EtcdVersion.server),
+            ])
+        BuildInformation.release.withLock { $0 = (Release.number, Release.commit) }
         say(configuration.notes, to: logger)
         // The main thread waits for signals, so nothing of the member may run on it.
         Task.detached {
@@ -54,7 +62,7 @@ struct Etcd {
         signals.deliver()
     }
 
-    /// Does what stands before a cluster, instead of being a member.
+    /// Runs `etcd gateway` or `etcd grpc-proxy` instead of a member.
     private static func startProxy() -> Never {
         let tellReady: @Sendable (Logger) -> Void = { ServiceManager.tell("READY=1", $0) }
         let commands = [
@@ -66,7 +74,7 @@ struct Etcd {
                     return logger
                 }, tellReady: tellReady),
         ]
-        Tool(Command("etcd", "A member of a cluster, and what leads to one", commands: commands)).run()
+        Tool(Command("etcd", "Runs an etcd member, or a proxy in front of a cluster", commands: commands)).run()
     }
 
     private static func proxyLog() -> Logger {
@@ -94,7 +102,7 @@ struct Etcd {
         if !settings.outputs.contains(.standardError) {
             logger.critical("failed to start etcd", metadata: ["error": .string(message)])
         }
-        // What was said before stands before the reason.
+        // Earlier log lines come before the reason.
         writer.flush()
         complain(message + "\n")
         exit(1)
@@ -109,9 +117,10 @@ struct Etcd {
             case .run(let configuration): return configuration
             case .showVersion:
                 print("etcd Version: \(EtcdVersion.server)")
-                print("Git SHA: \(BuildInformation.revision)")
+                print("Git SHA: \(Release.commit)")
                 print("Swift Version: \(BuildInformation.compiler)")
                 print("OS/Arch: \(BuildInformation.platform)")
+                print(Release.line)
                 exit(0)
             case .showHelp:
                 complain(MemberConfiguration.usage)
@@ -155,12 +164,12 @@ struct Etcd {
         guard descriptor >= 0 else { return failure() }
         defer { close(descriptor) }
         var bytes: [UInt8] = []
-        var piece = [UInt8](repeating: 0, count: 64 * 1024)
+        var chunk = [UInt8](repeating: 0, count: 64 * 1024)
         while bytes.count <= MemberConfiguration.longestFile {
-            let count = read(descriptor, &piece, piece.count)
+            let count = read(descriptor, &chunk, chunk.count)
             if count < 0 { return failure() }
             if count == 0 { break }
-            bytes += piece[..<count]
+            bytes += chunk[..<count]
         }
         guard let text = FileText.decode(bytes) else {
             let line = FileText.firstBrokenLine(bytes).map { ":\($0)" } ?? ""

@@ -1,4 +1,5 @@
 import EtcdCommandLine
+import EtcdRelease
 
 /// The tool `etcdctl`.
 @main
@@ -39,7 +40,7 @@ enum Control {
     }
 
     private static let versionCommand = Command("version", "", "Shows the version of this tool") { _ in
-        StandardOutput.write("etcdctl version: \(version)\nAPI version: \(version.prefix(3))\n")
+        StandardOutput.write("etcdctl version: \(version)\nAPI version: \(version.prefix(3))\n\(Release.line)\n")
     }
 
     private static let options = Command("options", "", "Lists the flags that all commands take") { _ in

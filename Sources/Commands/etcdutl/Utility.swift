@@ -1,5 +1,6 @@
 import EtcdCommandLine
 import EtcdJSONMapping
+import EtcdRelease
 
 /// The tool `etcdutl`, which works on files that no member uses.
 @main
@@ -9,9 +10,9 @@ enum Utility {
 
     static let lockTimeout = Flag(
         "timeout", nil, Duration.seconds(10),
-        "how long to wait for a database that another process uses; 0 waits for ever")
+        "how long to wait for a database that another process uses; 0 waits forever")
     static let form = Flag(
-        "write-out", "w", "simple", "form of the output (fields, json, protobuf, simple, table)",
+        "write-out", "w", "simple", "output format (fields, json, protobuf, simple, table)",
         choices: ["fields", "json", "simple", "table"])
 
     private static let tool = Tool(
@@ -24,7 +25,7 @@ enum Utility {
         ).with { $0.sharedFlags = [lockTimeout.definition, form.definition] })
 
     private static let versionCommand = Command("version", "", "Shows the version of this tool") { _ in
-        StandardOutput.write("etcdutl version: \(version)\nAPI version: \(version.prefix(3))\n")
+        StandardOutput.write("etcdutl version: \(version)\nAPI version: \(version.prefix(3))\n\(Release.line)\n")
     }
 
     /// Does what the arguments of this process say, and ends it.

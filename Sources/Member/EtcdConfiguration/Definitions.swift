@@ -37,6 +37,12 @@ extension MemberConfiguration {
           etcd --config-file
             Path to the server configuration file. Other flags and environment variables are then ignored.
 
+          etcd gateway start [flags]
+            Run a TCP proxy that forwards connections to the members of a cluster.
+
+          etcd grpc-proxy start [flags]
+            Run a gRPC proxy that caches reads and coalesces watches.
+
         Each flag is also an environment variable: --data-dir is ETCD_DATA_DIR.
 
         """

@@ -70,6 +70,10 @@ extension MemberMetrics {
             labels: ["server_version"]
         ) { [([EtcdVersion.server], 1)] }
         registry.observed(
+            "swift_etcd_build_info", "Which swift-etcd is running. 1 for the labels 'release' and 'commit'.",
+            labels: ["release", "commit"]
+        ) { BuildInformation.release.withLock { $0 }.map { [([$0.number, $0.commit], 1)] } ?? [] }
+        registry.observed(
             "etcd_cluster_version",
             "Which version is running. 1 for 'cluster_version' label with current cluster version",
             labels: ["cluster_version"]

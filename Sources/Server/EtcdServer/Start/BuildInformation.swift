@@ -1,7 +1,10 @@
-/// What this program was built from, for `--version`.
+import Synchronization
+
+/// What this program was built from, for `--version` and the metrics.
 package enum BuildInformation {
-    /// The source revision; builds from a checkout do not record one.
-    package static let revision = "Not provided"
+    /// The release and commit of swift-etcd. The executable sets them, because a commit in this module would have it
+    /// compiled again after each one. A program that embeds a member leaves them out.
+    package static let release = Mutex<(number: String, commit: String)?>(nil)
 
     /// The compiler's language version.
     package static var compiler: String {

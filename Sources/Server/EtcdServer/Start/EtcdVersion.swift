@@ -1,15 +1,16 @@
 import EtcdMemberCore
 
-/// The version that this member tells.
+/// The version that this member reports.
 package enum EtcdVersion {
     /// The etcd version whose API this server has.
     ///
-    /// Of the series' patches the one whose rules it follows: other members take an older one for a member to be updated.
+    /// It names the patch release whose rules it follows: other members would take an older one for a member that needs
+    /// an update.
     package static let server = "3.7.1"
 }
 
 extension MemberOverview {
-    /// The answer of `/version` on the client ports and on the peer ports.
+    /// The response of `/version` on the client ports and on the peer ports.
     var versions: [UInt8] {
         let agreed = cluster.version?.description ?? "not_decided"
         return Array(
