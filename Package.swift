@@ -31,7 +31,9 @@ func tests(_ name: String, _ dependencies: [Target.Dependency], resources: [Reso
 let reviewedFunctions: [String] =
     Context.environment["SWIFT_ETCD_LINKER"] != "gold"
     ? []
-    : ["dlopen", "getaddrinfo", "getgrgid_r", "getgrnam_r", "getpwnam_r", "getpwuid_r", "mktemp"].flatMap { name in
+    : [
+        "dlopen", "getaddrinfo", "getgrgid_r", "getgrnam_r", "gethostbyaddr_r", "getpwnam_r", "getpwuid_r", "mktemp",
+    ].flatMap { name in
         ["--undefined=\(name)", "--wrap=\(name)", "--defsym=__wrap_\(name)=\(name)"].flatMap { ["-Xlinker", $0] }
     }
 
