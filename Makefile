@@ -4,10 +4,9 @@
 # make test    all that CI does
 # make soak    sanitizers, many seeds and Kubernetes, for MINUTES=60; SEED names the first seed
 # make package packs the build for Debian, for other systems and as an OCI image, in dist/
-# make bench   genuine etcd and ours under the same load; with MEMBERS=3 also three members of each
+# make bench   Benchmarks/report: ours beside the fastest genuine etcd, about six minutes; FLAGS=--write updates docs/performance.md
 # More flags for the member or the members, as in: make run FLAGS="--data-dir /tmp/data"
 FLAGS ?=
-MEMBERS ?= 1
 MINUTES ?= 60
 
 .PHONY: build run cluster package quick test soak bench lint format clean
@@ -36,15 +35,9 @@ test:
 soak:
 	@Scripts/soak --minutes $(MINUTES) $(if $(SEED),--first $(SEED))
 
-bench:
+bench: build
 	@Scripts/setup bench
-	Scripts/build-release
-	Benchmarks/grpc
-	Benchmarks/run
-	Benchmarks/client
-	Benchmarks/tools
-	Benchmarks/gateway
-	if [ "$(MEMBERS)" = 3 ]; then Benchmarks/run --members 3; fi
+	Benchmarks/report $(FLAGS)
 
 lint:
 	@Scripts/lint

@@ -18,12 +18,6 @@ OURS, BASE = "ours", "etcd"
 LEADER, ALL = "leader", "all"
 KEY, VALUE = b"bench/00", b"v" * 256
 
-# Rates as ratios to etcd 3.4.23, by operation and shape.
-RATE_TARGETS = {
-    ("put", "10x10"): 3.2, ("put", "100x1"): 3.6, ("range-linearizable", "10x10"): 5.0, ("range-linearizable", "100x1"): 5.0,
-}
-FAILOVER_TARGET = 1.0
-
 # Milliseconds, for both kinds: etcd's defaults.
 TIMERS = ["--heartbeat-interval", "100", "--election-timeout", "1000"]
 
@@ -227,20 +221,12 @@ def measure_failover(scratch: Path, options: argparse.Namespace) -> dict[str, li
 # ---- Report
 
 
-def row(comparison: load.Comparison) -> list[str]:
-    cells = load.cells(comparison, OURS, BASE)
-    target = RATE_TARGETS.get((comparison.operation.split(",")[0], comparison.shape))
-    if target is None:
-        return cells + [""]
-    return cells + ["met" if comparison.ratio(OURS, BASE, "rate") >= target else "missed"]
-
-
 def failover_table(times: dict[str, list[float]]) -> str:
     rows = [["failover in ms", "kind", "least", "median", "most"]]
     for kind, values in times.items():
         rows.append(["", kind, *(f"{1000 * value:.0f}" for value in (min(values), statistics.median(values), max(values)))])
     ratio = statistics.median(times[OURS]) / statistics.median(times[BASE])
-    return load.table(rows) + f"\nratio of medians {ratio:.2f}: {'met' if ratio <= FAILOVER_TARGET else 'missed'}"
+    return load.table(rows) + f"\nratio of medians {ratio:.2f}"
 
 
 def run(options: argparse.Namespace, operations: dict, requests_of, machine: dict) -> None:
@@ -260,7 +246,7 @@ def run(options: argparse.Namespace, operations: dict, requests_of, machine: dic
             print("measuring failover …", file=sys.stderr, flush=True)
             times = measure_failover(scratch, options)
     if comparisons:
-        print(load.table([load.HEADINGS] + [row(comparison) for comparison in comparisons]))
+        print(load.table([load.HEADINGS] + [load.cells(comparison, OURS, BASE) for comparison in comparisons]))
     if times:
         print("\n" + failover_table(times))
     if options.json:

@@ -35,7 +35,7 @@ def free_port(first: int, last: int) -> int:
 def need(*tools: str) -> None:
     missing = [tool for tool in tools if shutil.which(tool) is None]
     if missing:
-        sys.exit(f"not found: {', '.join(missing)} (Scripts/setup test installs the tools, swift build -c release the server)")
+        sys.exit(f"not found: {', '.join(missing)} (Scripts/setup bench installs the tools, swift build -c release the server)")
 
 
 # ---- Protobuf and gRPC framing by hand: a field's key, a length, its bytes.
@@ -300,11 +300,11 @@ def table(rows: list[list[str]]) -> str:
 
 
 HEADINGS = ["operation", "shape", "etcd/s", "ours/s", "ratio", "p50 etcd", "p50 ours", "ratio", "p99 etcd", "p99 ours", "ratio",
-            "cpu etcd", "cpu ours", "ratio", "RSS etcd", "RSS ours", "ratio", "target"]
+            "cpu etcd", "cpu ours", "ratio", "RSS etcd", "RSS ours", "ratio"]
 
 
 def cells(comparison: Comparison, ours: str, base: str) -> list[str]:
-    """A comparison's line under HEADINGS, without its last cell."""
+    """A comparison's line under HEADINGS."""
     found = [comparison.operation, comparison.shape]
     for value, form in (("rate", "{:.0f}"), ("p50", None), ("p99", None), ("cpu_per_request", "{:.0f}"), ("resident_megabytes", "{:.0f}")):
         numbers = [comparison.median(name, value) for name in (base, ours)]
