@@ -35,8 +35,8 @@ final class WatchClient: SimulatedClient {
             open(process, session)
         }
         // Sooner or later the connection is given up for another.
-        let patience = random.within(300_000...6_000_000)
-        world.simulator.after(patience) { [self] in
+        let timeout = random.within(300_000...6_000_000)
+        world.simulator.after(timeout) { [self] in
             if session == self.session && !isStopped { reconnect() }
         }
     }

@@ -49,6 +49,8 @@ struct SegmentEnd {
         var (position, lastFound) = (offset, offset)
         var previous: UInt32?
         var commits = false
+        // Right behind a hole, the checksum that a hard state continues is lost. The next record vouches for it then.
+        var needsWitness = false
         while position + Frame.headerSize <= segment.size, position - lastFound < Self.longestHole {
             guard let head = try head(at: position), try field(at: position) == Frame.header(head.length) else {
                 (previous, commits) = (nil, false)
@@ -58,9 +60,14 @@ struct SegmentEnd {
                 if !isHole { lastFound = position }
                 continue
             }
-            if commits { return true }
-            if head.type == .state, let previous, let data = try checkedData(of: head, at: position, after: previous) {
-                commits = ((try? HardState(decoding: data))?.commit ?? 0) > index
+            if commits, !needsWitness { return true }
+            if commits, let previous, try checkedData(of: head, at: position, after: previous) != nil { return true }
+            commits = false
+            if head.type == .state {
+                needsWitness = previous == nil
+                let state = try data(of: head, at: position)
+                let isSound = previous.map { CRC32C.update($0, state) == head.crc } ?? true
+                commits = isSound && ((try? HardState(decoding: state))?.commit ?? 0) > index
             }
             previous = head.crc
             position += Frame.headerSize + head.length + Frame.padding(head.length)
@@ -88,11 +95,15 @@ struct SegmentEnd {
         RecordHead(try bytes(at: position + Frame.headerSize, count: RecordHead.longest))
     }
 
+    private func data(of head: RecordHead, at position: Int) throws(WALError) -> UnsafeRawBufferPointer {
+        try bytes(at: position + Frame.headerSize + head.data.lowerBound, count: head.data.count)
+    }
+
     /// The data of the record in the frame at `position`, if they continue the checksum `crc`.
     private func checkedData(
         of head: RecordHead, at position: Int, after crc: UInt32
     ) throws(WALError) -> UnsafeRawBufferPointer? {
-        let data = try bytes(at: position + Frame.headerSize + head.data.lowerBound, count: head.data.count)
+        let data = try self.data(of: head, at: position)
         return data.count == head.data.count && CRC32C.update(crc, data) == head.crc ? data : nil
     }
 }

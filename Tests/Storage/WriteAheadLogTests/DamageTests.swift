@@ -210,6 +210,28 @@ import Testing
         }
     }
 
+    /// Only the hard state behind entry 4 commits a lost entry and has a record after it. The hole ends anywhere in that entry.
+    @Test(arguments: [0, 1, 2, 3]) func aHoleBeforeAHardStateThatCommitsWhatItHeldIsRefused(sectors: Int) throws {
+        let log = try WriteAheadLog.create(disk: disk, directory: "wal", metadata: [1], options: large)
+        var ends: [Int] = []
+        for index in UInt64(1)...4 {
+            try log.save([entry(index, size: 2_100)], hardState: HardState(term: 1, commit: index == 4 ? 3 : 1))
+            ends.append(try endOfLog().offset)
+        }
+        try log.save([entry(5), entry(6)], hardState: HardState(term: 1, commit: 4))
+        try log.close()
+        let hole = (ends[0] / 512 + 1) * 512..<(ends[2] / 512 + 1 + sectors) * 512
+        try overwrite(first, at: hole.lowerBound, [UInt8](repeating: 0, count: hole.count))
+        let refusal = error {
+            _ = try WriteAheadLog.openRepairing(
+                disk: disk, directory: "wal", at: WALSnapshot(), options: large, commitsAreDurable: { _ in true })
+        }
+        guard case .corrupt(first, ends[0], _) = refusal else {
+            Issue.record("acknowledged entries were cut off as a torn tail: \(String(describing: refusal))")
+            return
+        }
+    }
+
     /// Appends records that no server writes, with a right checksum.
     private func appendRecords(_ fill: (inout RecordEncoder) -> Void) throws -> Int {
         let log = try WriteAheadLog.create(disk: disk, directory: "wal", metadata: [1], options: large)

@@ -61,9 +61,11 @@ enum BlindSpot {
                 }
                 guard !damaged.segments.contains(where: { $0 > path }) else { return nil }
                 let changed = (first..<before.count).filter { $0 >= after.count || before[$0] != after[$0] }
-                // Only a hard state between two whole entries shows that what is before them had been synchronised.
-                let behind = records.count { $0.index != nil && $0.range.lowerBound > changed.last ?? 0 }
-                let isUnwritten = behind < 2 && changed.allSatisfy { $0 >= after.count || after[$0] == 0 }
+                // Only a hard state that commits a lost entry, with a record behind it, shows that the entry had been synchronised.
+                let isProven = records.dropLast().contains {
+                    $0.range.lowerBound > changed.last ?? 0 && $0.commit ?? 0 > kept
+                }
+                let isUnwritten = !isProven && changed.allSatisfy { $0 >= after.count || after[$0] == 0 }
                 return isUnwritten ? .endOfLog(kept: kept) : nil
             }
         }

@@ -8,6 +8,8 @@ struct SegmentMap {
         var parts: [FilePlace]
         /// The index of the entry that it holds, if it holds one.
         var index: UInt64?
+        /// The commit index, if it holds a hard state.
+        var commit: UInt64?
     }
 
     private(set) var records: [Record] = []
@@ -27,16 +29,19 @@ struct SegmentMap {
             records.append(
                 Record(
                     range: start..<padded, parts: parts.filter { !$1.isEmpty }.map { FilePlace(kind: $0, range: $1) },
-                    index: bytes[start + 9] == 2 ? Self.index(ofEntryIn: Array(bytes[body..<end])) : nil))
+                    index: bytes[start + 9] == 2 ? Self.read(bytes[body..<end]) { try Entry(decoding: $0).index } : nil,
+                    commit: bytes[start + 9] == 3
+                        ? Self.read(bytes[body..<end]) { try HardState(decoding: $0).commit } : nil))
             start = padded
         }
     }
 
-    private static func index(ofEntryIn field: [UInt8]) -> UInt64? {
+    private static func read(_ field: ArraySlice<UInt8>, _ number: (UnsafeRawBufferPointer) throws -> UInt64) -> UInt64?
+    {
         try? field.withUnsafeBytes { bytes -> UInt64? in
             var reader = WireReader(bytes)
             guard let tag = try reader.next() else { return nil }
-            return try Entry(decoding: try reader.bytes(tag)).index
+            return try number(try reader.bytes(tag))
         }
     }
 }

@@ -222,7 +222,7 @@ final class SweepMember {
 /// Members with a clock, and a network that loses nothing.
 final class SweepCluster {
     /// How long anything may take, in milliseconds: some election timeouts.
-    private static let patience: Int64 = 3_000
+    private static let timeout: Int64 = 3_000
 
     var members: [SweepMember]
     private(set) var now: Int64
@@ -236,7 +236,7 @@ final class SweepCluster {
     /// Lets the members work until `isDone`, and says whether it came to that.
     @discardableResult
     func run(until isDone: () -> Bool) -> Bool {
-        let end = now + Self.patience
+        let end = now + Self.timeout
         while !isDone() {
             let next = members.map(\.deadline).min() ?? .max
             // Time passes even where members never rest.
