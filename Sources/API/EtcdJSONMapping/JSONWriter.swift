@@ -1,3 +1,4 @@
+import EtcdGoText
 import EtcdWireFormat
 
 /// Writes protobuf messages as JSON: fields in the order of their definition under their own names, 64-bit numbers and
@@ -69,7 +70,7 @@ struct JSONWriter {
         json.append(UInt8(ascii: "}"))
     }
 
-    /// The known fields of a message, in the order of their places.
+    /// The known fields of a message, in the order of their definition.
     private func read(_ message: UnsafeRawBufferPointer, _ type: Int) throws(JSONMappingError) -> [Occurrence] {
         var occurrences: [Occurrence] = []
         var isSorted = true
@@ -156,10 +157,10 @@ struct JSONWriter {
     mutating func writeValue(_ value: Occurrence, _ kind: FieldKind, _ depth: Int) throws(JSONMappingError) {
         switch kind {
         case .message(let type): try write(value.bytes, as: type, depth: depth + 1)
-        case .string: JSONStrings.append(value.bytes, to: &json)
+        case .string: JSONString.append(value.bytes, to: &json)
         case .bytes:
             json.append(UInt8(ascii: "\""))
-            Base64Text.append(value.bytes, to: &json)
+            Base64.append(value.bytes, to: &json)
             json.append(UInt8(ascii: "\""))
         case .bool: json.append(contentsOf: (value.number == 0 ? "false" : "true").utf8)
         case .int32: json.append(contentsOf: String(Int32(truncatingIfNeeded: value.number)).utf8)

@@ -26,9 +26,9 @@ struct FieldSchema: Sendable {
 struct MessageSchema: Sendable {
     var name: String
     var fields: [FieldSchema] = []
-    /// The place in `fields` of each number; the numbers are small.
+    /// The index in `fields` of each number; the numbers are small.
     var places: [Int: Int] = [:]
-    /// The place in `fields` of each name, and whether it is only the one in camel case.
+    /// The index in `fields` of each name, and whether it is only the one in camel case.
     var names: [[UInt8]: (place: Int, isCamel: Bool)] = [:]
 }
 
@@ -43,7 +43,7 @@ struct EnumerationSchema: Sendable {
 /// All messages of etcd's API, by their names.
 ///
 /// This module translates them between protobuf's bytes and JSON as etcd's gateway does. Begin with `MessageMapping`,
-/// which has both directions: `JSONWriter` (or `JSONPieces`, for long messages) writes JSON, `JSONScanner` finds where
+/// which has both directions: `JSONWriter` (or `ChunkedJSONWriter`, for long messages) writes JSON, `JSONScanner` finds where
 /// a JSON value ends, and `JSONReader` reads it.
 package struct Schema: Sendable {
     var messages: [MessageSchema] = []
@@ -176,8 +176,8 @@ package struct MessageMapping: Sendable {
         return writer.json
     }
 
-    /// The JSON of a message whose bytes come piece by piece.
-    package func pieces() -> JSONPieces { JSONPieces(schema, type: type) }
+    /// The JSON of a message whose bytes come chunk by chunk.
+    package func chunkedWriter() -> ChunkedJSONWriter { ChunkedJSONWriter(schema, type: type) }
 
     /// The encoded message of a JSON value that ``JSONScanner`` accepted.
     /// - Throws: ``JSONMappingError``, worded as Go words it.

@@ -1,3 +1,4 @@
+import EtcdGoText
 import EtcdInvariants
 
 /// The values given to a program, from any source, and the mistakes found while they are read.
@@ -126,7 +127,7 @@ package final class Settings {
         }
     }
 
-    /// A span of time in nanoseconds.
+    /// A duration in nanoseconds.
     package func nanoseconds(_ name: String) -> Int64 {
         var reason = "parse error"
         return read(name) { (text: String) -> Int64? in
@@ -141,7 +142,7 @@ package final class Settings {
         }
     }
 
-    /// A span of time in whole milliseconds; what is shorter than one counts as one.
+    /// A duration in whole milliseconds; what is shorter than one counts as one.
     package func milliseconds(_ name: String) -> Int64 {
         let nanoseconds = nanoseconds(name)
         return nanoseconds == 0 ? 0 : max(1, nanoseconds / 1_000_000)
@@ -149,7 +150,7 @@ package final class Settings {
 
     package func choice(_ name: String) -> String {
         guard case .choice(let values) = definition(name).kind else {
-            invariantFailure("the flag \(name) is no choice")
+            invariantFailure("the flag \(name) has no fixed choices")
         }
         return read(name, { values.contains($0) ? $0 : nil }, reason: { "invalid value" })
     }
@@ -171,7 +172,7 @@ package final class Settings {
             refuse(given, reason())
         }
         guard let standard = parse(definition.fallback) else {
-            invariantFailure("the default of the flag \(name) is none of its values")
+            invariantFailure("the default of the flag \(name) is not one of its choices")
         }
         return standard
     }

@@ -1,5 +1,4 @@
-/// Where the time of a request goes. Noted in batches: all requests that pass a stage together are noted by one
-/// observation.
+/// Where the time of a request goes. Requests that pass a stage together are recorded by one observation.
 package final class StageMetrics: Sendable {
     /// From the event loop's turn that brought the request until it is proposed to Raft.
     package let queue: Histogram
@@ -7,7 +6,7 @@ package final class StageMetrics: Sendable {
     package let sync: Histogram
     /// Until it is applied.
     package let apply: Histogram
-    /// Until the answer is on the client's connection.
+    /// Until the response is on the client's connection.
     package let reply: Histogram
     /// Of linearizable reads: until the leader is confirmed and what was committed is applied.
     package let readIndex: Histogram

@@ -9,9 +9,9 @@ import EtcdDisk
     import Musl
 #endif
 
-/// Databases as the commands open them: with a limit to the time that another process may keep them.
+/// Opens databases with a timeout for another process's lock.
 enum DatabaseAccess {
-    /// Throws as etcd's tool does if there is no file.
+    /// Throws the error of etcd's tool if the file does not exist.
     static func checkExists(_ path: String) throws(CommandFailure) {
         guard access(path, F_OK) != 0 else { return }
         throw CommandFailure(.error, "stat \(path): \(String(cString: strerror(errno)).lowercased())")
@@ -42,12 +42,12 @@ enum DatabaseAccess {
         for path: String, _ invocation: Invocation, _ open: (@escaping () -> Void) throws -> Result
     ) throws -> Result {
         let limit = invocation[Utility.lockTimeout]
-        var patience: Task<Void, Never>?
-        defer { patience?.cancel() }
+        var timer: Task<Void, Never>?
+        defer { timer?.cancel() }
         return try open {
-            complain("waiting for \(path), which another process uses")
+            complain("waiting for \(path), which another process has locked")
             guard limit > .zero else { return }
-            patience = Task.detached {
+            timer = Task.detached {
                 guard (try? await Task.sleep(for: limit)) != nil else { return }
                 complain("Error: failed to open database \(path): timeout")
                 exit(1)

@@ -1,13 +1,14 @@
 import EtcdBackend
 import EtcdCommandLine
 import EtcdDisk
+import EtcdGoText
 
 /// `etcdutl defrag`.
 enum Defragment {
-    static let directory = Flag("data-dir", nil, "", "the data directory, which no member may use")
+    static let directory = Flag("data-dir", nil, "", "data directory of a stopped member")
 
     static let command = Command(
-        "defrag", "", "Gives free space in a member's database back to the system",
+        "defrag", "", "Defragments a stopped member's database, returning free space to the file system",
         flags: [directory.definition.required]
     ) { invocation in
         let directory = invocation[directory]
@@ -27,7 +28,7 @@ enum Defragment {
             progress.finish()
             complain(
                 "finished defragmenting directory \(directory): \(NumberText.size(before)) became "
-                    + "\(NumberText.size(backend.fileSize)) in \(GoDurationText.of(.now - began))")
+                    + "\(NumberText.size(backend.fileSize)) in \(GoDuration.text(.now - began))")
         } catch {
             throw CommandFailure(.error, "Failed to defragment etcd data[\(directory)] (\(error))")
         }

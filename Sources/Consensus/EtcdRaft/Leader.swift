@@ -31,7 +31,8 @@ extension Replica {
             handleAppendRejection(message)
             return
         }
-        // Nobody has what this leader has not sent. Believing it would commit what does not exist.
+        // No member can have entries that this leader has not sent. Trusting the response would commit entries that do
+        // not exist.
         guard message.index <= log.lastIndex else {
             note(.warning, "\(id.hex) ignored a MsgAppResp of \(member.hex) for index \(message.index) beyond the log")
             return
@@ -185,14 +186,15 @@ extension Replica {
             if makesQuorum(with: request.from) { return answer(request, index: log.committed) }
             confirm([request])
         } else {
-            // Even a member that decides alone may know a lower commit index than it has acknowledged: the index is
-            // stored without a sync, and a restart may find an earlier one.
+            // Even a sole voter may know a lower commit index than it has acknowledged: the index is stored without a
+            // sync, and a restart may find an earlier one.
             leadership.reads.postpone(request)
         }
     }
 
-    /// Whether this leader and the follower that asks are a quorum, as two of three are. Then no heartbeats are needed: the follower
-    /// takes the answer only if it knows no later term, so neither of the two had voted for another leader when the read arrived.
+    /// Whether this leader and the follower that asks are a quorum, as two of three are. Then no heartbeats are needed:
+    /// the follower takes the response only if it knows no later term, so neither of the two had voted for another
+    /// leader when the read arrived.
     private func makesQuorum(with follower: UInt64) -> Bool {
         guard follower != 0, follower != id else { return false }
         return tracker.configuration.voters.voteResult { $0 == id || $0 == follower } == .won

@@ -6,8 +6,8 @@ import EtcdWireFormat
 /// Carries out transactions: first the comparisons, then every operation of the branches that they choose.
 ///
 /// The comparisons of nested transactions, too, are made before anything is written, so that a transaction that fails a
-/// check leaves the store as it was. All of this can be done in pieces: a call stops when its budget is used up, and
-/// the next one continues there.
+/// check leaves the store as it was. All of this can be done in steps: a call stops when its budget is used up, and the
+/// next one continues there.
 struct TxnExecution {
     /// The branch that each transaction took, an outer one before those nested in it.
     private var path: [Bool] = []
@@ -20,7 +20,7 @@ struct TxnExecution {
     /// The next comparison of the last of them, and the key to continue with when only some of its keys are compared.
     private var comparison = 0
     private var nextKey: [UInt8]?
-    /// The levels whose operations are under way, the outermost first.
+    /// The levels whose operations are in progress, the outermost first.
     private var levels: [Level] = []
 
     private struct Level {

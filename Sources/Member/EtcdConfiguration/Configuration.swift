@@ -1,4 +1,5 @@
 import EtcdFlags
+import EtcdGoText
 import EtcdMembership
 
 /// The configuration that a member starts with: etcd's flags, with etcd's defaults.
@@ -23,7 +24,7 @@ package struct MemberConfiguration: Sendable {
     package var forcesNewCluster: Bool
     /// Applied entries between two snapshots.
     package var snapshotCount: UInt64
-    /// Entries kept in memory behind a snapshot for members that are slightly behind.
+    /// Entries kept in memory after a snapshot, so that slow followers can catch up.
     package var snapshotCatchUpEntries: UInt64
     /// Snapshot files, and databases sent by leaders, that are kept; 0 keeps all.
     package var maxSnapshots: Int
@@ -34,7 +35,7 @@ package struct MemberConfiguration: Sendable {
     /// Whether the first election comes earlier than an election timeout when the peers are connected.
     package var advancesFirstElection: Bool
     package var preVote: Bool
-    /// Whether changes of the members that would put the quorum at risk are refused.
+    /// Whether membership changes that would put the quorum at risk are refused.
     package var strictReconfigurationCheck: Bool
     /// The learners that the cluster may have; the same on all members.
     package var maximumLearners: Int
@@ -46,7 +47,7 @@ package struct MemberConfiguration: Sendable {
     package var backendBatchMilliseconds: Int
     package var backendBatchLimit: Int
     package var compaction: CompactionSettings
-    /// The megabytes that a defragmentation at the start must free to be done; 0 never defragments.
+    /// The megabytes that a defragmentation at startup must free to be worth running; 0 disables it.
     package var bootstrapDefragmentationMegabytes: Int
     /// The time between two progress notifications to a watcher that gets nothing else.
     package var watchProgressMilliseconds: Int64
@@ -75,10 +76,10 @@ package struct MemberConfiguration: Sendable {
     package var tracing: TracingSettings
     package var logging: LoggingSettings
     package var audit: AuditSettings
-    /// What the log is to say about where the configuration came from.
+    /// Notes for the log about where the configuration came from.
     package var notes: [ConfigurationNote]
 
-    /// Whether the initial cluster is being made or joined.
+    /// Whether the initial cluster is being bootstrapped or joined.
     package enum ClusterState: String, Sendable {
         case new, existing
     }
@@ -324,11 +325,11 @@ extension MemberConfiguration.AutoCompaction {
             } else if let nanoseconds = GoDuration.nanoseconds(text), nanoseconds >= 0 {
                 if nanoseconds > 0 { self = .periodic(milliseconds: max(1, nanoseconds / 1_000_000)) }
             } else {
-                reason = "no duration such as 5m, and no number of hours"
+                reason = "neither a duration such as 5m nor a number of hours"
             }
         case "revision":
             let count = Int64(text) ?? -1
-            if count < 0 { reason = "no number of revisions" }
+            if count < 0 { reason = "not a number of revisions" }
             if count > 0 { self = .revision(count: count) }
         // etcd 3.4 and 3.5 accept an empty mode if nothing is to be compacted.
         case "" where text == "0": break

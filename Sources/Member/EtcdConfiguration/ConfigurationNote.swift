@@ -1,6 +1,6 @@
 import EtcdFlags
 
-/// Something that the log is to say about how a member was configured.
+/// A note for the log about how a member was configured.
 package enum ConfigurationNote: Equatable, Sendable {
     /// All values come from this file.
     case fileLoaded(String)
@@ -32,7 +32,7 @@ package enum ConfigurationNote: Equatable, Sendable {
             }
         }
         if configuration.unsafeNoFsync {
-            notes.append(.warning("--unsafe-no-fsync: nothing is synchronised; a crash of the machine LOSES DATA"))
+            notes.append(.warning("--unsafe-no-fsync: fsync is disabled; a crash of the machine LOSES DATA"))
         }
         if configuration.name == "default" {
             notes.append(

@@ -37,6 +37,12 @@ extension MemberConfiguration {
           etcd --config-file
             Path to the server configuration file. Other flags and environment variables are then ignored.
 
+          etcd gateway start [flags]
+            Run a TCP proxy that forwards connections to the members of a cluster.
+
+          etcd grpc-proxy start [flags]
+            Run a gRPC proxy that caches reads and coalesces watches.
+
         Each flag is also an environment variable: --data-dir is ETCD_DATA_DIR.
 
         """
@@ -53,8 +59,8 @@ extension MemberConfiguration {
 
     private static func help(_ flag: FlagDefinition) -> String {
         var text = "  --\(flag.name) '\(flag.fallback)'\n    \(flag.help)\n"
-        if case .none(let reason) = flag.effect { text += "    Taken without effect: \(reason).\n" }
-        if let gate = flag.gate { text += "    The older way to say --feature-gates=\(gate)=….\n" }
+        if case .none(let reason) = flag.effect { text += "    Accepted but has no effect: \(reason).\n" }
+        if let gate = flag.gate { text += "    Older form of --feature-gates=\(gate)=….\n" }
         if !flag.formerNames.isEmpty {
             text += "    Also --\(flag.formerNames.joined(separator: ", --")).\n"
         }

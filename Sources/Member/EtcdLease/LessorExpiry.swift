@@ -15,13 +15,13 @@ package struct LeaseRenewal: Equatable, Sendable {
 }
 
 extension Lessor {
-    /// The most expiries per second that a new primary plans. Fewer than can be revoked, so that leases which pile up
-    /// for other reasons still find room.
+    /// The maximum number of expiries per second that a new primary plans. Fewer than can be revoked, so that leases
+    /// which pile up for other reasons still find room.
     static let plannedExpiriesPerSecond = revokesPerSecond * 3 / 4
 
     /// Gives the lease its full TTL again.
     ///
-    /// A lease that has run out is refused even when its revoke is not applied yet: clients may already have seen it
+    /// A lease that has expired is refused even when its revoke is not applied yet: clients may already have seen it
     /// end.
     package func renew(id: Int64, now: Int64) throws(LeaseError) -> LeaseRenewal {
         guard isPrimary else { throw .notPrimary }
@@ -35,14 +35,14 @@ extension Lessor {
     /// Makes this lessor the primary: every lease starts again with its TTL, or with what was left at its last
     /// checkpoint, plus `extend` milliseconds for the time in which no client could renew it.
     ///
-    /// Leases that would run out together are spread: no second sees more than three quarters of the revoke rate. For
+    /// Leases that would expire together are spread: no second sees more than three quarters of the revoke rate. For
     /// this each lease must be looked at. This call does so for `limit` of them, and ``plan(limit:)`` continues.
     package func promote(extend: Int64, now: Int64, limit: Int = .max) {
         expiries.removeAll()
         checkpoints.removeAll()
         handedOut.removeAll()
         isPrimary = true
-        office &+= 1
+        primaryTerm &+= 1
         promotion = (now, max(0, extend))
         planning = ExpiryPlanning(spreads: slots.count > Self.plannedExpiriesPerSecond)
         _ = plan(limit: limit)
@@ -69,7 +69,7 @@ extension Lessor {
         let end = min(rows.count, limit < rows.count - start ? start + limit : rows.count)
         for slot in start..<max(start, end) where rows[slot].id != 0 {
             let row = rows[slot]
-            if row.office != office { setExpiry(Int32(slot), planning.place(expiry(of: row))) }
+            if row.primaryTerm != primaryTerm { setExpiry(Int32(slot), planning.place(expiry(of: row))) }
             scheduleCheckpoint(Int32(slot), now: promotion.at)
         }
         planning.next = max(start, end)
@@ -77,7 +77,7 @@ extension Lessor {
         return planning.next - start
     }
 
-    /// At most `limit` leases that have run out, the earliest first, for their revokes to be proposed.
+    /// At most `limit` leases that have expired, the earliest first, for their revokes to be proposed.
     ///
     /// A lease is handed out again after the retry interval for as long as its revoke is not applied.
     package func expired(now: Int64, limit: Int) -> [Int64] {
@@ -91,15 +91,16 @@ extension Lessor {
     }
 
     /// When ``expired(now:limit:)`` will have something to return, in milliseconds and not before `now`; nil while
-    /// nothing can run out.
+    /// nothing can expire.
     package func nextExpiry(now: Int64) -> Int64? {
         expiries.first.map { max($0.deadline, now) }
     }
 
-    /// When a lease runs out: ``forever`` where this is not the primary.
+    /// When a lease expires: ``forever`` if this is not the primary.
     func expiry(of row: Row) -> Int64 {
         guard isPrimary else { return Self.forever }
-        return row.office == office ? row.expiry : firstExpiry(row, extend: promotion.extend, now: promotion.at)
+        return row.primaryTerm == primaryTerm
+            ? row.expiry : firstExpiry(row, extend: promotion.extend, now: promotion.at)
     }
 
     /// The expiry of a lease whose term begins at `now`.
@@ -111,7 +112,7 @@ extension Lessor {
     /// primary began with what the checkpoint had left of the lease, and gives it the full TTL after all.
     func noteRenewalByPredecessor(_ slot: Int32) {
         let row = rows[Int(slot)]
-        guard row.office == office else { return }
+        guard row.primaryTerm == primaryTerm else { return }
         let expiry = firstExpiry(row, extend: promotion.extend, now: promotion.at)
         if expiry > row.expiry { setExpiry(slot, expiry) }
     }
@@ -124,16 +125,16 @@ extension Lessor {
 
     private func setExpiry(_ slot: Int32, _ expiry: Int64) {
         rows[Int(slot)].expiry = expiry
-        rows[Int(slot)].office = office
+        rows[Int(slot)].primaryTerm = primaryTerm
         expiries.set(slot: slot, deadline: expiry, tie: rows[Int(slot)].id)
     }
 }
 
-/// A new primary's pass over all leases, which is done in pieces.
+/// A new primary's pass over all leases, which is done in steps.
 struct ExpiryPlanning {
     /// The row to continue with.
     var next = 0
-    /// Whether there are so many leases that they must be kept from running out together.
+    /// Whether there are so many leases that they must be kept from expiring together.
     private let spreads: Bool
     /// The number of leases that expire in each second and, for a second that is full, a later one that may have room.
     private var planned: [Int64: (count: Int, next: Int64)] = [:]

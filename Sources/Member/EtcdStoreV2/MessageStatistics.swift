@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// Statistics of a member's append messages, as `/v2/stats` shows them. Times are nanoseconds since 1970.
 package struct MessageStatistics: Sendable {
     /// The newest messages, from which rates are calculated.
@@ -78,7 +80,7 @@ package struct MessageStatistics: Sendable {
         sent.rate.add(bytes, at: now)
     }
 
-    /// A follower has taken an append, `milliseconds` after it was sent.
+    /// A follower has acknowledged an append, `milliseconds` after it was sent.
     package mutating func noteTaken(by follower: UInt64, milliseconds: Double) {
         var record = followers[follower] ?? Follower()
         record.latest = milliseconds
@@ -112,7 +114,7 @@ package struct MessageStatistics: Sendable {
         text.name("leader")
         text.string(leader == 0 ? "" : String(leader, radix: 16))
         text.name("uptime")
-        text.string(GoTime.duration(now - leaderSince))
+        text.string(GoDuration.text(nanoseconds: max(0, now - leaderSince)))
         text.name("startTime")
         text.string(GoTime.text(leaderSince))
         text.endObject()

@@ -2,7 +2,7 @@ import EtcdAPI
 import EtcdRPC
 import FoundationEssentials
 
-/// `v3lockpb.Lock`: named locks, each held for as long as a lease lives.
+/// `v3lockpb.Lock`: named locks, each held for as long as a lease is alive.
 package struct LockService: Sendable {
     private let waiting: WaitingCalls
 
@@ -44,7 +44,7 @@ package struct LockService: Sendable {
             try Task.checkCancellation()
             return response
         } catch {
-            // A session that no longer waits must not block those behind it.
+            // A session that no longer waits must not block later ones.
             var leaving = Etcdserverpb_TxnRequest()
             leaving.compare = [.isCreated(response.key, at: created)]
             leaving.success = [.delete(response.key)]
@@ -53,7 +53,7 @@ package struct LockService: Sendable {
         }
     }
 
-    /// The header of the answer. Throws if the key was lost during the wait, because the lock is then not held.
+    /// The header of the response. Throws if the key was lost during the wait, because the lock is then not held.
     private static func header(of key: Data, _ calls: CoordinationCalls) async throws -> Etcdserverpb_ResponseHeader {
         var request = Etcdserverpb_RangeRequest()
         request.key = key

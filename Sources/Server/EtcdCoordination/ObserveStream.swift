@@ -4,7 +4,7 @@ import FoundationEssentials
 
 /// `Election.Observe`: each leader and each of its values from now on.
 ///
-/// Belongs to its event loop. The task runs elsewhere, and uses the rest only through the event loop.
+/// Confined to its event loop. The task runs elsewhere, and uses the rest only through the event loop.
 final class ObserveStream: StreamHandler, @unchecked Sendable {
     private let call: StreamCall
     private let waiting: WaitingCalls
@@ -61,7 +61,7 @@ final class ObserveStream: StreamHandler, @unchecked Sendable {
 
     // MARK: In the task
 
-    /// Reports the present leader, or the next one if there is none, until it leaves.
+    /// Reports the current leader, or the next one if there is none, until it leaves.
     private func followOne(_ line: WaitingLine) async throws {
         let found = try await line.calls.range(line.first)
         var header = found.header

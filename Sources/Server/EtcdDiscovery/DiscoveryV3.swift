@@ -1,7 +1,7 @@
 import EtcdMembership
 
-/// Finds the members of a new cluster through a version-3 discovery service, which is another etcd cluster: it reads
-/// the size, registers this member, and waits for the others.
+/// Finds the members of a new cluster through a v3 discovery service, which is another etcd cluster: it reads the size,
+/// registers this member, and waits for the others.
 ///
 /// It does no input or output itself. The owner carries out each step and calls ``next(_:)`` with the result.
 package struct DiscoveryV3 {
@@ -127,7 +127,7 @@ package struct DiscoveryV3 {
             }
             return try wait(after: revision)
         case .waiting(let since):
-            // Older events would come again and again.
+            // Older events would be delivered forever.
             guard revision >= since else { throw .badEndpoint }
             add(pairs)
             return try wait(after: revision)

@@ -2,7 +2,7 @@ import EtcdJSONMapping
 import EtcdRPC
 import NIOCore
 
-/// One request in JSON and the call that it makes. Belongs to its event loop.
+/// One request in JSON and the call that it makes. Confined to its event loop.
 final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
     private let http: HTTPCall
     private let method: GatewayMethod
@@ -24,8 +24,8 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
     private var isOver = false
     private var hasBegun = false
     private var reply: [UInt8] = []
-    /// Turns a reply that comes in pieces into JSON.
-    private var pieces: JSONPieces?
+    /// Turns a response that comes in chunks into JSON.
+    private var chunks: ChunkedJSONWriter?
     private var headers = Metadata()
 
     init(_ http: HTTPCall, _ method: GatewayMethod, errors: ErrorShape, limit: Int) {
@@ -150,7 +150,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         value = []
         request = nil
         _ = http.keeps(0)
-        let text = "json: too many requests are unfinished"
+        let text = "json: too many requests in flight"
         if call == nil { return fail(Status(.resourceExhausted, text)) }
         refuseValue(text)
     }
@@ -187,7 +187,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         call?.cancel(.connectionClosed)
     }
 
-    // MARK: The answer
+    // MARK: The response
 
     var pendingBytes: Int { http.pendingBytes }
 
@@ -212,17 +212,17 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         return list
     }
 
-    /// A WebSocket's answer is one message, so there it must be whole.
+    /// A WebSocket's response is one message, so there it must be whole.
     func callBeginsReply(length: Int) -> Bool {
         guard !method.repliesStream, !http.request.isWebSocket, !isOver else { return false }
-        pieces = method.mapping.response.pieces()
+        chunks = method.mapping.response.chunkedWriter()
         return true
     }
 
-    func callContinued(_ piece: [UInt8]) {
-        guard !isOver, pieces != nil else { return }
+    func callContinued(_ chunk: [UInt8]) {
+        guard !isOver, chunks != nil else { return }
         do throws(JSONMappingError) {
-            write(try pieces?.append(piece) ?? [])
+            write(try chunks?.append(chunk) ?? [])
         } catch {
             call?.cancel(.connectionClosed)
             breakOff()
@@ -234,17 +234,17 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         if !json.isEmpty { http.write(json) }
     }
 
-    /// Breaks off an incomplete answer, so that the client notices.
+    /// Breaks off an incomplete response, so that the client notices.
     private func breakOff() {
         call = nil
-        guard hasBegun else { return fail(Status(.internal, "the reply could not be read")) }
+        guard hasBegun else { return fail(Status(.internal, "the response could not be read")) }
         isOver = true
         http.abort()
     }
 
-    private func endPieces() {
+    private func endChunks() {
         do throws(JSONMappingError) {
-            write(try pieces?.finish() ?? [])
+            write(try chunks?.finish() ?? [])
         } catch {
             return breakOff()
         }
@@ -287,8 +287,8 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
             }
             isOver = true
             http.end()
-        } else if pieces != nil, hasBegun || status.code == .ok {
-            if status.code == .ok { endPieces() } else { breakOff() }
+        } else if chunks != nil, hasBegun || status.code == .ok {
+            if status.code == .ok { endChunks() } else { breakOff() }
         } else if status.code == .ok {
             isOver = true
             http.respond(HTTPResponse(status: 200, headers: successHeaders, body: reply))
@@ -297,7 +297,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
         }
     }
 
-    /// Answers with an error, if no answer has begun.
+    /// Answers with an error, if no response has begun.
     private func fail(_ status: Status) {
         guard !isOver else { return }
         isOver = true

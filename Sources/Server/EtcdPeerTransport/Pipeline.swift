@@ -3,12 +3,12 @@ import Logging
 import NIOCore
 import NIOHTTP1
 
-/// Posts messages one by one to a member that has not opened its streams. Belongs to the event loop.
+/// Posts messages one by one to a member that has not opened its streams. Confined to the event loop.
 final class Pipeline {
     /// How many posts may be in progress, and how many messages may wait for their turn, as in etcd.
     private static let connectionCount = 4
     private static let waitingLimit = 64
-    /// The longest answer to a post, in bytes. Answers are empty or one line.
+    /// The longest response to a post, in bytes. Responses are empty or one line.
     private static let answerLimit = 64 << 10
 
     private let id: UInt64
@@ -53,7 +53,7 @@ final class Pipeline {
         var headers = core.headers(to: url)
         headers.add(name: "Content-Type", value: "application/protobuf")
         let body = ByteBuffer(bytes: message.encoded())
-        // A second more for each MiB.
+        // One more second for each MiB.
         let question = RequestConnection.Question(
             method: .POST, path: "/raft", headers: headers, body: body, answerLimit: Self.answerLimit,
             timeout: .milliseconds(core.settings.writeTimeout) + .seconds(Int64(body.readableBytes >> 20)))
@@ -85,9 +85,9 @@ final class Pipeline {
     }
 }
 
-/// What the answer to a posted message or snapshot means.
+/// What the response to a posted message or snapshot means.
 enum PostAnswer {
-    /// Throws unless the member took what was posted.
+    /// Throws unless the member accepted what was posted.
     static func check(_ result: Result<RequestConnection.Answer, any Error>) throws(TransportError) {
         switch result {
         case .success(let answer):

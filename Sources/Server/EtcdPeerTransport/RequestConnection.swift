@@ -3,14 +3,14 @@ import EtcdMembership
 import NIOCore
 import NIOHTTP1
 
-/// A connection to a member that carries one request at a time and is kept for the next. Belongs to the event loop.
+/// A connection to a member that carries one request at a time and is kept for the next. Confined to the event loop.
 final class RequestConnection: @unchecked Sendable {
     struct Question {
         var method: HTTPMethod
         var path: String
         var headers: HTTPHeaders
         var body: ByteBuffer?
-        /// The longest body that is taken as an answer.
+        /// The longest body that is taken as a response.
         var answerLimit: Int
         var timeout: TimeAmount
     }
@@ -19,7 +19,7 @@ final class RequestConnection: @unchecked Sendable {
         var status: UInt
         var headers: HTTPHeaders
         var body: ByteBuffer
-        /// From the request's last byte to the answer's first.
+        /// From the request's last byte to the response's first.
         var roundTrip: TimeAmount
     }
 
@@ -39,7 +39,7 @@ final class RequestConnection: @unchecked Sendable {
     private var channel: (any Channel)?
     private var url: ServiceURL?
     private var pending: Pending?
-    /// Distinguishes the present connection from those that were given up.
+    /// Distinguishes the current connection from abandoned ones.
     private var attempt = 0
     private(set) var idleSince = NIODeadline.now()
 
@@ -95,12 +95,12 @@ final class RequestConnection: @unchecked Sendable {
             pending.head = head
             pending.answeredAt = .now()
             self.pending = pending
-        case .body(let piece):
-            guard pending.body.readableBytes + piece.readableBytes <= pending.question.answerLimit else {
+        case .body(let chunk):
+            guard pending.body.readableBytes + chunk.readableBytes <= pending.question.answerLimit else {
                 return fail(TransportError.tooLong)
             }
             self.pending = nil
-            pending.body.writeImmutableBuffer(piece)
+            pending.body.writeImmutableBuffer(chunk)
             self.pending = pending
         case .end:
             guard let head = pending.head else { return }

@@ -4,10 +4,10 @@ import Logging
 import NIOCore
 import NIOHTTP1
 
-/// Keeps one stream from a peer open, and reads what arrives on it. Belongs to the event loop.
+/// Keeps one stream from a peer open, and reads what arrives on it. Confined to the event loop.
 ///
 /// During a partition, the system's delays between retransmissions grow to seconds, for open connections as well as for
-/// new ones. So another attempt begins while earlier ones still wait for an answer, and also while an open stream is
+/// new ones. So another attempt begins while earlier ones still wait for a response, and also while an open stream is
 /// silent. The first one that the peer accepts replaces the others.
 final class StreamReader: @unchecked Sendable {
     /// How many attempts may wait at a time. With ``PeerTimeout/nextAttempt`` this covers the default time to connect.
@@ -17,7 +17,7 @@ final class StreamReader: @unchecked Sendable {
     private unowned let peer: Peer
     private let id: UInt64
     private let core: TransportCore
-    /// The stream, once the peer has agreed to it.
+    /// The stream, once the peer has accepted it.
     private var open: StreamReaderConnection?
     /// The attempts that the peer has not answered.
     private var attempts: [StreamReaderConnection] = []
@@ -36,7 +36,7 @@ final class StreamReader: @unchecked Sendable {
         resumption.reader = self
     }
 
-    /// Leads back from the owner's thread to the reader.
+    /// Lets the owner's thread resume the reader.
     private final class Resumption: @unchecked Sendable {
         private let loop: any EventLoop
         /// Set once, before anything is read.
@@ -95,7 +95,7 @@ final class StreamReader: @unchecked Sendable {
     }
 
     private func ask(_ connection: StreamReaderConnection, _ channel: any Channel) {
-        // The network works. Only the peer's answer is missing now, and one request for it is enough.
+        // The network works. Only the peer's response is missing now, and one request for it is enough.
         let others = attempts.filter { $0 !== connection }
         attempts = [connection]
         for other in others { other.close() }
@@ -110,7 +110,7 @@ final class StreamReader: @unchecked Sendable {
         channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
     }
 
-    /// The peer has agreed.
+    /// The peer has accepted the stream.
     func opened(_ connection: StreamReaderConnection) {
         guard attempts.contains(where: { $0 === connection }) else { return }
         next?.cancel()
@@ -240,22 +240,22 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
             } else if head.status.code >= 200 {
                 refusal = (head.status.code, "")
             }
-        case .body(let piece):
+        case .body(let chunk):
             if refusal != nil {
-                refusal?.text += String(String(buffer: piece).prefix(Self.refusalLimit))
+                refusal?.text += String(String(buffer: chunk).prefix(Self.refusalLimit))
                 if (refusal?.text.utf8.count ?? 0) > Self.refusalLimit { end(.closed) }
             } else {
-                decode(piece)
+                decode(chunk)
             }
         case .end: end(.closed)
         }
     }
 
-    private func decode(_ piece: ByteBuffer) {
-        reader.read(piece.readableBytes)
-        bytes += piece.readableBytes
+    private func decode(_ chunk: ByteBuffer) {
+        reader.read(chunk.readableBytes)
+        bytes += chunk.readableBytes
         do throws(PeerProtocolError) {
-            try piece.readableBytesView.withUnsafeBytes { (bytes) throws(PeerProtocolError) in
+            try chunk.readableBytesView.withUnsafeBytes { (bytes) throws(PeerProtocolError) in
                 try decoder.feed(bytes, into: &messages)
             }
         } catch {

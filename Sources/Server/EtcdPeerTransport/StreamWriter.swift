@@ -3,7 +3,7 @@ import EtcdRaftMessages
 import Logging
 import NIOCore
 
-/// Writes one of the streams that a peer has opened. Belongs to the event loop.
+/// Writes one of the streams that a peer has opened. Confined to the event loop.
 final class StreamWriter: @unchecked Sendable {
     /// How many messages and bytes may wait for the network, as in etcd.
     private static let messageLimit = 4096
@@ -90,7 +90,7 @@ final class StreamWriter: @unchecked Sendable {
         writtenBytes += bytes
         batchedMessages = 0
         let written = connection.stream(batch)
-        // Not copied: the buffer is used again when the network has let go of it.
+        // Not copied: the buffer is reused once the network has released it.
         batch.clear(minimumCapacity: min(bytes, Self.batchSize))
         written.whenComplete { [weak self] result in
             guard let self, case .success = result, connection === self.connection else { return }

@@ -1,10 +1,11 @@
 import EtcdDisk
 
-/// A tightly packed copy of a database, made piece by piece in order of buckets and keys while the original goes on.
+/// A tightly packed copy of a database, made chunk by chunk in order of buckets and keys while the original stays in
+/// use.
 ///
-/// Each piece is read from the state that is the newest when it begins, so no old state is held for long. Later changes
+/// Each chunk is read from the state that is the newest when it begins, so no old state is held for long. Later changes
 /// ahead of the copy's position are read when the copy gets there. Changes behind the position
-/// (``hasCopied(bucket:key:)``) have to be written into the copy by its owner, with the next piece. When
+/// (``hasCopied(bucket:key:)``) have to be written into the copy by its owner, with the next chunk. When
 /// ``advance(bytes:records:catchingUp:)`` returns true the copy holds what the original held when that call began.
 ///
 /// Its owner is the writer of the original: no commit of the original may run during a call.
@@ -50,8 +51,8 @@ public final class CompactCopy {
     ) throws(BoltError) -> Bool {
         let state = try source.beginRead()
         defer { state.close() }
-        var piece = Piece(bytes: bytes, records: records)
-        return try advance(from: state, piece: &piece, catchingUp: catchingUp)
+        var chunk = Chunk(bytes: bytes, records: records)
+        return try advance(from: state, chunk: &chunk, catchingUp: catchingUp)
     }
 
     /// Returns when everything committed to the copy is on stable storage. Each later commit is durable when it
@@ -60,16 +61,16 @@ public final class CompactCopy {
         try target.makeDurable()
     }
 
-    /// Returns when the pieces so far are on stable storage, so that ``makeDurable()`` has less to wait for.
+    /// Returns when the chunks so far are on stable storage, so that ``makeDurable()`` has less to wait for.
     public func synchronize() throws(BoltError) {
         try onDisk { () throws(DiskError) in try target.file.file.synchronize() }
     }
 
-    /// How much one piece may still take.
-    struct Piece {
+    /// How much one chunk may still take.
+    struct Chunk {
         var bytes: Int
         var records: Int
-        /// The root pages of the buckets that the piece has entered. In a damaged file a bucket may contain itself, and
+        /// The root pages of the buckets that the chunk has entered. In a damaged file a bucket may contain itself, and
         /// that ends the copy.
         var roots = PageBits()
 
@@ -77,12 +78,12 @@ public final class CompactCopy {
     }
 
     func advance(
-        from state: ReadTransaction, piece: inout Piece, catchingUp: (WriteTransaction) throws(BoltError) -> Void
+        from state: ReadTransaction, chunk: inout Chunk, catchingUp: (WriteTransaction) throws(BoltError) -> Void
     ) throws(BoltError) -> Bool {
         let write = try target.beginWrite()
         do throws(BoltError) {
             try catchingUp(write)
-            while !isComplete && !piece.isFull { try copyOneBucket(from: state, to: write, &piece) }
+            while !isComplete && !chunk.isFull { try copyOneBucket(from: state, to: write, &chunk) }
         } catch {
             write.rollback()
             throw error
@@ -92,9 +93,9 @@ public final class CompactCopy {
         return isComplete
     }
 
-    /// Copies entries of the bucket at the position until it ends, a bucket inside it begins, or the piece is full.
+    /// Copies entries of the bucket at the position until it ends, a bucket inside it begins, or the chunk is full.
     private func copyOneBucket(
-        from state: ReadTransaction, to write: WriteTransaction, _ piece: inout Piece
+        from state: ReadTransaction, to write: WriteTransaction, _ chunk: inout Chunk
     ) throws(BoltError) {
         var original = state.rootBucket
         for name in path {
@@ -111,13 +112,13 @@ public final class CompactCopy {
         while let (key, value) = element {
             guard let value else {
                 reached = nil
-                return try enter([UInt8](key), of: original, &piece)
+                return try enter([UInt8](key), of: original, &chunk)
             }
             try copy?.putBorrowed(key, value)
             reached = key
-            piece.bytes -= key.count + value.count
-            piece.records -= 1
-            if piece.isFull { return }
+            chunk.bytes -= key.count + value.count
+            chunk.records -= 1
+            if chunk.isFull { return }
             element = try cursor.next()
         }
         reached = nil
@@ -125,20 +126,20 @@ public final class CompactCopy {
     }
 
     /// Goes to the beginning of the bucket `name` in `parent`.
-    private func enter(_ name: [UInt8], of parent: Bucket, _ piece: inout Piece) throws(BoltError) {
+    private func enter(_ name: [UInt8], of parent: Bucket, _ chunk: inout Chunk) throws(BoltError) {
         guard path.count < BoltLimit.bucketDepth else { throw .bucketsTooDeep }
         guard let bucket = try parent.bucket(name) else { throw .bucketNotFound(name: name) }
         if bucket.header.root != 0 {
             // Read first, so that the page number is known to lie within the file.
             _ = try bucket.space.page(bucket.header.root)
-            guard !piece.roots.contains(bucket.header.root) else {
+            guard !chunk.roots.contains(bucket.header.root) else {
                 throw .damagedPage(id: bucket.header.root, defect: .usedTwice)
             }
-            piece.roots.insert(bucket.header.root)
+            chunk.roots.insert(bucket.header.root)
         }
         path.append(name)
         last = nil
-        piece.records -= 1
+        chunk.records -= 1
     }
 
     /// The copy's bucket at `path`, created where needed; nil for the top level, which holds buckets only.
@@ -164,11 +165,11 @@ extension Database {
         defer { state.close() }
         let copy = try CompactCopy(of: self, at: path, on: disk)
         defer { copy.target.close() }
-        var piece = CompactCopy.Piece(bytes: 0, records: 0)
+        var chunk = CompactCopy.Chunk(bytes: 0, records: 0)
         repeat {
-            piece.bytes = Self.copyCommitSize
-            piece.records = Self.copyCommitRecords
-        } while try !copy.advance(from: state, piece: &piece, catchingUp: { _ in })
+            chunk.bytes = Self.copyCommitSize
+            chunk.records = Self.copyCommitRecords
+        } while try !copy.advance(from: state, chunk: &chunk, catchingUp: { _ in })
         try copy.makeDurable()
     }
 }

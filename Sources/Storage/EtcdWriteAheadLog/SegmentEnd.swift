@@ -2,14 +2,15 @@ import EtcdChecksum
 import EtcdRaftMessages
 import Glibc
 
-/// The last segment from where its good records end, which tells a torn end from damage.
+/// The last segment from the end of its valid records on, which distinguishes a torn tail from corruption.
 ///
 /// A crash leaves each sector as it was after some write, in any order. So what is missing reads as zeros up to the end of its
 /// sector, and a length field is either right or zero.
 struct SegmentEnd {
     /// The smallest unit that a disk writes as a whole.
     private static let sectorSize = 512
-    /// So many zeros in a row are the end of the log: more than the usual limit of a request, and little to read at a start.
+    /// This many consecutive zeros mark the end of the log: more than the usual request limit, yet little to read at
+    /// startup.
     private static let longestHole = 4 << 20
     private static let zeros = [UInt8](repeating: 0, count: 4096)
 
@@ -48,6 +49,8 @@ struct SegmentEnd {
         var (position, lastFound) = (offset, offset)
         var previous: UInt32?
         var commits = false
+        // Right behind a hole, the checksum that a hard state continues is lost. The next record vouches for it then.
+        var needsWitness = false
         while position + Frame.headerSize <= segment.size, position - lastFound < Self.longestHole {
             guard let head = try head(at: position), try field(at: position) == Frame.header(head.length) else {
                 (previous, commits) = (nil, false)
@@ -57,9 +60,14 @@ struct SegmentEnd {
                 if !isHole { lastFound = position }
                 continue
             }
-            if commits { return true }
-            if head.type == .state, let previous, let data = try checkedData(of: head, at: position, after: previous) {
-                commits = ((try? HardState(decoding: data))?.commit ?? 0) > index
+            if commits, !needsWitness { return true }
+            if commits, let previous, try checkedData(of: head, at: position, after: previous) != nil { return true }
+            commits = false
+            if head.type == .state {
+                needsWitness = previous == nil
+                let state = try data(of: head, at: position)
+                let isSound = previous.map { CRC32C.update($0, state) == head.crc } ?? true
+                commits = isSound && ((try? HardState(decoding: state))?.commit ?? 0) > index
             }
             previous = head.crc
             position += Frame.headerSize + head.length + Frame.padding(head.length)
@@ -87,16 +95,20 @@ struct SegmentEnd {
         RecordHead(try bytes(at: position + Frame.headerSize, count: RecordHead.longest))
     }
 
+    private func data(of head: RecordHead, at position: Int) throws(WALError) -> UnsafeRawBufferPointer {
+        try bytes(at: position + Frame.headerSize + head.data.lowerBound, count: head.data.count)
+    }
+
     /// The data of the record in the frame at `position`, if they continue the checksum `crc`.
     private func checkedData(
         of head: RecordHead, at position: Int, after crc: UInt32
     ) throws(WALError) -> UnsafeRawBufferPointer? {
-        let data = try bytes(at: position + Frame.headerSize + head.data.lowerBound, count: head.data.count)
+        let data = try self.data(of: head, at: position)
         return data.count == head.data.count && CRC32C.update(crc, data) == head.crc ? data : nil
     }
 }
 
-/// What the first bytes of a record with data say of it, as every writer lays them out.
+/// The header fields of a record with data, as every writer lays them out.
 private struct RecordHead {
     /// Three tags, the type, and two numbers of 32 bits.
     static let longest = 3 + 1 + 2 * 5

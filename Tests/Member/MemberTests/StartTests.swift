@@ -3,6 +3,7 @@ import EtcdDisk
 import EtcdMVCC
 import EtcdRaftMessages
 import EtcdWriteAheadLog
+import TestSupport
 import Testing
 
 @testable import EtcdMemberCore
@@ -154,6 +155,6 @@ import Testing
         try member.stop()
         #expect {
             try member.reopen()
-        } throws: { "\($0)".contains("are committed; remove this member from its cluster and add it anew") }
+        } throws: { "\($0)".contains("are committed; remove this member from its cluster and add it again") }
     }
 }

@@ -24,7 +24,7 @@ struct Frames {
             Array(block.readableBytesView))
     }
 
-    /// The answer to a unary call.
+    /// The response to a unary call.
     mutating func addReply(_ message: [UInt8], stream: UInt32, status: String = "0") throws {
         try addHead([(":status", "200"), ("content-type", "application/grpc")], stream: stream)
         add(.data, stream: stream, [0, 0, 0, 0, UInt8(message.count)] + message)
@@ -55,17 +55,5 @@ final class Observer: CallObserver {
         case .failed(let error): self.outcome = "failed: \(error.code) \(error.message)"
         case .unprocessed: self.outcome = "unprocessed"
         }
-    }
-}
-
-/// Random numbers that a seed repeats.
-struct SplitMix64: RandomNumberGenerator {
-    var state: UInt64
-
-    mutating func next() -> UInt64 {
-        state &+= 0x9E37_79B9_7F4A_7C15
-        var mixed = (state ^ (state >> 30)) &* 0xBF58_476D_1CE4_E5B9
-        mixed = (mixed ^ (mixed >> 27)) &* 0x94D0_49BB_1331_11EB
-        return mixed ^ (mixed >> 31)
     }
 }

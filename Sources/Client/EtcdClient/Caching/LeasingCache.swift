@@ -3,38 +3,39 @@ internal import EtcdWireFormat
 internal import Synchronization
 
 extension Etcd {
-    /// Reads from memory what no other program writes: ``Etcd/leasingCache(_:session:)``.
+    /// Serves linearizable reads from memory: ``Etcd/leasingCache(_:session:)``.
     ///
-    /// Whoever reads a key takes it into possession, by a key below `prefix` that is bound to a session. From then on, reads need no
-    /// member, and are as good as linearizable ones. Who wants to write a key that another one possesses asks for it back first. So all
-    /// programs that write such keys must do it through a leasing cache with the same prefix; that of etcd's own client is one, too.
-    /// It possesses up to 20,000 keys.
+    /// Reading a key makes the cache its owner, recorded by a key under `prefix` that is bound to a session. Later
+    /// reads need no member and are still linearizable. A writer first revokes the owner's claim, so every program that
+    /// writes these keys must use a leasing cache with the same prefix; that of etcd's Go client is compatible. A cache
+    /// owns up to 20,000 keys.
     public final class LeasingCache: Sendable {
-        private struct Possession {
-            /// The session that it is bound to, which has a claim on its mark.
+        private struct Ownership {
+            /// The session that it is bound to, which has claimed its ownership key.
             let holder: SessionKeys
-            /// The revision at which it was taken.
+            /// The revision at which it was acquired.
             var revision: Int
-            /// What the key is, unless a write has made that unsure.
+            /// The cached pair, unless a write has invalidated it.
             var pair: KeyValue?
-            /// Who said so.
+            /// The header of the response that it came from.
             var header: ResponseHeader
             var isSure = true
-            /// How many writes are under way, and how many there have been.
+            /// The number of writes in flight, and in total.
             var openWrites = 0
             var writes = 0
         }
 
         private struct State {
             var session: Session?
-            var possessions: [Bytes: Possession] = [:]
+            var owned: [Bytes: Ownership] = [:]
         }
 
-        /// What another program writes into the key of a possession that it asks for.
+        /// The value that another program writes to an ownership key to revoke it.
         private static let request: Bytes = "REVOKE"
 
-        /// Each possession costs a key, a watch and a task, some 5 kB here. Further keys are read from the cluster.
-        private static let mostPossessions = 20_000
+        /// Each owned key costs an ownership key, a watch and a task, about 5 kB here. Further keys are read from the
+        /// cluster.
+        private static let mostOwnedKeys = 20_000
 
         private let etcd: Etcd
         private let prefix: [UInt8]
@@ -48,7 +49,7 @@ extension Etcd {
         }
 
         deinit {
-            // Nobody answers for the possessions any more.
+            // Nobody is left to honour revocations.
             if let session = state.withLock({ $0.session }) { etcd.spawn { _ = try? await session.close() } }
         }
 
@@ -61,13 +62,13 @@ extension Etcd {
             try await find(Bytes(key.etcdBytes)).pair
         }
 
-        /// The key, and who said last what it is.
+        /// The pair, and the header of the response that it came from.
         package func find(_ key: Bytes) async throws -> (pair: KeyValue?, header: ResponseHeader) {
-            if let possession = state.withLock({ $0.possessions[key] }), possession.holder.end.value == nil {
-                return possession.isSure ? (possession.pair, possession.header) : try await refresh(key, possession)
+            if let ownership = state.withLock({ $0.owned[key] }), ownership.holder.end.value == nil {
+                return ownership.isSure ? (ownership.pair, ownership.header) : try await refresh(key, ownership)
             }
             try Task.checkCancellation()
-            guard state.withLock({ $0.possessions.count < Self.mostPossessions }) else { return try await read(key) }
+            guard state.withLock({ $0.owned.count < Self.mostOwnedKeys }) else { return try await read(key) }
             let (holder, own) = (try await session().keys, mark(key))
             guard holder.claims.tryClaim(own) else { return try await read(key) }
             let result: TransactionResult
@@ -75,7 +76,7 @@ extension Etcd {
                 result = try await holder.create(
                     own,
                     by: Transaction(
-                        // A key with a lease may end without anyone asking for it.
+                        // A key with a lease may expire without a revocation.
                         if: [.missing(own), .lease(key) == nil], then: [.get(key), .put(own, "", lease: holder.lease)],
                         else: [.get(key), .get(own)]))
             } catch {
@@ -85,7 +86,7 @@ extension Etcd {
             }
             let pair = result.results.first?.pairs.first
             if result.succeeded {
-                keep(key, Possession(holder: holder, revision: result.revision, pair: pair, header: result.header))
+                keep(key, Ownership(holder: holder, revision: result.revision, pair: pair, header: result.header))
             } else {
                 holder.claims.release(own)
                 if result.results.last?.pairs.first?.lease == holder.lease { holder.sweep(own) }
@@ -98,26 +99,26 @@ extension Etcd {
             return (listing.first, listing.header)
         }
 
-        /// Reads a possession that this cache has written.
-        private func refresh(_ key: Bytes, _ before: Possession) async throws -> (KeyValue?, ResponseHeader) {
+        /// Reloads an owned key that this cache has written.
+        private func refresh(_ key: Bytes, _ before: Ownership) async throws -> (KeyValue?, ResponseHeader) {
             let (pair, header) = try await read(key)
-            // What was read is the newest if no write was under way meanwhile.
+            // The read is current if no write was in flight meanwhile.
             guard before.openWrites == 0, pair?.lease == nil else { return (pair, header) }
             state.withLock { state in
-                guard let now = state.possessions[key], now.revision == before.revision, now.writes == before.writes
+                guard let now = state.owned[key], now.revision == before.revision, now.writes == before.writes
                 else { return }
-                state.possessions[key]?.pair = pair
-                state.possessions[key]?.header = header
-                state.possessions[key]?.isSure = true
+                state.owned[key]?.pair = pair
+                state.owned[key]?.header = header
+                state.owned[key]?.isSure = true
             }
             return (pair, header)
         }
 
-        /// Keeps a possession until another program asks for it, or it cannot be known whether one does.
-        private func keep(_ key: Bytes, _ possession: Possession) {
-            let (holder, own, revision) = (possession.holder, mark(key), possession.revision)
+        /// Owns a key until another program revokes it, or a revocation could go unnoticed.
+        private func keep(_ key: Bytes, _ ownership: Ownership) {
+            let (holder, own, revision) = (ownership.holder, mark(key), ownership.revision)
             holder.claims.bind(own, to: revision)
-            state.withLock { if holder.end.value == nil { $0.possessions[key] = possession } }
+            state.withLock { if holder.end.value == nil { $0.owned[key] = ownership } }
             etcd.spawn { [weak self] in
                 try? await holder.etcd.waitForChange(of: .key(own), after: revision)
                 self?.forget(key, revision: revision)
@@ -126,17 +127,17 @@ extension Etcd {
         }
 
         private func forget(_ key: Bytes, revision: Int) {
-            state.withLock { if $0.possessions[key]?.revision == revision { $0.possessions[key] = nil } }
+            state.withLock { if $0.owned[key]?.revision == revision { $0.owned[key] = nil } }
         }
 
-        /// Lets go of a possession. Its mark is deleted in the background.
-        private func giveUp(_ key: Bytes, _ possession: Possession) {
-            forget(key, revision: possession.revision)
-            let (holder, own, revision) = (possession.holder, mark(key), possession.revision)
+        /// Gives up an owned key. Its ownership key is deleted in the background.
+        private func giveUp(_ key: Bytes, _ ownership: Ownership) {
+            forget(key, revision: ownership.revision)
+            let (holder, own, revision) = (ownership.holder, mark(key), ownership.revision)
             etcd.spawn { _ = try? await holder.delete(own, revision: revision, insisting: true) }
         }
 
-        /// The session that possessions are bound to. When it ends, all of them are lost.
+        /// The session that ownership is bound to. When it ends, all owned keys are lost.
         private func session() async throws -> Session {
             if let session = state.withLock({ $0.session }), session.isAlive { return session }
             let new = try await etcd.session(duration)
@@ -151,13 +152,13 @@ extension Etcd {
 
         // MARK: Writing
 
-        /// Writes a key, after whoever possesses it has given it back.
+        /// Writes a key, first revoking any other owner's claim.
         @discardableResult
         public func put(_ key: some BytesConvertible, _ value: some BytesConvertible) async throws -> Int {
             try await write(Bytes(key.etcdBytes), .put(key, value))
         }
 
-        /// Deletes a key, after whoever possesses it has given it back.
+        /// Deletes a key, first revoking any other owner's claim.
         @discardableResult
         public func delete(_ key: some BytesConvertible) async throws -> Int {
             try await write(Bytes(key.etcdBytes), .delete(key))
@@ -166,29 +167,30 @@ extension Etcd {
         private func write(_ key: Bytes, _ operation: Operation) async throws -> Int {
             let own = mark(key)
             while true {
-                let possession = state.withLock { state in
-                    state.possessions[key]?.openWrites += 1
-                    state.possessions[key]?.writes += 1
-                    state.possessions[key]?.isSure = false
-                    return state.possessions[key]
+                let ownership = state.withLock { state in
+                    state.owned[key]?.openWrites += 1
+                    state.owned[key]?.writes += 1
+                    state.owned[key]?.isSure = false
+                    return state.owned[key]
                 }
-                let revision = possession?.revision ?? 0
+                let revision = ownership?.revision ?? 0
                 defer {
                     state.withLock { state in
-                        if revision > 0, state.possessions[key]?.revision == revision {
-                            state.possessions[key]?.openWrites -= 1
+                        if revision > 0, state.owned[key]?.revision == revision {
+                            state.owned[key]?.openWrites -= 1
                         }
                     }
                 }
-                // Nobody possesses the key, or this cache since `revision`.
+                // The key has no owner, or this cache has owned it since `revision`.
                 let result: TransactionResult
                 do {
                     result = try await etcd.transaction(
                         if: [.createRevision(own) < revision + 1], then: [operation],
                         else: [.update(own, Self.request)])
                 } catch {
-                    // The write may still arrive, and would change the key behind this possession. A later one refuses it.
-                    if let possession { giveUp(key, possession) }
+                    // The write may still arrive and change the key behind the cache's back. Any later ownership makes
+                    // its condition fail.
+                    if let ownership { giveUp(key, ownership) }
                     throw error
                 }
                 if result.succeeded { return result.revision }
@@ -196,8 +198,9 @@ extension Etcd {
             }
         }
 
-        /// Does an operation of another program that writes `keys`, after whoever possesses one of them has given it back. Its keys are
-        /// the cluster's, while `keys` are those of this client. Returns the encoded reply to it, without a header.
+        /// Performs another program's operation that writes `keys`, first revoking their owners' claims. The operation
+        /// has the cluster's full keys, while `keys` are in this client's namespace. Returns the encoded response
+        /// without its header.
         package func perform(
             _ operation: RequestOp, writing keys: [KeyRange]
         ) async throws -> (reply: [UInt8], header: ResponseHeader) {
@@ -220,18 +223,18 @@ extension Etcd {
             }
         }
 
-        /// Lets go of what this cache possesses of `keys`.
+        /// Gives up those of `keys` that this cache owns.
         private func giveBack(_ keys: [KeyRange]) async throws {
             let own = state.withLock { state in
                 guard keys.allSatisfy(\.end.isEmpty) else {
-                    return state.possessions.filter { key, _ in keys.contains { $0.contains(key) } }
+                    return state.owned.filter { key, _ in keys.contains { $0.contains(key) } }
                 }
-                return keys.reduce(into: [:]) { $0[$1.start] = state.possessions[$1.start] }
+                return keys.reduce(into: [:]) { $0[$1.start] = state.owned[$1.start] }
             }
-            for (key, possession) in own.sorted(by: { $0.key < $1.key }) {
-                let (mark, revision) = (mark(key), possession.revision)
+            for (key, ownership) in own.sorted(by: { $0.key < $1.key }) {
+                let (mark, revision) = (mark(key), ownership.revision)
                 forget(key, revision: revision)
-                // The task that keeps the possession sees this, or the next request, and finishes the job.
+                // The task that keeps the ownership sees this, or the next revocation, and cleans up.
                 try await etcd.transaction(if: [.createRevision(mark) == revision], then: [.delete(mark)])
             }
         }
@@ -265,7 +268,7 @@ extension Etcd {
 }
 
 extension Etcd {
-    /// A cache whose possessions are noted below `prefix`. After this program has died, others wait for `duration`.
+    /// A leasing cache that records ownership under `prefix`. If this program dies, writers wait up to `duration`.
     public func leasingCache(
         _ prefix: some BytesConvertible, session duration: Duration = Session.defaultDuration
     ) -> LeasingCache {

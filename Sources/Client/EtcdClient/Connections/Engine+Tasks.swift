@@ -1,13 +1,13 @@
 internal import EtcdMessages
 internal import NIOCore
 
-/// What tasks want of the engine, from any thread.
+/// What tasks ask of the engine, from any thread.
 extension Engine {
     func deadline(_ limit: Duration?) -> NIODeadline {
         limit.map { surroundings.now + TimeAmount(max($0, .zero)) } ?? .distantFuture
     }
 
-    /// Makes a call and returns the reply's bytes.
+    /// Makes a call and returns the response's bytes.
     func call(
         _ method: EtcdMethod, _ request: [UInt8], isRepeatable: Bool, requiresLeader: Bool = false,
         timeout: Duration?? = .none
@@ -48,23 +48,6 @@ extension Engine {
         post(.run { sleep.timer = self.surroundings.schedule(at: time) { sleep.feed.finish() } })
         defer { post(.run { sleep.timer.take()?.cancel() }) }
         _ = try await sleep.feed.next()
-    }
-
-    /// Does `body`, but no longer than `limit`.
-    func within<Result: Sendable>(
-        _ limit: Duration?, _ body: @escaping @Sendable () async throws -> Result
-    ) async throws -> Result {
-        guard let limit else { return try await body() }
-        return try await withThrowingTaskGroup(of: Result.self) { group in
-            group.addTask { try await body() }
-            group.addTask {
-                try await self.sleep(for: limit)
-                throw EtcdError.deadlineExceeded
-            }
-            defer { group.cancelAll() }
-            guard let first = try await group.next() else { throw CancellationError() }
-            return first
-        }
     }
 
     /// The timer belongs to the engine's owner.

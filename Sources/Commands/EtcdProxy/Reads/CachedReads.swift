@@ -2,9 +2,9 @@ import EtcdClient
 import EtcdRPC
 import NIOCore
 
-/// Serializable reads of clients without a token, answered from memory where that is as good as what a member says.
+/// Serves serializable reads without a token from the cache, where that is as good as a member's response.
 final class CachedReads {
-    let cache = AnswerCache()
+    let cache = ResponseCache()
     private let metrics: ProxyMetrics
     private let upstream: Upstream
     private var watches: ForwardedWatches?
@@ -24,20 +24,20 @@ final class CachedReads {
         }
     }
 
-    /// The stream that follows keys. It keeps its place for as long as the proxy runs.
+    /// The watch stream for followed keys. It holds its slot for as long as the proxy runs.
     private func openedWatches() -> ForwardedWatches? {
-        if watches == nil, let place = try? upstream.place(for: nil) {
+        if watches == nil, let slot = try? upstream.slot(for: nil) {
             watches = ForwardedWatches(
-                fields: [], over: place.forwarder, progressed: { _ in },
+                fields: [], over: slot.forwarder, progressed: { _ in },
                 failed: { [weak self] error in if error.refusesCaller { self?.clear() } })
         }
         return watches
     }
 
-    /// Forgets everything.
+    /// Empties the cache.
     func clear() {
         cache.clear()
-        metrics.cachedAnswers.set(cache.count)
+        metrics.cachedResponses.set(cache.count)
     }
 
     private var now: Int64 { Int64(NIODeadline.now().uptimeNanoseconds / 1_000_000) }
@@ -48,11 +48,12 @@ final class CachedReads {
         return answer
     }
 
-    /// A read that the cache could have answered goes to a member.
+    /// Counts a cacheable read that goes to a member.
     func noteMiss() { metrics.cacheMisses.add(1) }
 
-    func note(_ reply: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64) -> AnswerCache.Verdict {
-        defer { metrics.cachedAnswers.set(cache.count) }
+    func note(_ reply: [UInt8], to request: [UInt8], about keys: WatchedKeys, revision: Int64) -> ResponseCache.Verdict
+    {
+        defer { metrics.cachedResponses.set(cache.count) }
         return cache.note(reply, to: request, about: keys, revision: revision, now: now)
     }
 

@@ -1,8 +1,9 @@
 import EtcdCommandLine
+import EtcdGoText
 
-/// How long calls took, and how many failed. Its text is that of etcd's `benchmark`.
+/// Latencies and failures of a run, printed in the format of etcd's `benchmark`.
 struct LoadReport: Sendable {
-    /// What one call did.
+    /// The timing of one call.
     struct Call: Sendable {
         /// Seconds since the load began.
         var start: Double
@@ -17,7 +18,7 @@ struct LoadReport: Sendable {
     mutating func add(_ call: Call) { calls.append(call) }
     mutating func add(failure: String) { failures[failure, default: 0] += 1 }
 
-    /// Takes in what another caller did.
+    /// Adds another caller's results.
     mutating func merge(_ other: LoadReport) {
         calls += other.calls
         failures.merge(other.failures, uniquingKeysWith: +)
@@ -25,7 +26,7 @@ struct LoadReport: Sendable {
 
     // MARK: Statistics
 
-    /// The seconds of each call, sorted.
+    /// The latency of each call in seconds, sorted.
     var latencies: [Double] { calls.map { $0.end - $0.start }.sorted() }
     var rate: Double { seconds > 0 ? Double(calls.count) / seconds : 0 }
     var slowest: Double { calls.lazy.map { $0.end - $0.start }.max() ?? 0 }
@@ -46,7 +47,7 @@ struct LoadReport: Sendable {
     private static let bars = 10
     private static let longestBar = 40
 
-    /// The report, with a line for each second if that is asked for. `number` writes a number of seconds or calls.
+    /// The report, with a line per second if `eachSecond`. `number` formats seconds and rates.
     func text(eachSecond: Bool = false, began: Int = 0, number: (Double) -> String) -> String {
         var text = ""
         let sorted = latencies
@@ -103,7 +104,7 @@ struct LoadReport: Sendable {
         var text = "\nSample in one second (unix latency throughput):\n"
         text += "UNIX-SECOND,MIN-LATENCY-MS,AVG-LATENCY-MS,MAX-LATENCY-MS,AVG-THROUGHPUT\n"
         guard let first = seconds.keys.min(), let last = seconds.keys.max() else { return text }
-        func written(_ seconds: Double) -> String { GoDurationText.of(.nanoseconds(Int64(seconds * 1e9))) }
+        func written(_ seconds: Double) -> String { GoDuration.text(.nanoseconds(Int64(seconds * 1e9))) }
         for second in first...last {
             let latencies = seconds[second] ?? []
             let average = latencies.isEmpty ? 0 : latencies.reduce(0, +) / Double(latencies.count)

@@ -15,12 +15,12 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
 
     @exclusivity(unchecked) private var pingPolicy: PingPolicy
     /// Whether the client's pings are counted. grpc-go counts them on its own connections. Where a TLS port serves both
-    /// HTTP and gRPC, etcd's connections are those of Go's HTTP server, which answers every ping.
+    /// HTTP and gRPC, etcd's connections are those of Go's HTTP server, which acknowledges every ping.
     private let countsPings: Bool
     private var resets: TokenBucket
     private var isRejected = false
     private var isDraining = false
-    private var hasSaidFarewell = false
+    private var hasSentFinalGoAway = false
     private var requestBytes = 0
     /// How many bytes `memory` counts for this connection.
     private var notedBytes = 0
@@ -34,7 +34,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     /// How many oversized heads a client may send at once. Each costs as much as hundreds of requests.
     private static let oversizedHeads = 16
     /// Distinguishes this ping from others.
-    private static let farewellPayload: UInt64 = 0x6661_7265_7765_6C6C
+    private static let drainPayload: UInt64 = 0x6661_7265_7765_6C6C
 
     init(server: Server, endpoint: Server.Endpoint, loop: EventLoopContext, peer: Server.Peer) {
         self.server = server
@@ -112,7 +112,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         let isOversized = code == NGHTTP2_ENHANCE_YOUR_CALM.rawValue
         let share = isOversized ? max(1, server.configuration.resetBurst / Self.oversizedHeads) : 1
         if !resets.take(share, at: now) {
-            reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_many_errors", "client made too many wrong requests")
+            reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_many_errors", "client sent too many invalid requests")
         }
     }
 
@@ -145,13 +145,13 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     /// Whether the connection is being closed because of what its client did. Nothing more is queued for it then.
     var takesNothing: Bool { isRejected }
 
-    /// Whether the memory for replies is used up and this connection's unread replies take more than its due.
+    /// Whether the response memory is exhausted and this connection's unread responses exceed its allowance.
     var isOverdrawn: Bool {
-        memory.isUsedUp && (sessionIfOpen?.pendingBytes ?? 0) > ResponseMemory.dueOfConnection
+        memory.isUsedUp && (sessionIfOpen?.pendingBytes ?? 0) > ResponseMemory.connectionAllowance
     }
 
-    /// Whether a reply of `count` bytes is more than the memory allows.
-    func hasNoMemory(for count: Int) -> Bool { count > ResponseMemory.dueOfConnection && memory.isUsedUp }
+    /// Whether a response of `count` bytes is more than the memory allows.
+    func hasNoMemory(for count: Int) -> Bool { count > ResponseMemory.connectionAllowance && memory.isUsedUp }
 
     override func flushed(_ session: HTTP2Session) {
         if session.pendingBytes != notedBytes { noteQueued(session.pendingBytes) }
@@ -162,13 +162,13 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         notedBytes = count
     }
 
-    /// Closes the connection of a client that makes calls but does not read the replies.
+    /// Closes the connection of a client that makes calls but does not read the responses.
     func checkQueued() {
         guard let session = sessionIfOpen else { return }
         // Smaller changes are noted when the turn ends.
-        if session.pendingBytes - notedBytes > ResponseMemory.dueOfConnection { noteQueued(session.pendingBytes) }
+        if session.pendingBytes - notedBytes > ResponseMemory.connectionAllowance { noteQueued(session.pendingBytes) }
         guard session.pendingBytes > server.configuration.connectionPendingLimit else { return }
-        // One huge answer is not the client's fault; many that wait together are.
+        // One huge response is not the client's fault; many that wait together are.
         guard session.streams.count > 1 else { return }
         reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_much_unread", "client left too many bytes unread")
     }
@@ -209,28 +209,28 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         reject(NGHTTP2_NO_ERROR.rawValue, "certificate_revoked", reason)
     }
 
-    // MARK: Farewell
+    // MARK: Draining
 
-    /// Lets running calls end and takes no new ones. A first GOAWAY announces this to the client. The last one, a round
-    /// trip later, refuses the calls that had not begun by then.
+    /// Lets running calls finish and accepts no new ones. A first GOAWAY announces this to the client. The last one, a
+    /// round trip later, refuses the calls that had not begun by then.
     func drain() {
         guard !isDraining, let session = sessionIfOpen else { return }
         isDraining = true
         session.submitShutdownNotice()
-        session.submitPing(Self.farewellPayload)
+        session.submitPing(Self.drainPayload)
         setDirty()
     }
 
-    override func receivedPingAnswer(_ payload: UInt64) {
-        super.receivedPingAnswer(payload)
-        guard payload == Self.farewellPayload, isDraining, !hasSaidFarewell, let session = sessionIfOpen else { return }
-        hasSaidFarewell = true
+    override func receivedPingAcknowledgement(_ payload: UInt64) {
+        super.receivedPingAcknowledgement(payload)
+        guard payload == Self.drainPayload, isDraining, !hasSentFinalGoAway, let session = sessionIfOpen else { return }
+        hasSentFinalGoAway = true
         session.submitGoAway(code: NGHTTP2_NO_ERROR.rawValue)
         if session.streams.isEmpty { closeAfterFlush() }
     }
 
     override func becameIdle() {
-        if hasSaidFarewell { closeAfterFlush() }
+        if hasSentFinalGoAway { closeAfterFlush() }
     }
 
 }

@@ -6,18 +6,19 @@ import NIOCore
 import NIOPosix
 import Synchronization
 
-/// Reads whose answers may be large. The answers are made on the readers' threads, piece by piece as clients take them.
-/// There are limits on the number of such reads, on their share of the memory for replies, and on how long each may
-/// hold its view of the store.
+/// Reads whose responses may be large. The responses are made on the readers' threads, chunk by chunk as clients take
+/// them. There are limits on the number of such reads, on their share of the memory for responses, and on how long each
+/// may hold its view of the store.
 final class LargeReads: Sendable {
-    /// The memory for replies that clients have not taken, over all connections.
+    /// The memory for responses that clients have not read yet, over all connections.
     static let memoryLimit = 512 << 20
-    /// Reads under way, waiting ones included. Each holds a view, which pins pages of the file and memory of the index.
+    /// Reads in progress, waiting ones included. Each holds a view, which pins pages of the file and memory of the
+    /// index.
     private static let limit = 512
-    /// The size of a piece of an answer. An answer that is not larger is sent as a whole.
-    static let pieceBytes = 512 << 10
-    /// How long a client may take to read one piece, and the whole answer.
-    static let patience = ReplyPatience.Limits(piece: .seconds(60), whole: .minutes(10))
+    /// The size of a chunk of a response. A response that is not larger is sent as a whole.
+    static let chunkBytes = 512 << 10
+    /// The timeouts for a client to read one chunk, and the whole response.
+    static let timeouts = ResponseTimeout.Limits(chunk: .seconds(60), whole: .minutes(10))
 
     let memory: ResponseMemory
     let readers: NIOThreadPool
@@ -28,30 +29,30 @@ final class LargeReads: Sendable {
         self.memory = memory
     }
 
-    /// Answers `call` with the read that `make` prepares on a reader's thread. `confirm` runs before the answer is
+    /// Answers `call` with the read that `make` prepares on a reader's thread. `confirm` runs before the response is
     /// sent, and throws if the caller may not have it after all. Call this on the call's event loop.
     func answer(
         _ call: UnaryCall, confirming confirm: @escaping @Sendable () throws(EtcdError) -> Void,
         observing observe: @escaping @Sendable (Outcome) -> Void,
         _ make: @escaping @Sendable () throws(EtcdError) -> ReadAnswer
     ) {
-        guard let place = Place(self, bytes: Self.pieceBytes) else { return call.fail(Status(.tooManyRequests)) }
-        UnaryRead(call, place, confirm, observe, make).begin()
+        guard let slot = Slot(self, bytes: Self.chunkBytes) else { return call.fail(Status(.tooManyRequests)) }
+        UnaryRead(call, slot, confirm, observe, make).begin()
     }
 
-    /// The result of preparing a read, reported when the length of its answer is known.
+    /// The result of preparing a read, reported when the length of its response is known.
     struct Outcome {
         /// When it began, in nanoseconds of the monotonic clock.
         var start: Int64
         var answer: Result<ReadAnswer, EtcdError>
     }
 
-    /// Takes a place among the reads under way; nil if there is none, or no memory.
-    func takePlace() -> Place? { Place(self, bytes: Self.pieceBytes) }
+    /// Takes a slot among the reads in progress; nil if no slot or no memory is free.
+    func takeSlot() -> Slot? { Slot(self, bytes: Self.chunkBytes) }
 
-    /// A place among the reads under way, with its share of the memory. Both are given back when it is released. Used
-    /// by one thread at a time.
-    final class Place: @unchecked Sendable {
+    /// A slot among the reads in progress, with its share of the memory. Both are returned when it is released. Used by
+    /// one thread at a time.
+    final class Slot: @unchecked Sendable {
         let reads: LargeReads
         private var bytes: Int
 
@@ -88,32 +89,32 @@ final class LargeReads: Sendable {
         }
     }
 
-    /// The status for a client that is too slow. etcd has no such case, because it holds the whole answer in memory.
+    /// The status for a client that is too slow. etcd has no such case, because it holds the whole response in memory.
     static let tooSlow = Status(
-        .resourceExhausted, "etcdserver: the response was not read in time, and what it is read from cannot be kept")
+        .resourceExhausted, "etcdserver: the response was not read in time, and its view of the store cannot be kept")
 }
 
-/// A unary read under way. The answer's length is measured and its pieces are made on the readers' threads; everything
-/// else happens on the call's event loop.
+/// A unary read in progress. The response's length is measured and its chunks are made on the readers' threads;
+/// everything else happens on the call's event loop.
 private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private let call: UnaryCall
-    private let place: LargeReads.Place
+    private let slot: LargeReads.Slot
     private let confirm: @Sendable () throws(EtcdError) -> Void
     private let observe: @Sendable (LargeReads.Outcome) -> Void
     private let make: @Sendable () throws(EtcdError) -> ReadAnswer
     private let started = Clock.nanoseconds
     private let isOver = Atomic<Bool>(false)
     private var answer: ReadAnswer?
-    private var progress: ReplyPatience?
+    private var progress: ResponseTimeout?
     private var isReading = false
 
     init(
-        _ call: UnaryCall, _ place: LargeReads.Place, _ confirm: @escaping @Sendable () throws(EtcdError) -> Void,
+        _ call: UnaryCall, _ slot: LargeReads.Slot, _ confirm: @escaping @Sendable () throws(EtcdError) -> Void,
         _ observe: @escaping @Sendable (LargeReads.Outcome) -> Void,
         _ make: @escaping @Sendable () throws(EtcdError) -> ReadAnswer
     ) {
         self.call = call
-        self.place = place
+        self.slot = slot
         self.confirm = confirm
         self.observe = observe
         self.make = make
@@ -125,8 +126,8 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     }
 
     private func prepare() {
-        place.reads.readers.submit { [self] _ in
-            // The call is over, so the answer is not needed any more.
+        slot.reads.readers.submit { [self] _ in
+            // The call is over, so the response is not needed any more.
             if isOver.load(ordering: .relaxed) { return }
             do throws(EtcdError) {
                 guard let answer = try prepared() else {
@@ -134,7 +135,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
                     return prepare()
                 }
                 observe(LargeReads.Outcome(start: started, answer: .success(answer)))
-                let first = try answer.nextPiece(LargeReads.pieceBytes)
+                let first = try answer.nextChunk(LargeReads.chunkBytes)
                 call.eventLoop.execute { [self] in send(first: first, of: answer) }
             } catch {
                 if answer?.length ?? 0 == 0 { observe(LargeReads.Outcome(start: started, answer: .failure(error))) }
@@ -149,43 +150,43 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         if let begun = self.answer { answer = begun } else { answer = try make() }
         self.answer = answer
         let isPrepared = try answer.prepare()
-        try place.hold(answer.heldBytes)
+        try slot.hold(answer.heldBytes)
         return isPrepared ? answer : nil
     }
 
-    private func send(first piece: [UInt8], of answer: ReadAnswer) {
+    private func send(first chunk: [UInt8], of answer: ReadAnswer) {
         do throws(EtcdError) { try confirm() } catch { return call.fail(Status(error)) }
         guard answer.unwritten > 0 else {
-            // The call lets go of this read when it is answered, so there is nothing else to end.
+            // The call releases this read when it is answered, so there is nothing else to end.
             self.answer = nil
-            return call.respond(piece)
+            return call.respond(chunk)
         }
         guard !isOver.load(ordering: .relaxed) else { return }
-        // Queued pieces are counted separately.
-        place.shrink(to: LargeReads.pieceBytes / 2 + answer.heldBytes)
-        progress = ReplyPatience(call.eventLoop, LargeReads.patience) { [weak self] in self?.giveUp() }
+        // Queued chunks are counted separately.
+        slot.shrink(to: LargeReads.chunkBytes / 2 + answer.heldBytes)
+        progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts) { [weak self] in self?.giveUp() }
         call.beginReply(length: answer.length, source: self)
-        call.continueReply(piece)
+        call.continueReply(chunk)
         readNext()
     }
 
     private func readNext() {
         guard !isReading, !isOver.load(ordering: .relaxed), call.isWritable, let answer else { return }
         isReading = true
-        place.reads.readers.submit { [self] _ in
-            let piece = Result { try answer.nextPiece(LargeReads.pieceBytes) }
-            call.eventLoop.execute { [self] in take(piece, of: answer) }
+        slot.reads.readers.submit { [self] _ in
+            let chunk = Result { try answer.nextChunk(LargeReads.chunkBytes) }
+            call.eventLoop.execute { [self] in take(chunk, of: answer) }
         }
     }
 
-    private func take(_ piece: Result<[UInt8], any Error>, of answer: ReadAnswer) {
+    private func take(_ chunk: Result<[UInt8], any Error>, of answer: ReadAnswer) {
         isReading = false
         guard !isOver.load(ordering: .relaxed) else { return }
         do {
-            let piece = try piece.get()
+            let chunk = try chunk.get()
             if answer.unwritten == 0 { end() }
             progress?.note()
-            call.continueReply(piece)
+            call.continueReply(chunk)
             readNext()
         } catch {
             end()

@@ -1,0 +1,88 @@
+import EtcdClient
+import EtcdCommandLine
+
+/// `etcdctl top`: a live table of the members' activity.
+enum Top {
+    private static let interval = Flag("interval", nil, Duration.seconds(2), "time between refreshes")
+    private static let rounds = Flag("count", "n", 0, "exit after this many refreshes; 0 means never")
+
+    static let command = Command(
+        cluster: "top", "", "Shows a live table of the members' roles, rates, latencies and sizes",
+        flags: [interval.definition, rounds.definition, Endpoints.cluster.definition]
+    ) { invocation in
+        let connection = try await Connection(invocation)
+        let endpoints = try await connection.eachEndpoint(ofCluster: invocation[Endpoints.cluster])
+        _ = try await untilInterrupted { _ in
+            var before: [String: Moment] = [:]
+            var round = 0
+            while invocation[rounds] == 0 || round < invocation[rounds] {
+                if round > 0 { try await Task.sleep(for: invocation[interval]) }
+                round += 1
+                let now = try await moments(connection, endpoints)
+                // A terminal is cleared first; a file gets one table after the other.
+                if StandardOutput.isTerminal { StandardOutput.control("\u{1B}[H\u{1B}[2J") }
+                StandardOutput.write(table(now, before).drawn)
+                StandardOutput.flush()
+                before = now
+            }
+        }
+    }
+
+    /// One sample of a member's status.
+    struct Moment: Sendable {
+        var time = ContinuousClock.now
+        var status: Etcd.MemberStatus?
+        var name = ""
+        /// How long a linearizable read took.
+        var latency = Duration.zero
+        var failure = ""
+    }
+
+    private static func moments(_ connection: Connection, _ endpoints: [String]) async throws -> [String: Moment] {
+        let members = try await connection.etcd.cluster.members(linearizable: false)
+        let names = Dictionary(uniqueKeysWithValues: members.map { ($0.id, $0.name) })
+        return try await withThrowingTaskGroup(of: (String, Moment).self) { group in
+            for endpoint in endpoints {
+                let only = try connection.only(endpoint)
+                group.addTask {
+                    var moment = Moment()
+                    do {
+                        let status = try await only.etcd.maintenance.status(of: only.configuration.endpoints[0])
+                        moment.status = status
+                        moment.name = Words.shown(names[status.header.memberID] ?? "")
+                        let began = ContinuousClock.now
+                        _ = try await only.etcd.get("health")
+                        moment.latency = .now - began
+                    } catch {
+                        moment.failure = CommandFailure(error).description
+                    }
+                    moment.time = .now
+                    return (endpoint, moment)
+                }
+            }
+            return try await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
+        }
+    }
+
+    static func table(_ now: [String: Moment], _ before: [String: Moment]) -> Table {
+        let headings = ["member", "endpoint", "role", "writes/s", "entries/s", "read ms", "size", "in use", "revision"]
+        return Table(
+            headings,
+            now.sorted { ($0.value.name, $0.key) < ($1.value.name, $1.key) }.map { endpoint, moment in
+                guard let status = moment.status else {
+                    return [moment.name, endpoint, "unreachable"] + [String](repeating: "", count: headings.count - 3)
+                }
+                func rate(_ number: (Etcd.MemberStatus) -> Int) -> String {
+                    guard let earlier = before[endpoint], let old = earlier.status else { return "" }
+                    let seconds = (moment.time - earlier.time).inSeconds
+                    return NumberText.fixed(Double(number(status) - number(old)) / max(seconds, 0.001), digits: 0)
+                }
+                return [
+                    moment.name, endpoint, status.isLeader ? "leader" : status.isLearner ? "learner" : "follower",
+                    rate(\.header.revision), rate { Int(clamping: $0.raftAppliedIndex) },
+                    NumberText.fixed(moment.latency.inSeconds * 1_000, digits: 2), NumberText.size(status.databaseSize),
+                    NumberText.size(status.databaseSizeInUse), "\(status.header.revision)",
+                ]
+            })
+    }
+}

@@ -1,0 +1,119 @@
+import EtcdClient
+import EtcdCommandLine
+
+/// `etcdctl import`: writes the output of `export` to a cluster.
+enum Import {
+    typealias Pair = (key: [UInt8], value: [UInt8])
+
+    /// Operations per transaction: etcd's default limit.
+    private static let together = 128
+    /// Bytes per transaction, to stay below the request size limit.
+    private static let bytesTogether = 512 << 10
+    /// How much input is validated before any of it is written: all of most files, yet little memory.
+    private static let readAhead = 64 << 20
+
+    static let command = Command(
+        cluster: "import", "", "Imports keys and values from JSON Lines on standard input"
+    ) { invocation in
+        guard invocation.arguments.isEmpty else {
+            throw CommandFailure(.badArguments, "import command reads standard input and takes no arguments")
+        }
+        let connection = try await Connection(invocation)
+        var (number, written) = (0, 0)
+        var progress = ProgressLine { "\($0) keys" }
+        defer { progress.finish() }
+        do {
+            while case let pairs = try read(line: &number), !pairs.isEmpty {
+                var rest = pairs[...]
+                while case let batch = batch(rest), !batch.isEmpty {
+                    try await connection.etcd.transaction(then: batch.map { .put($0.key, $0.value) })
+                    rest = rest[batch.endIndex...]
+                    written += batch.count
+                    progress.update(written, of: nil)
+                }
+            }
+        } catch  where written > 0 {
+            let failure = CommandFailure(error)
+            throw failure.reworded(exitCode: failure.code, "\(failure) (after \(written) keys were written)")
+        }
+        progress.finish()
+        StandardOutput.write("\(written) keys written\n")
+    }.with {
+        $0.details = """
+            Imports keys and values from standard input, in the JSON Lines format of `etcdctl export`. Input is validated
+            \(readAhead >> 20) MiB at a time, before any of that part is written. An error reports how many keys were already written.
+            """
+    }
+
+    /// The pairs of the next lines; none at the end of the input.
+    private static func read(line number: inout Int) throws(CommandFailure) -> [Pair] {
+        var (pairs, size) = ([Pair](), 0)
+        while size < readAhead {
+            let (line, isEnded) = try StandardInput.textLine()
+            if line.isEmpty, !isEnded { break }
+            number += 1
+            if line.allSatisfy(Words.isSpace) { continue }
+            do {
+                pairs.append(try pair(line))
+            } catch {
+                throw CommandFailure(.invalidInput, "line \(number) \(error.reason)")
+            }
+            size += line.count
+        }
+        return pairs
+    }
+
+    /// The leading pairs that fit into one transaction, which may not repeat a key.
+    private static func batch(_ pairs: ArraySlice<Pair>) -> ArraySlice<Pair> {
+        var (keys, size) = (Set<[UInt8]>(), 0)
+        return pairs.prefix(together).prefix { pair in
+            size += pair.key.count + pair.value.count
+            return (keys.isEmpty || size <= bytesTogether) && keys.insert(pair.key).inserted
+        }
+    }
+
+    /// What is wrong with a line.
+    struct Mistake: Error {
+        let reason: String
+    }
+
+    /// A member of a line's object.
+    private enum Member: Decodable {
+        case text(String)
+        case null
+        case other
+
+        init(from decoder: any Decoder) throws {
+            let value = try decoder.singleValueContainer()
+            self = value.decodeNil() ? .null : (try? value.decode(String.self)).map { .text($0) } ?? .other
+        }
+    }
+
+    static func pair(_ line: [UInt8]) throws(Mistake) -> Pair {
+        guard let members = try? Etcd.Bytes(line).decoded(as: [String: Member].self) else {
+            throw Mistake(reason: "is not a JSON object in UTF-8; each line must be one, as `etcdctl export` writes it")
+        }
+        // That output has base64 under the same names, which would be stored undecoded.
+        guard ["header", "kvs", "create_revision", "mod_revision"].allSatisfy({ members[$0] == nil }) else {
+            throw Mistake(reason: "is output of `etcdctl get -w json`; use that of `etcdctl export`")
+        }
+        let key = try bytes("key", in: members)
+        guard !key.isEmpty else { throw Mistake(reason: "has an empty key") }
+        return (key, try bytes("value", in: members))
+    }
+
+    private static func bytes(_ name: String, in members: [String: Member]) throws(Mistake) -> [UInt8] {
+        let encoded = name + "Base64"
+        switch (members[name] ?? .null, members[encoded] ?? .null) {
+        case (.text(let text), .null): return Array(text.utf8)
+        case (.null, .text(let text)):
+            guard let bytes = ClientJSON.decode(text) else {
+                throw Mistake(reason: "has invalid base64 in \"\(encoded)\"")
+            }
+            return bytes
+        case (.null, .null): throw Mistake(reason: "has neither \"\(name)\" nor \"\(encoded)\"")
+        case (.other, _), (_, .other): throw Mistake(reason: "has a \(name) that is not a JSON string")
+        case (.text, .text): throw Mistake(reason: "has both \"\(name)\" and \"\(encoded)\"")
+        }
+    }
+}
