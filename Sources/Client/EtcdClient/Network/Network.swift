@@ -72,6 +72,8 @@ final class Network: Surroundings {
         hints.ai_protocol = Int32(IPPROTO_TCP)
         var list: UnsafeMutablePointer<addrinfo>?
         let status = getaddrinfo(host, String(port), &hints, &list)
+        // RFC 6761, also where there is no /etc/hosts.
+        if status != 0, host == "localhost" { return try resolve("127.0.0.1", port) }
         guard status == 0, let first = list else {
             throw EtcdError(.unavailable, "lookup \(host): \(String(cString: gai_strerror(status)))")
         }
