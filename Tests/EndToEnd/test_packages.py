@@ -72,6 +72,7 @@ def test_debian_package(packages, machine_with):
     printed = machine.type(f"dpkg -i {bring(machine, packages['.deb'])} && systemctl start etcd && etcdctl put greeting hello")
     assert printed.endswith("OK\n")
     assert machine.type("etcdctl get greeting") == "greeting\nhello\n"
+    assert machine.type("rm -f /etc/hosts; etcdctl --endpoints localhost:2379 get greeting") == "greeting\nhello\n"
     assert machine.type("stat -c '%U %a' /var/lib/etcd/default") == "etcd 700\n"
     assert "etcdutl" in machine.type("etcdutl check /var/lib/etcd/default --help")
     # An upgrade does not start a member that was switched off, such as one that has left its cluster.

@@ -1,3 +1,4 @@
+import EtcdThreads
 import Glibc
 import Synchronization
 
