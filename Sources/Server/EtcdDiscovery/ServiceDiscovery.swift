@@ -39,8 +39,9 @@ package enum ServiceDiscovery {
     /// others get numbers. `own` has the scheme of each `host:port` to which this member's peer URLs resolve.
     ///
     /// - Returns: The text, and what was left out because it contradicts this member's URLs.
-    package static func cluster(_ found: [Found], name: String, own: [String: String]) -> (text: String, notes: [String])
-    {
+    package static func cluster(_ found: [Found], name: String, own: [String: String]) -> (
+        text: String, notes: [String]
+    ) {
         var parts: [String] = []
         var notes: [String] = []
         var number = 0

@@ -70,7 +70,8 @@ final class DiscoveryClientV3 {
     private static func watch(_ keys: Etcd.KeyRange, since: Int64, with etcd: Etcd) async throws -> DiscoveryV3.Answer {
         for try await batch in try await etcd.watch(keys, from: Int(since)).batches {
             guard let last = batch.events.last else { continue }
-            return .pairs(batch.events.filter { $0.kind != .deleted }.map { pair($0.pair) }, revision: Int64(last.revision))
+            return .pairs(
+                batch.events.filter { $0.kind != .deleted }.map { pair($0.pair) }, revision: Int64(last.revision))
         }
         return .unreachable("the watch has ended")
     }
