@@ -12,6 +12,7 @@ import pytest
 
 from harness import metrics, neighbours, settings
 from harness.api import Client, Failure
+from harness.auth import READWRITE, UserCalls, set_up
 from harness.cluster import OURS
 from harness.etcdctl import Session
 from harness.member import clean_environment
@@ -47,6 +48,52 @@ def test_an_idle_watch_behind_the_compaction_outlasts_a_pause(member, proxy_to):
         assert renewal.wait(settings.COMMAND_TIMEOUT) == 0
     direct.call("KV.Put", key=b"idle", value=b"after")
     assert [event.kv.value for event in watch.events(1)] == [b"after"]
+
+
+def test_an_idle_watch_behind_the_compaction_outlasts_a_denied_one(member, directory):
+    """The new watch is tried again with a new token, which needs another stream."""
+    with closing(UserCalls(member)) as calls:
+        set_up(calls, ("bob", [(READWRITE, "a", "b")]))
+        command = [member.etcdctl, "--endpoints", member.endpoint, "--user", "bob:bob", "watch", "-i"]
+        printed = directory / "printed"
+        with printed.open("w") as output, subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=output, stderr=output, text=True, env=clean_environment()) as watch:
+            try:
+                print("watch a", file=watch.stdin, flush=True)
+                wait_until(lambda: watchers(member) == 1, "the watch")
+                revisions = [calls.quiet("root", "KV.Put", key=b"other").header.revision for _ in range(5)]
+                calls.quiet("root", "KV.Compact", revision=revisions[-1])
+                print("watch secret", file=watch.stdin, flush=True)
+                wait_until(lambda: "permission denied" in printed.read_text(), "the refusal")
+                calls.quiet("root", "KV.Put", key=b"a", value=b"after")
+                wait_until(lambda: "after" in printed.read_text() or "compacted" in printed.read_text(), "the event")
+                assert "compacted" not in printed.read_text()
+            finally:
+                watch.kill()
+
+
+def watchers(member) -> float:
+    return metrics.scrape(f"http://{member.endpoint}")["etcd_debugging_mvcc_watcher_total"].value()
+
+
+def test_a_watch_behind_a_gateway_leaves_a_member_without_a_leader(cluster_with, proxy_to):
+    """One endpoint may stand for several members, and only another connection reaches another."""
+    lonely, well = cluster_with(OURS, OURS).members, cluster_with(OURS).members[0]
+    lonely[1].kill()
+    # Of another cluster, so that no network has to be cut.
+    Client(well.endpoint).call("KV.Put", key=b"key", value=b"there")
+    wait_until(lambda: not lonely[0].is_healthy(), "the member to lose its leader")
+    gateway = proxy_to("gateway", [lonely[0].endpoint, well.endpoint])
+    command = [settings.ETCDCTL_UNDER_TEST, "--endpoints", gateway.endpoint, "--command-timeout=30s", "watch", "--rev=1", "key"]
+    # The gateway takes its members in turn, so one of these begins at each.
+    watches = [subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=clean_environment()) for _ in range(2)]
+    try:
+        wait_until(lambda: watchers(well) == 2, "both watches at the member that serves")
+        assert [watch.stdout.readline() for watch in watches] == ["PUT\n"] * 2
+    finally:
+        for watch in watches:
+            watch.kill()
+            watch.wait()
 
 
 def test_a_lease_is_kept_while_nginx_answers_for_a_dead_member(member, directory):

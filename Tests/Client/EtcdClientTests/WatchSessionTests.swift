@@ -10,6 +10,8 @@ import Testing
     private struct Transcript {
         var session: WatchSession
         var lines: [String] = []
+        var canHandOver = false
+        var handover: WatchSession.Handover?
 
         mutating func note(_ actions: [WatchSession.Action]) {
             for action in actions {
@@ -21,6 +23,9 @@ import Testing
                     lines.append("watch \(id): \(events.isEmpty ? "nothing" : events) up to \(batch.revision)")
                 case .reached(let header, let ids): lines.append("watches \(ids) are at \(header.revision)")
                 case .end(let id, let error): lines.append("watch \(id) ends: \(error)")
+                case .handOver(let watches):
+                    handover = watches
+                    lines.append("hand over \(watches.ids)\(watches.renewsToken ? " with another token" : "")")
                 case .verify(let key): lines.append("read \(key)")
                 case .reopen(let isRenewing): lines.append("another stream\(isRenewing ? " with another token" : "")")
                 }
@@ -28,7 +33,7 @@ import Testing
         }
 
         mutating func receive(_ response: Etcdserverpb_WatchResponse) throws {
-            note(try session.received(try response.serializedBytes()))
+            note(try session.received(try response.serializedBytes(), canHandOver: canHandOver))
         }
 
         mutating func reconnect() {
@@ -220,6 +225,32 @@ import Testing
                 "→ watch a from 2 as 100", "→ watch b from 0 as 101", "watch 2 ends: etcdserver: permission denied",
                 "→ watch c from 0 as 102",
             ])
+    }
+
+    /// A running watch may have fallen behind a compaction, so it keeps its stream whatever happens to new ones.
+    @Test(arguments: [
+        ("etcdserver: invalid auth token", " with another token"),
+        ("etcdserver: permission denied", " with another token"),
+        ("mvcc: watcher range is empty", ""),
+    ])
+    func watchesThatNeedAnotherStreamLeaveTheRunningOnesAlone(reason: String, token: String) throws {
+        var first = try watching(after: 1)
+        first.canHandOver = true
+        for (id, key) in [(2, "b"), (3, "c")] { first.note(first.session.add(id, subject(key))) }
+        try first.receive(Self.refusal(reason))
+        try first.receive(Self.created(102, at: 1))
+        try first.receive(Self.events(100, [("a", 2)]))
+        #expect(first.take().dropFirst(2) == ["hand over [2, 3]\(token)", "→ cancel 102", "watch 1: a@2 up to 2"])
+        #expect(!first.session.takesWatches && !first.session.awaitsAnswer)
+
+        var second = Transcript(session: WatchSession(canRenewToken: true))
+        second.note(second.session.adopt(try #require(first.handover)))
+        second.reconnect()
+        try second.receive(Self.created(100, at: 2))
+        #expect(second.take() == ["→ watch b from 0 as 100", "watch 2 sees all after 2", "→ watch c from 0 as 101"])
+
+        first.note(first.session.park(1) + first.session.unpark(1))
+        #expect(first.take() == ["→ cancel 100", "hand over [1]"])
     }
 
     private static func header(at revision: Int) -> Etcd.ResponseHeader {

@@ -48,18 +48,24 @@ extension ClientProgram {
     func watch(_ prefix: String) async throws {
         let (began, store) = (now, cluster.store)
         let from = random.one(in: 3) ? Int(random.within(1...store.revision)) : nil
+        let isSlow = random.one(in: 4)
         do {
             let watch = try await etcd.watch(.prefix(prefix), from: from)
             // A revision that was chosen before a restore means nothing.
             guard store === cluster.store else { return }
             recorder.note(.watchOpened, -number, UInt64(watch.revision), 0, 0, prefix)
             recorder.check(prefix != "forbidden/" || cluster.tokenLife == nil, "c\(number) has a forbidden watch")
-            try await follow(watch, Position(store, watch.revision, prefix, at: now))
+            try await follow(watch, Position(store, watch.revision, prefix, at: now), isSlow: isSlow)
         } catch let error as Etcd.WatchCompactedError {
             recorder.note(.watchCanceled, -number, UInt64(error.revision), error.wasRestored ? 1 : 0)
             recorder.check(
                 error.wasRestored ? store.successor != nil : max(store.compacted, cluster.store.compacted) > 0,
                 "c\(number)'s watch ends without cause: \(error)")
+            // Only a watch that has lost its stream can fall behind a compaction, and what other watches meet is no reason for that.
+            recorder.check(
+                error.wasRestored || from != nil || isSlow || surroundings.isNarrow
+                    || !cluster.isSteady(since: began - longestDelay, members: 3),
+                "c\(number)'s watch is lost though no member has failed")
         } catch EtcdError.permissionDenied {
             recorder.note(.denied, -number)
             let isForbidden = prefix == "forbidden/" || (prefix == "secret/" && cluster.secretsForbiddenUntil >= began)
@@ -76,10 +82,9 @@ extension ClientProgram {
         }
     }
 
-    private func follow(_ watch: Etcd.Watch, _ position: Position) async throws {
+    private func follow(_ watch: Etcd.Watch, _ position: Position, isSlow: Bool) async throws {
         weak let current = position
         checks.append { [self] in current.map(checkPace) }
-        let isSlow = random.one(in: 4)
         var left = random.one(in: 2) ? random.below(30) : .max
         // Other bytes on its stream must not hide that the member has no news.
         let isChatty = random.one(in: 3)

@@ -68,7 +68,7 @@ public struct Etcd: Sendable {
         return copy
     }
 
-    /// Replaces the endpoints. Calls in flight finish on their connections. An empty list changes nothing.
+    /// Replaces the endpoints. Calls in flight finish on their connections, and watches move to the new ones. An empty list changes nothing.
     public func setEndpoints(_ endpoints: [Endpoint]) {
         let engine = engine
         engine.post(.run { engine.use(endpoints) })

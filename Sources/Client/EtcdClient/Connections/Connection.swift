@@ -186,8 +186,11 @@ final class Connection: CallConnection, WireUser {
         flush()
     }
 
-    /// Whether the server has sent anything since the connection was forsaken.
-    var isHeardAgain: Bool { lastHeard > forsakenAt }
+    /// Whether the server has sent anything since the connection was forsaken, or since a ping so shortly before that no other could
+    /// follow.
+    var isHeardAgain: Bool {
+        lastHeard > (lastCheck + Self.checkInterval > forsakenAt ? min(lastCheck, forsakenAt) : forsakenAt)
+    }
 
     /// Pings the server to elicit a response.
     func nudge() {

@@ -29,6 +29,10 @@ final class Link {
     /// The delay before a doubted member's first probe.
     private static let doubtPause = TimeAmount.milliseconds(250)
 
+    /// How long the only endpoint may reject calls before another connection is tried: longer than an election. The pause
+    /// then doubles, so that thousands of clients do not flood a cluster that has no quorum.
+    private static let rejectionPauses = TimeAmount.seconds(1)...TimeAmount.seconds(32)
+
     let endpoint: Endpoint
     private(set) var connection: (any CallConnection)?
     private(set) var standing = Standing.untried
@@ -60,6 +64,8 @@ final class Link {
     private var hasServed = false
     /// Whether it has been worse than slow since it was last good.
     private var isIll = false
+    /// The latest rejection by the only endpoint, and when one leads to another connection.
+    private var rejections: (last: NIODeadline, next: NIODeadline, pause: TimeAmount)?
     private var isRetired = false
 
     private var surroundings: any Surroundings { engine.surroundings }
@@ -264,8 +270,22 @@ final class Link {
 
     /// A call on `sender` was rejected for a reason that would also affect the next one.
     func doubt(on sender: any CallConnection, _ reason: EtcdMessages.EtcdError) {
-        guard sender === connection, standing == .good, engine.endpointCount > 1 else { return }
-        probed(reason)
+        guard sender === connection, standing == .good else { return }
+        if engine.endpointCount > 1 { probed(reason) } else { reconnectIfStillRejected() }
+    }
+
+    /// The only endpoint may be a load balancer, which gives another connection to another member.
+    private func reconnectIfStillRejected() {
+        guard connection is Connection else { return }
+        let (now, pauses) = (surroundings.now, Self.rejectionPauses)
+        guard let (last, next, pause) = rejections, now - last < pauses.upperBound else {
+            rejections = (now, now + pauses.lowerBound, pauses.lowerBound * 2)
+            return
+        }
+        rejections?.last = now
+        guard now >= next else { return }
+        rejections = (now, now + pause, min(pause * 2, pauses.upperBound))
+        connect()
     }
 
     /// Probes a doubted member now, skipping the backoff.
@@ -304,7 +324,9 @@ final class Link {
         // With one endpoint, even a member without a leader is the best choice.
         guard let objection, engine.endpointCount > 1 else {
             probeBackoff.reset()
-            return rate(.good)
+            rate(.good)
+            if objection != nil { reconnectIfStillRejected() }
+            return
         }
         probeTimer = surroundings.schedule(in: Self.doubtPause + probeBackoff.next(surroundings), sendProbe)
         rate(.doubted, objection)

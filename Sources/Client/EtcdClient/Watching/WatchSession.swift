@@ -33,11 +33,21 @@ struct WatchSession {
         case end(Int, any Error)
         /// Open another stream; the token may have to be renewed first.
         case reopen(renewingToken: Bool)
+        /// These watches need another stream, and the running ones stay. This stream takes no more.
+        case handOver(Handover)
         /// The member is behind what a watch has seen. Read this key linearizably, and tell ``verified(_:)``.
         case verify(key: Bytes)
     }
 
-    private struct Entry {
+    /// Watches on their way to another session.
+    struct Handover {
+        fileprivate var entries: [Int: Entry]
+        fileprivate var isCareful: Bool
+        var renewsToken: Bool
+        var ids: [Int] { entries.keys.sorted() }
+    }
+
+    fileprivate struct Entry {
         var subject: Subject
         /// The next revision that the watch has not seen; 0 until it is known.
         var next: Int64
@@ -65,7 +75,7 @@ struct WatchSession {
     }
 
     /// Where a watch is on the stream.
-    private enum Place: Equatable {
+    fileprivate enum Place: Equatable {
         case absent
         case queued
         /// Under the number of the client's choice.
@@ -83,6 +93,8 @@ struct WatchSession {
         var nextNumber: Int64 = 100
         var keepsNumbers = false
         var isVerified = false
+        /// Whether it only serves the watches that it has.
+        var isStale = false
     }
 
     /// How many creations may be under way: enough to fill a fast link.
@@ -100,6 +112,8 @@ struct WatchSession {
     private var isReopening = false
     /// How many tokens have been refused since one was taken.
     private var refusedTokens = 0
+    /// Whether another session would take the watches that this stream cannot.
+    private var canHandOver = false
     private var progress = (isWanted: false, isAsked: false)
 
     init(canRenewToken: Bool) { self.canRenewToken = canRenewToken }
@@ -110,6 +124,10 @@ struct WatchSession {
     var isEmpty: Bool { entries.isEmpty }
     /// Whether a creation is under way.
     var awaitsAnswer: Bool { stream?.asked.isEmpty == false }
+
+    /// Whether new watches may be added.
+    var takesWatches: Bool { stream?.isStale != true }
+    func has(_ id: Int) -> Bool { entries[id] != nil }
 
     /// The first key of some watch on the stream.
     var someKey: Bytes? { stream?.created.values.min().flatMap { entries[$0]?.subject.keys.start } }
@@ -126,6 +144,18 @@ struct WatchSession {
     mutating func add(_ id: Int, _ subject: Subject) -> [Action] {
         entries[id] = Entry(subject: subject, next: subject.start)
         enqueue(id)
+        return requests()
+    }
+
+    /// Takes the watches that another session has handed over.
+    mutating func adopt(_ handover: Handover) -> [Action] {
+        isCareful = isCareful || handover.isCareful
+        for (id, var entry) in handover.entries.sorted(by: { $0.key < $1.key }) {
+            // A stream that is there has the token that it began with.
+            if stream != nil { entry.hasNewToken = false }
+            entries[id] = entry
+            enqueue(id)
+        }
         return requests()
     }
 
@@ -150,6 +180,7 @@ struct WatchSession {
         guard entries[id]?.isParked == true else { return [] }
         entries[id]?.isParked = false
         parkedCount -= 1
+        guard takesWatches else { return handOver(renewingToken: false) }
         enqueue(id)
         return requests()
     }
@@ -231,9 +262,33 @@ struct WatchSession {
         return [.reopen(renewingToken: renewingToken)]
     }
 
+    /// The watches that are not running need another stream.
+    private mutating func startOver(renewingToken: Bool) -> [Action] {
+        guard canHandOver, stream?.created.isEmpty == false else { return reopen(renewingToken: renewingToken) }
+        stream?.isStale = true
+        stream?.asked = [:]
+        stream?.queue.removeAll()
+        return handOver(renewingToken: renewingToken) + requests()
+    }
+
+    private mutating func handOver(renewingToken: Bool) -> [Action] {
+        var handover = Handover(entries: [:], isCareful: isCareful, renewsToken: renewingToken)
+        for (id, var entry) in entries where !entry.isParked {
+            if case .created = entry.place {
+                entries[id]?.hasNewToken = false
+                continue
+            }
+            entry.leaveStream()
+            handover.entries[id] = entry
+            entries[id] = nil
+        }
+        return [.handOver(handover)]
+    }
+
     /// The server sent `message`.
-    mutating func received(_ message: [UInt8]) throws -> [Action] {
-        try message.withUnsafeBytes { bytes in
+    mutating func received(_ message: [UInt8], canHandOver: Bool = false) throws -> [Action] {
+        self.canHandOver = canHandOver
+        return try message.withUnsafeBytes { bytes in
             let response = try WatchResponse(decoding: bytes)
             if let id = stream?.created[response.number] { return try received(response, for: id, in: bytes) }
             if response.isCreated || response.isCanceled { return answered(response) }
@@ -248,6 +303,10 @@ struct WatchSession {
 
     /// Takes what may be the answer to a creation.
     private mutating func answered(_ response: WatchResponse) -> [Action] {
+        // Its watch has been handed over.
+        guard takesWatches else {
+            return response.isCanceled ? [] : [.send(WatchRequest.cancellation(response.number))]
+        }
         var number = response.number
         if stream?.asked[number] == nil {
             let isUnnumbered = number < 0 || (response.isCreated && stream?.keepsNumbers == false)
@@ -261,7 +320,7 @@ struct WatchSession {
             // A token is refused for all alike. For other refusals it has to be sure whose they are.
             if number != response.number, stream?.asked.count != 1, response.knownReason?.isAboutToken != true {
                 isCareful = true
-                return reopen(renewingToken: false)
+                return startOver(renewingToken: false)
             }
             stream?.asked[number] = nil
             return (isWanted ? remove(id) + [.end(id, response.failure)] : []) + requests()
@@ -312,13 +371,13 @@ struct WatchSession {
         if reason.code == .unavailable { return reopen(renewingToken: false) }
         if reason.isAboutToken, canRenewToken || reason.is(.authOldRevision), refusedTokens < RetryPlan.tokens {
             refusedTokens += 1
-            return reopen(renewingToken: true)
+            return startOver(renewingToken: true)
         }
         if reason.isAboutToken { refusedTokens = 0 }
         // This is also what etcd 3.4 says to a token that has expired.
         guard reason.is(.permissionDenied), canRenewToken, entries[id]?.hasNewToken == false else { return nil }
         for place in entries.values.indices { entries.values[place].hasNewToken = !entries.values[place].isParked }
-        return reopen(renewingToken: true)
+        return startOver(renewingToken: true)
     }
 
     // MARK: Watches that are there
@@ -328,8 +387,9 @@ struct WatchSession {
     ) throws(WireError) -> [Action] {
         guard var entry = entries[id] else { return [] }
         if response.isCanceled {
-            if let actions = retry(response, id) { return actions }
             stream?.created[response.number] = nil
+            entries[id]?.leaveStream()
+            if let actions = retry(response, id) { return actions }
             entries[id] = nil
             return [.end(id, response.failure)]
         }
