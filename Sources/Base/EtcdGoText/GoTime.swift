@@ -65,7 +65,7 @@ package enum GoTime {
     private static let daysFromCycleTo1970: Int64 = 719_468
 
     /// The days from 1970-01-01 to a date.
-    package static func days(year: Int64, month: Int64, day: Int64) -> Int64 {
+    private static func days(year: Int64, month: Int64, day: Int64) -> Int64 {
         let year = month <= 2 ? year - 1 : year
         let (cycle, yearOfCycle) = floorDivided(year, by: 400)
         let dayOfYear = (153 * ((month + 9) % 12) + 2) / 5 + day - 1

@@ -20,14 +20,15 @@ import Testing
 
     @Test(
         arguments: [
-            ("", "expected '{' at \"\""), ("{", "expected '\"' at \"\""),
-            ("{\"maxsize\":}", "\"\" is not a valid value"),
+            ("", "the text ends early at byte 0"), ("{", "the text ends early at byte 1"),
+            ("{\"maxsize\":}", "unmatched closing bracket at byte 12"),
+            ("{\"maxsize\":1.5}", "maxsize is not a number"),
             ("{\"maxsize\":\"1\"}", "maxsize is not a number"),
             ("{\"compress\":1}", "compress is neither true nor false"),
             ("{\"maxsize\":-1}", "a number is negative"), ("{\"other\":1}", "unknown key \"other\""),
             ("{\"maxage\":9223372036854775807}", "9223372036854775807 is above 1000000000"),
             ("{\"maxsize\":17592186044416}", "17592186044416 is above 1000000000"),
-            ("{} x", "expected the end at \"x\""),
+            ("{} x", "unexpected text after the object at byte 3"),
         ])
     func whatIsWrongIsNamed(text: String, expected: String) {
         #expect {
