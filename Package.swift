@@ -90,7 +90,7 @@ let baseTargets = group(
         library("EtcdChecksum", ["CEtcdChecksum"]),
         library("EtcdInvariants"),
         library("EtcdThreads", ["EtcdInvariants"]),
-        library("EtcdFileText"),
+        library("EtcdFileText", ["EtcdGoText"]),
         library("EtcdGoText"),
         library("EtcdWireFormat", ["EtcdInvariants"]),
         library("EtcdDisk", ["EtcdInvariants"]),
@@ -303,7 +303,7 @@ let serverTargets = group(
     [
         library(
             "EtcdLogOutput", ["CEtcdZlib", "EtcdConfiguration", "EtcdGoText", "EtcdInvariants", "EtcdThreads", log]),
-        library("EtcdDiscovery", ["EtcdMembership", "EtcdServiceRecords", "EtcdStoreV2"]),
+        library("EtcdDiscovery", ["EtcdGoText", "EtcdMembership", "EtcdServiceRecords", "EtcdStoreV2"]),
         library(
             "EtcdAuthToken",
             [

@@ -1,3 +1,5 @@
+import EtcdGoText
+
 #if canImport(FoundationEssentials)
     import FoundationEssentials
 #else
@@ -35,7 +37,7 @@ package struct PEMBlocks: Sendable {
         for line in (FileText.decode(bytes) ?? String(decoding: bytes, as: UTF8.self)).split(
             whereSeparator: \.isNewline)
         {
-            let line = Self.trimmed(line)
+            let line = String(line.trimmed)
             if let begun = Self.label(line, "BEGIN") {
                 (kind, content) = (begun, "")
             } else if let ended = Self.label(line, "END") {
@@ -47,11 +49,6 @@ package struct PEMBlocks: Sendable {
                 content += line
             }
         }
-    }
-
-    private static func trimmed(_ line: Substring) -> String {
-        guard let end = line.lastIndex(where: { !$0.isWhitespace }) else { return "" }
-        return String(line[...end].drop(while: \.isWhitespace))
     }
 
     private static func label(_ line: String, _ word: String) -> String? {

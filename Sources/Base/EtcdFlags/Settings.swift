@@ -193,13 +193,3 @@ package final class Settings {
         }
     }
 }
-
-extension Substring {
-    /// The text without white space around it.
-    package var trimmed: Substring {
-        var rest = self
-        while rest.first?.isWhitespace == true { rest.removeFirst() }
-        while rest.last?.isWhitespace == true { rest.removeLast() }
-        return rest
-    }
-}

@@ -1,4 +1,5 @@
 import EtcdFlags
+import EtcdGoText
 
 /// Flags by which a new cluster's members find each other.
 extension MemberConfiguration {
@@ -86,7 +87,7 @@ package struct DiscoverySettings: Equatable, Sendable {
         if found.token.isEmpty != found.endpoints.isEmpty {
             settings.note("both --discovery-token and --discovery-endpoints must be set")
         }
-        if found.endpoints.contains(where: { Substring($0).trimmed.isEmpty }) {
+        if found.endpoints.contains(where: { $0.trimmed.isEmpty }) {
             settings.note("--discovery-endpoints must not contain empty endpoints")
         }
         let isV3 =

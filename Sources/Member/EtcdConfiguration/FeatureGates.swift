@@ -1,4 +1,5 @@
 import EtcdFlags
+import EtcdGoText
 import EtcdInvariants
 
 /// Features that are switched on and off: `--feature-gates=Name=true,…` from etcd 3.6 on, experimental flags before.

@@ -1,4 +1,5 @@
 import EtcdFlags
+import EtcdGoText
 
 /// Reads a configuration file: YAML with etcd's keys, some of which are in sections.
 struct FileReading {

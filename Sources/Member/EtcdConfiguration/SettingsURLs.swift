@@ -1,4 +1,5 @@
 import EtcdFlags
+import EtcdGoText
 import EtcdMembership
 
 extension Settings {

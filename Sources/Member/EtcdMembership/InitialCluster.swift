@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// The members that a new cluster starts with, as `--initial-cluster` lists them.
 package struct InitialCluster: Equatable, Sendable {
     /// What is wrong with the description, in words for the person who wrote it.
@@ -22,8 +24,10 @@ package struct InitialCluster: Equatable, Sendable {
             guard pair.count == 2, !pair[1].isEmpty else {
                 throw Invalid(description: "\"\(part)\" in the initial cluster is not name=URL")
             }
+            // A file may have spaces and line breaks around a URL.
+            let url = String(pair[1].trimmed)
             do throws(ServiceURL.Invalid) {
-                urls[String(pair[0]), default: []].append(try ServiceURL(parsing: Self.trimmed(pair[1])).text)
+                urls[String(pair[0]), default: []].append(try ServiceURL(parsing: url).text)
             } catch {
                 throw Invalid(description: error.description)
             }
@@ -39,13 +43,6 @@ package struct InitialCluster: Equatable, Sendable {
                 }
             }
         }
-    }
-
-    /// A URL without the spaces and line breaks around it, which a file may have there.
-    private static func trimmed(_ text: Substring) -> String {
-        let rest = text.drop(while: \.isWhitespace)
-        guard let last = rest.lastIndex(where: { !$0.isWhitespace }) else { return "" }
-        return String(rest[...last])
     }
 
     /// The description in the form of the flag.

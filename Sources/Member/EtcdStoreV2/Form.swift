@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// The parameters of a request as Go's HTTP server reads them: those of a form in the body first, then those of the query.
 package struct Form: Equatable, Sendable {
     private var values: [[UInt8]: [UInt8]] = [:]
@@ -56,21 +58,18 @@ package struct Form: Equatable, Sendable {
                 bytes.append(UInt8(ascii: " "))
             } else if byte == UInt8(ascii: "%") {
                 let digits = text[position...].prefix(2)
-                guard digits.count == 2, let high = digit(digits[position]), let low = digit(digits[position + 1])
+                guard digits.count == 2, let high = Digits.hexadecimalValue(digits[position]),
+                    let low = Digits.hexadecimalValue(digits[position + 1])
                 else {
                     let shown = String(decoding: [byte] + digits, as: UTF8.self)
                     throw InvalidEscape(description: "invalid URL escape \"\(shown)\"")
                 }
-                bytes.append(high << 4 | low)
+                bytes.append(UInt8(high << 4 | low))
                 position += 2
             } else {
                 bytes.append(byte)
             }
         }
         return bytes
-    }
-
-    private static func digit(_ byte: UInt8) -> UInt8? {
-        Character(Unicode.Scalar(byte)).hexDigitValue.map { UInt8($0) }
     }
 }

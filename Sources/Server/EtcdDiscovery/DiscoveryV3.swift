@@ -1,3 +1,4 @@
+import EtcdGoText
 import EtcdMembership
 
 /// Finds the members of a new cluster through a v3 discovery service, which is another etcd cluster: it reads the size,
@@ -138,7 +139,7 @@ package struct DiscoveryV3 {
     /// Adds the members whose values have the form `name=URL`, each once.
     private mutating func add(_ pairs: [Pair]) {
         for pair in pairs {
-            let (key, value) = (pair.key.trimmed, pair.value.trimmed)
+            let (key, value) = (String(pair.key.trimmed), String(pair.value.trimmed))
             guard value.contains("="), !members.contains(where: { $0.key == key }) else { continue }
             members.append(Pair(key: key, value: value, createRevision: pair.createRevision))
         }
@@ -155,12 +156,5 @@ package struct DiscoveryV3 {
         let since = revision + 1
         state = .waiting(since: since)
         return .watchPrefix(membersPrefix, since: since)
-    }
-}
-
-extension String {
-    fileprivate var trimmed: String {
-        let isBlank: (Character) -> Bool = { $0.isWhitespace }
-        return String(drop(while: isBlank).reversed().drop(while: isBlank).reversed())
     }
 }

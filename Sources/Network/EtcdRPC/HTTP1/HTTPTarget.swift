@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// The target in a request's first line: a path and a query, preceded by a scheme and a host in requests to proxies.
 struct HTTPTarget {
     /// The path and, after `?`, the query.
@@ -31,10 +33,10 @@ struct HTTPTarget {
                 bytes.append(byte)
                 continue
             }
-            guard let high = rest.popFirst().flatMap(PercentEncoding.value),
-                let low = rest.popFirst().flatMap(PercentEncoding.value)
+            guard let high = rest.popFirst().flatMap(Digits.hexadecimalValue),
+                let low = rest.popFirst().flatMap(Digits.hexadecimalValue)
             else { return nil }
-            bytes.append(high << 4 | low)
+            bytes.append(UInt8(high << 4 | low))
         }
         return String(decoding: bytes, as: UTF8.self)
     }

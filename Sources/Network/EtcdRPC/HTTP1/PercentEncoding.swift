@@ -1,3 +1,5 @@
+import EtcdGoText
+
 /// The encoding of `grpc-message`: UTF-8 with every octet outside printable ASCII, and `%` itself, as `%XX`.
 ///
 /// Source: gRPC over HTTP/2, "Percent-Encoded".
@@ -27,10 +29,11 @@ enum PercentEncoding {
         decoded.reserveCapacity(bytes.count)
         var index = 0
         while index < bytes.count {
-            if bytes[index] == UInt8(ascii: "%"), index + 2 < bytes.count, let high = value(bytes[index + 1]),
-                let low = value(bytes[index + 2])
+            if bytes[index] == UInt8(ascii: "%"), index + 2 < bytes.count,
+                let high = Digits.hexadecimalValue(bytes[index + 1]),
+                let low = Digits.hexadecimalValue(bytes[index + 2])
             {
-                decoded.append(high << 4 | low)
+                decoded.append(UInt8(high << 4 | low))
                 index += 3
             } else {
                 decoded.append(bytes[index])
@@ -38,15 +41,5 @@ enum PercentEncoding {
             }
         }
         return String(decoding: decoded, as: UTF8.self)
-    }
-
-    /// The value of a hexadecimal digit; nil for any other byte.
-    static func value(_ digit: UInt8) -> UInt8? {
-        switch digit {
-        case UInt8(ascii: "0")...UInt8(ascii: "9"): digit - UInt8(ascii: "0")
-        case UInt8(ascii: "a")...UInt8(ascii: "f"): digit - UInt8(ascii: "a") + 10
-        case UInt8(ascii: "A")...UInt8(ascii: "F"): digit - UInt8(ascii: "A") + 10
-        default: nil
-        }
     }
 }
