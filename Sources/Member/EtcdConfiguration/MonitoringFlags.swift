@@ -48,16 +48,8 @@ package struct MonitoringSettings: Equatable, Sendable {
     /// Where `/metrics` and `/health` are served besides the client URLs.
     package var listenURLs: [ServiceURL]
     /// Applying a request for longer than this logs a warning.
-    package var slowApplyMilliseconds: Int64 {
-        get { slowApplyNanoseconds / 1_000_000 }
-        set { slowApplyNanoseconds = newValue * 1_000_000 }
-    }
-    /// A unary call that takes longer than this logs a warning.
-    package var slowCallMilliseconds: Int64 {
-        get { slowCallNanoseconds / 1_000_000 }
-        set { slowCallNanoseconds = newValue * 1_000_000 }
-    }
     package var slowApplyNanoseconds: Int64
+    /// A unary call that takes longer than this logs a warning.
     package var slowCallNanoseconds: Int64
 
     init(_ settings: Settings) {

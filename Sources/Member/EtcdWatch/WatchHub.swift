@@ -11,9 +11,6 @@
 /// This is the place to begin reading the module. `WatchHubStreams.swift` has the clients' requests,
 /// `WatchHubCatchUp.swift` the scans, and `WatchHubFragments.swift` the responses that are sent in fragments.
 package final class WatchHub {
-    /// The watch id of responses that belong to no single watcher.
-    package static let invalidWatchID = ResponseHead.noWatcher
-
     let options: WatchOptions
     var headers: HeaderEncoder
     var table = WatcherTable()

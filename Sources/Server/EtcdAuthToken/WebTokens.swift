@@ -79,9 +79,6 @@ package final class WebTokens: Sendable {
         checker.withLock { $0 = Checker(keys) }
     }
 
-    /// Whether there is a key to sign with.
-    package var canSign: Bool { checker.withLock { $0.keys.signing != nil } }
-
     /// A token for `caller` from `now` on.
     package func token(for caller: Caller, now: Int64) throws -> String {
         guard let key = checker.withLock({ $0.keys.signing }) else {

@@ -107,9 +107,6 @@ struct KeyRecord {
     /// The number of older states.
     var historyCount: Int { Int(historyEnd - historyStart) }
 
-    /// Whether compaction could find something to drop here.
-    var hasGarbage: Bool { historyEnd != historyStart || current.isTombstone }
-
     /// The state that a reader at the main revision sees: the newest one at or below it, which may be a tombstone.
     @inline(__always)
     func state(at revision: Int64) -> KeyState? {

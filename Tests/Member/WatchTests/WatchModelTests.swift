@@ -197,7 +197,7 @@ private struct WatchSchedule {
             #expect(watchers[name] != nil)
             if response.compactRevision != 0 { try checkCompacted(name, at: response.compactRevision) }
             end(name)
-        } else if response.watchID == WatchHub.invalidWatchID {
+        } else if response.watchID == ResponseHead.noWatcher {
             for other in watchers.keys where other.stream == response.stream {
                 #expect(response.revision >= (watchers[other]?.request.startRevision ?? 0), "seed \(seed): too early")
                 try check(other, through: response.revision, "progress of the stream")

@@ -132,7 +132,6 @@ import X509
         let pem = Self.pem("PUBLIC KEY", spki)
         let keys = try WebTokens.Keys(method: .edDSA, publicKeys: Array((pem + pem).utf8), privateKey: nil)
         let tokens = WebTokens(method: .edDSA, ttl: 1_000, keys: keys)
-        #expect(!tokens.canSign)
         #expect(throws: KeyError.self) { try tokens.token(for: .nobody, now: 0) }
         let other = Self.pem(
             "PRIVATE KEY",
