@@ -114,7 +114,7 @@ final class BulkClient: SimulatedClient {
             process.propose(kind, request, reply: reply)
         } completion: { [self] outcome in
             guard case .success(let bytes) = outcome else { return move() }
-            guard let answer = Answer(bytes) else { return world.recorder.violate("an answer does not decode") }
+            guard let answer = Answer(bytes) else { return world.recorder.violate("a response does not decode") }
             world.recorder.check(
                 answer.revision >= floor,
                 "c\(number) wrote at revision \(answer.revision), but \(floor) was known before it began")
@@ -133,7 +133,7 @@ final class BulkClient: SimulatedClient {
         } completion: { [self] outcome in
             guard case .success(let bytes) = outcome else { return move() }
             guard let response = try? Etcdserverpb_RangeResponse(serializedBytes: bytes) else {
-                return world.recorder.violate("an answer does not decode")
+                return world.recorder.violate("a response does not decode")
             }
             check(asked, response, floor: floor)
         }

@@ -52,9 +52,9 @@ extension MemberProcess {
         case .compactionIsEqual(let revision, _):
             world.recorder.note(.compactionsCompared, machine.number, UInt64(revision))
         case .differs(let own, let other), .compactionDiffers(let own, let other):
-            world.recorder.violate("m\(machine.number) takes a sound member for corrupt: \(own), \(other)")
+            world.recorder.violate("m\(machine.number) reports a healthy member as corrupt: \(own), \(other)")
         case .raisesAlarm(let member):
-            world.recorder.violate("m\(machine.number) raises the alarm CORRUPT for the sound member \(member)")
+            world.recorder.violate("m\(machine.number) raises the CORRUPT alarm for the healthy member \(member)")
         default: break
         }
     }

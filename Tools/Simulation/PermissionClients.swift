@@ -169,7 +169,7 @@ final class UserClient: SimulatedClient {
             note(outcome)
             guard case .success(let bytes) = outcome else { return }
             guard let response = try? Etcdserverpb_RangeResponse(serializedBytes: bytes) else {
-                return world.recorder.violate("an answer does not decode")
+                return world.recorder.violate("a response does not decode")
             }
             check(asked, response, floor: floor)
         }

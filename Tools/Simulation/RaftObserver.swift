@@ -316,7 +316,7 @@ final class RaftObserver {
         case .message(let message), .whenCompacted(_, let message):
             guard !message.isEmpty, let expected = model.expected[outcome.requestID] else { return }
             guard let answer = Answer(message) else {
-                return recorder.violate("m\(machine) gave an answer that does not decode")
+                return recorder.violate("m\(machine) sent a response that does not decode")
             }
             guard case .success(let revision, let number) = expected else {
                 return recorder.violate("m\(machine) answered request \(outcome.requestID), the model refuses it")

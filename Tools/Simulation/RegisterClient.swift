@@ -82,7 +82,7 @@ final class RegisterClient: SimulatedClient {
                 if case .failure(.refusedConnection) = outcome { world.history.failed(place) }
                 return moveSometimes()
             }
-            guard let answer = Answer(bytes) else { return world.recorder.violate("an answer does not decode") }
+            guard let answer = Answer(bytes) else { return world.recorder.violate("a response does not decode") }
             world.history.completed(place, revision: answer.revision, number: answer.number, at: world.simulator.now)
             world.recorder.check(
                 answer.revision >= floor,
@@ -99,7 +99,7 @@ final class RegisterClient: SimulatedClient {
         } completion: { [self] outcome in
             guard case .success(let bytes) = outcome else { return moveSometimes() }
             guard let response = try? Etcdserverpb_RangeResponse(serializedBytes: bytes) else {
-                return world.recorder.violate("an answer does not decode")
+                return world.recorder.violate("a response does not decode")
             }
             let found = check(request, response, floor: floor)
             guard request.rangeEnd.isEmpty else { return }

@@ -1,7 +1,7 @@
 import Foundation
 import Simulation
 
-/// `simulate --damage`: sweeps for so many seeds, and tells what came of them.
+/// `simulate --damage`: runs the sweep for each seed, and reports the outcomes.
 struct DamageCommand {
     var seeds: Range<UInt64>
     var jobs: Int

@@ -1,7 +1,7 @@
 import Foundation
 import Simulation
 
-/// Runs simulated clusters, one for each seed, and tells what they violated.
+/// Runs simulated clusters, one for each seed, and reports the violations.
 let usage = """
     usage: simulate [--seeds N] [--first SEED] [--jobs N] [--members N] [--seconds N] [--repeat]
            simulate --seed SEED [--trace] [--members N] [--seconds N]
@@ -9,16 +9,16 @@ let usage = """
            simulate --damage [--seeds N] [--first SEED] [--jobs N] [--seed SEED [--trace]]
 
     --seeds N     run this many seeds, from --first on (100, from 1)
-    --jobs N      as many at once (the number of processors)
+    --jobs N      seeds to run in parallel (the number of processors)
     --members N   members of the cluster (3)
-    --seconds N   simulated seconds of trouble (12)
-    --workload W  with this workload, and with no others; may be given again
-    --mistake W   with members that make this mistake, which is to be found
-    --mistakes    try each mistake with --seeds seeds, and tell how many it takes until it is noticed
-    --client      run programs with the client library against a model of a cluster in trouble
+    --seconds N   simulated seconds of fault injection (12)
+    --workload W  run only this workload; may be repeated
+    --mistake W   inject this bug into the members; the checks should find it
+    --mistakes    inject each bug for up to --seeds seeds, and print how many it takes to find it
+    --client      run programs with the client library against a model of a cluster with faults
     --damage      damage the files of a data directory for each seed, and cut the power at every operation
     --repeat      run each seed twice and compare the digests
-    --seed SEED   run one seed; with --trace say all that happens
+    --seed SEED   run one seed; with --trace, print every event
 
     """
 
@@ -169,7 +169,7 @@ struct Totals {
             print(
                 "elections after healing slower than two election timeouts: \(slowElections), "
                     + "the slowest \(slowestElection) ms")
-            print("histories that were checked with the help of the log: \(undecided)")
+            print("histories that were checked using the Raft log: \(undecided)")
         }
         print(
             "simulate: \(runs) seeds, \(faults.values.reduce(0, +)) faults, \(operations) operations, "

@@ -1,7 +1,7 @@
 import EtcdGoText
 
-/// Finds where a JSON value ends, byte by byte, and refuses what is not JSON in the words of Go's decoder, which etcd's
-/// clients know. Its input may be cut anywhere, so it can follow a stream.
+/// Finds where a JSON value ends, byte by byte, and refuses what is not JSON with the errors of Go's decoder, which
+/// etcd's clients know. Its input may be split anywhere, so it can follow a stream.
 ///
 /// It keeps one byte for each level of nesting and never recurses.
 package struct JSONScanner: Sendable {
@@ -252,7 +252,7 @@ package struct JSONScanner: Sendable {
         return try endValue(byte)
     }
 
-    // MARK: Words
+    // MARK: Error texts
 
     static func isSpace(_ byte: UInt8) -> Bool {
         byte == 0x20 || byte == 0x09 || byte == 0x0A || byte == 0x0D

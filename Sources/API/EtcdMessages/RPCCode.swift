@@ -1,7 +1,7 @@
 /// The status codes of gRPC, by number.
 ///
 /// The API names a code for each of its errors without depending on the module that speaks gRPC; the numbers are the
-/// ones that travel in `grpc-status` (gRPC documentation, "Status codes and their use in gRPC").
+/// values of `grpc-status` (gRPC documentation, "Status codes and their use in gRPC").
 public enum RPCCode: Int, CaseIterable, Sendable {
     case ok = 0
     case cancelled = 1

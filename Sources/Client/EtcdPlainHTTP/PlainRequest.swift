@@ -4,7 +4,7 @@ package import NIOHTTP1
 import NIOPosix
 import Synchronization
 
-/// A request of HTTP/1.1, for what etcd serves only there: metrics, health and the version-2 API.
+/// An HTTP/1.1 request, for what etcd serves only there: metrics, health and the v2 API.
 package struct PlainRequest: Sendable {
     package typealias Reply = PlainResponse
 
@@ -13,7 +13,7 @@ package struct PlainRequest: Sendable {
     package var method = HTTPMethod.GET
     package var headers: [(String, String)] = []
     package var body: [UInt8] = []
-    /// How long the response may take; nil waits without limit.
+    /// The timeout for the response; nil for none.
     package var timeout: Duration? = .seconds(5)
 
     /// The member went away before it had responded.
@@ -82,7 +82,7 @@ package struct PlainRequest: Sendable {
         }
     }
 
-    /// What makes the handlers for TLS, if the endpoint has it.
+    /// Makes the TLS handlers, if the endpoint uses TLS.
     private func securing(_ tls: Etcd.TLS?) async throws -> @Sendable () throws -> [any ChannelHandler] {
         guard endpoint.isSecure ?? (tls != nil) else { return { [] } }
         return try await NIOThreadPool.singleton.runIfActive {

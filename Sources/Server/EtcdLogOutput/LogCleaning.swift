@@ -10,7 +10,7 @@ enum LogCleaning {
     private static let isRunning = Atomic(false)
     private static let secondsPerDay = 86_400
 
-    /// Begins the work. If an earlier round is still running, the next rotation does what is left.
+    /// Starts a cleanup. If an earlier round is still running, the next rotation does what is left.
     static func begin(_ names: RotatedNames, _ rotation: LogRotation, at now: timespec) {
         guard rotation.maximumBackups > 0 || rotation.maximumAgeDays > 0 || rotation.compresses else { return }
         guard !isRunning.exchange(true, ordering: .acquiring) else { return }
@@ -21,7 +21,7 @@ enum LogCleaning {
         if !ServiceThread.detach(nil, work) { work() }
     }
 
-    /// Does the work at once.
+    /// Cleans up on the calling thread.
     static func clean(_ names: RotatedNames, _ rotation: LogRotation, at now: timespec) {
         var kept = names.all()
         if rotation.maximumBackups > 0 {

@@ -3,7 +3,7 @@ import EtcdGoText
 import Glibc
 import Logging
 
-/// The two forms of a line that etcd's zap has.
+/// The two log formats of etcd's zap.
 struct LogEncoding: Sendable {
     private static let quoted = JSONEscaping(short: ["\"", "\\", "\n", "\r", "\t"], numeric: ["\u{7f}"])
     /// A console line's message has no quotes, and only what would end the line is escaped.
@@ -104,7 +104,7 @@ struct LogTime {
     private let parts: tm
     private let nanoseconds: Int
 
-    /// The present, in the time zone of the machine.
+    /// The current time, in the local time zone.
     static func now() -> LogTime {
         var now = timespec()
         clock_gettime(CLOCK_REALTIME, &now)

@@ -221,7 +221,7 @@ final class ModelConnection: Wire {
             do {
                 try received(UInt8(truncatingIfNeeded: first), flags: flags, stream: stream, frame)
             } catch {
-                cluster.simulator.recorder.violate("a client sends nonsense: \(error)")
+                cluster.simulator.recorder.violate("a client sends invalid data: \(error)")
             }
         }
         input.discardReadBytes()
@@ -247,7 +247,7 @@ final class ModelConnection: Wire {
         case 3: call.map(forget)
         case 4 where flags == 0: write(4, flags: 1, stream: 0, [])
         case 6 where flags == 0: write(6, flags: 1, stream: 0, Array(payload.readableBytesView))
-        case 7: cluster.simulator.recorder.violate("a client takes sound HTTP/2 for broken")
+        case 7: cluster.simulator.recorder.violate("a client rejects valid HTTP/2")
         default: break
         }
     }
@@ -267,7 +267,7 @@ final class ModelConnection: Wire {
     private func pass(_ call: ModelCall, _ body: @escaping () throws -> Void) {
         member.when(hasLeader: false) { [cluster] in
             guard call.connection != nil, !cluster.isAhead(call.token) else { return }
-            do { try body() } catch { cluster.simulator.recorder.violate("a request makes no sense: \(error)") }
+            do { try body() } catch { cluster.simulator.recorder.violate("a request is invalid: \(error)") }
         }
     }
 

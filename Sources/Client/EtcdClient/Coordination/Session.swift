@@ -31,10 +31,10 @@ extension Etcd {
         public var isAlive: Bool { keys.end.value == nil }
 
         /// Returns when the session is over: it or its client was closed, or its lease was revoked or could not be renewed in time.
-        /// That somebody else has revoked it shows at the next renewal. Throws only if the task is cancelled.
+        /// A revocation by another client shows at the next keepalive. Throws only if the task is cancelled.
         public func waitUntilLost() async throws { _ = try await keys.end.wait() }
 
-        /// Does `body`. If the session is lost or closed before it ends, it is cancelled and the call throws ``LeaseLostError``.
+        /// Runs `body`. If the session is lost or closed before it ends, it is cancelled and the call throws ``LeaseLostError``.
         nonisolated(nonsending) public func whileAlive<Result>(
             _ body: nonisolated(nonsending) () async throws -> Result
         ) async throws -> Result {
@@ -66,7 +66,7 @@ extension Etcd {
         return Session(self, lease: lease.id, renewals: renewals)
     }
 
-    /// Does `body` in a session, which ends with it. If the session is lost before, `body` is cancelled and the call throws
+    /// Runs `body` in a session, which ends with it. If the session is lost before, `body` is cancelled and the call throws
     /// ``LeaseLostError``.
     nonisolated(nonsending) public func withSession<Result>(
         _ duration: Duration = Session.defaultDuration,

@@ -6,7 +6,7 @@ extension Etcd {
     /// call, so that it is enough whenever the cluster works.
     static let gracePeriod = Duration.seconds(5)
 
-    /// The longest pause between a recipe's attempts, each of which has waited for the cluster by itself.
+    /// The longest backoff between a recipe's attempts, each of which has waited for the cluster by itself.
     static let longestPause = TimeAmount.seconds(2)
 
     /// Whether a call that failed with `error` may succeed later by itself, as after an election or a reconnect.
@@ -30,7 +30,7 @@ extension Etcd {
         try await sleep(for: .nanoseconds(pause.next(engine.surroundings).nanoseconds))
     }
 
-    /// Does `body`, which must be safe to repeat, until it succeeds or fails with an error that is not worth retrying.
+    /// Runs `body`, which must be safe to repeat, until it succeeds or fails with an error that is not worth retrying.
     func retrying<Result>(
         if isWorthRetrying: (any Error) -> Bool = Etcd.isWorthRetrying, _ body: () async throws -> Result
     ) async throws -> Result {
@@ -46,7 +46,7 @@ extension Etcd {
     }
 
     /// Returns when `keys` may have changed after `revision`: at an event, or when events may have been missed. The caller reads
-    /// them anew.
+    /// them again.
     func waitForChange(of keys: KeyRange, after revision: Int, leavingOut: LeftOutEvents = .none) async throws {
         do {
             // One revision early: etcd before 3.5.16 silently drops a deletion at the very revision of a compaction.
@@ -72,14 +72,14 @@ extension Etcd {
         }
     }
 
-    /// Does `body`, and cancels it after `limit`. What it returns nevertheless is not thrown away.
+    /// Runs `body`, and cancels it after `limit`. What it returns nevertheless is not discarded.
     func within<Result: Sendable>(
         _ limit: Duration?, _ body: @escaping @Sendable () async throws -> Result
     ) async throws -> Result {
         try await withTimeout(limit, clockOf: engine, keepsLateResult: true, body)
     }
 
-    /// Does `body`, and still waits for it for the grace period when the task is cancelled: for writes whose response must not be
+    /// Runs `body`, and still waits for it for the grace period when the task is cancelled: for writes whose response must not be
     /// lost. After that it is cancelled, unless it is `goingOn`.
     func shielded<Result: Sendable>(
         goingOn: Bool = false, _ body: @escaping @Sendable () async throws -> Result
@@ -91,7 +91,7 @@ extension Etcd {
         return try result.get()
     }
 
-    /// Does `body` even if the task is cancelled, and waits for it for the grace period: for cleanups. After that it is cancelled,
+    /// Runs `body` even if the task is cancelled, and waits for it for the grace period: for cleanups. After that it is cancelled,
     /// unless it is `goingOn`.
     func regardless(goingOn: Bool = false, _ body: @escaping @Sendable () async throws -> Void) async {
         let (task, outcome) = begin(body)

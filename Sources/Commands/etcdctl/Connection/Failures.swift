@@ -37,15 +37,16 @@ extension CommandFailure {
         self.init(isLogin ? .badConnection : .error, text, hint: Self.hint(for: error))
     }
 
-    /// What may help after an error that many people run into.
+    /// A hint for a common error.
     private static func hint(for error: EtcdClient.EtcdError) -> String? {
         switch error.message {
         case EtcdMessages.EtcdError.noSpace.message:
             "The store is at its quota. Make room (compact, then defrag) and disarm the alarm: etcdctl alarm disarm"
-        case EtcdMessages.EtcdError.compacted.message: "That revision is gone. Ask without --rev, or for a newer one."
+        case EtcdMessages.EtcdError.compacted.message:
+            "That revision has been compacted. Omit --rev, or use a newer revision."
         case EtcdMessages.EtcdError.permissionDenied.message:
             "See what the user may do: etcdctl user get NAME --detail"
-        case EtcdMessages.EtcdError.userEmpty.message: "The cluster needs a user: --user NAME"
+        case EtcdMessages.EtcdError.userEmpty.message: "If authentication is enabled, pass --user NAME"
         case EtcdClient.EtcdError.deadlineExceeded.message:
             "The member did not respond in time. Is there a quorum (etcdctl endpoint health --cluster)? Long commands can have "
                 + "more time with --command-timeout."

@@ -1,6 +1,6 @@
 import EtcdInvariants
 
-/// The fields that travel with a call: an ordered list of lower-case names and values. A name may occur several times.
+/// The metadata of a call: an ordered list of lower-case names and values. A name may occur several times.
 /// Values of names that end in `-bin` are arbitrary bytes; all others are printable ASCII.
 ///
 /// The list is one flat array in wire form, so that a connection whose calls all carry the same fields can share one

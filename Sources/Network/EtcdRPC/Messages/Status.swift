@@ -1,4 +1,4 @@
-/// The outcome of a call: one of gRPC's codes and a text for a person. A call that went well has code `ok`.
+/// The outcome of a call: one of gRPC's codes and a message. A successful call has code `ok`.
 ///
 /// Source: grpc.io, "Status codes and their use in gRPC".
 public struct Status: Error, Sendable, Equatable, CustomStringConvertible {
@@ -46,9 +46,9 @@ public struct Status: Error, Sendable, Equatable, CustomStringConvertible {
         }
     }
 
-    /// What went wrong, by kind.
+    /// The status code.
     public var code: Code
-    /// What went wrong, in words; empty for `ok`.
+    /// The error message; empty for `ok`.
     public var message: String
 
     /// A status of `code` with `message`.
@@ -57,7 +57,7 @@ public struct Status: Error, Sendable, Equatable, CustomStringConvertible {
         self.message = message
     }
 
-    /// The status of a call that went well.
+    /// The status of a successful call.
     public static let ok = Status(.ok)
 
     public var description: String { "rpc error: code = \(code.name) desc = \(message)" }

@@ -8,7 +8,7 @@ import Synchronization
 
 /// Logs requests that took longer than they should, with etcd's lines.
 final class SlowRequests: Sendable {
-    /// How many lines are written a second. Further ones are counted, and the next line says how many there were. A
+    /// How many lines are written per second. Further ones are counted, and the next line says how many there were. A
     /// disk that hangs makes every request slow.
     private static let linesPerSecond = 50
 

@@ -11,7 +11,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// Carries out the steps of a version-2 discovery over HTTP, one connection for each.
+/// Carries out the steps of a v2 discovery over HTTP, one connection for each.
 struct DiscoveryClientV2 {
     private let url: DiscoveryURL
     private let proxy: DiscoveryURL?
@@ -20,7 +20,7 @@ struct DiscoveryClientV2 {
 
     /// The timeout of requests that do not wait for other members, as in etcd's client.
     private static let requestTimeout = TimeAmount.seconds(5)
-    /// How long connecting may take.
+    /// The connect timeout.
     static let connectTimeout = TimeAmount.seconds(30)
     /// The longest response that is accepted: a list of members is far shorter.
     static let responseLimit = 1 << 20
@@ -124,14 +124,14 @@ struct DiscoveryClientV2 {
     }
 }
 
-/// A request of a discovery.
+/// A request to the discovery service.
 struct DiscoveryRequest: Sendable {
     var method: HTTPMethod
     var path: String
     var query: String
     /// The form in its body.
     var form: String?
-    /// Nil for a request that may wait without limit.
+    /// Nil for a request without a timeout.
     var timeout: TimeAmount?
 
     init(_ method: HTTPMethod, _ path: String, _ query: String, timeout: TimeAmount?) {
@@ -171,7 +171,7 @@ extension DiscoveryRequest {
         let connect = { @Sendable in
             ClientBootstrap(group: loop)
                 .connectTimeout(DiscoveryClientV2.connectTimeout)
-                // Some requests wait without limit, so a service that has vanished must be noticed.
+                // Some requests have no timeout, so a service that has vanished must be noticed.
                 .channelOption(.socketOption(.so_keepalive), value: 1)
                 .channelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {
@@ -198,7 +198,7 @@ extension DiscoveryRequest {
             throw error
         }
         let timer = timeout.map { limit in
-            loop.scheduleTask(in: limit) { promise.fail(Failure(description: "the service has not responded in time")) }
+            loop.scheduleTask(in: limit) { promise.fail(Failure(description: "the request to the service timed out")) }
         }
         var uri = path + (query.isEmpty ? "" : "?\(query)")
         if proxy != nil { uri = "http://\(url.authority)\(uri)" }

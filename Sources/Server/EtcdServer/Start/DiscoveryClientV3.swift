@@ -5,7 +5,7 @@ import EtcdDiscovery
 import EtcdMembership
 import Logging
 
-/// Carries out the steps of a version-3 discovery with the client library.
+/// Carries out the steps of a v3 discovery with the client library.
 final class DiscoveryClientV3 {
     private let service: DiscoveryService
     private let logger: Logger

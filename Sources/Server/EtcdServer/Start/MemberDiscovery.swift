@@ -6,7 +6,7 @@ import EtcdMembership
 import Logging
 import NIOCore
 
-/// How a new member finds the others when the flags do not name them: by a discovery service, or by the DNS.
+/// How a new member finds the others when the flags do not name them: by a discovery service, or by DNS SRV records.
 enum MemberDiscovery {
     /// `configuration` with the initial cluster that was found, and the token from which the members' ids follow.
     static func complete(_ configuration: MemberConfiguration, logger: Logger) async throws -> MemberConfiguration {

@@ -19,16 +19,16 @@ import NIOCore
 import NIOPosix
 import Synchronization
 
-/// A running member: its threads, its listeners, and the order in which they come and go.
+/// A running member: its threads, its listeners, and the order in which they start and stop.
 ///
 /// This folder contains what happens once: finding the cluster (``Bootstrap``), opening ports, reading certificates, and the
 /// lines that a start logs. Begin with ``start(_:logger:removed:)``.
 package final class RunningMember: @unchecked Sendable {
-    /// How long calls that are under way may take when the member stops.
+    /// The grace period for calls in flight when the member stops.
     private static let shutdownLimit = TimeAmount.seconds(3)
     /// One core is left to the member's own thread, which every write passes through.
     static let eventLoops = max(1, System.coreCount - 1)
-    /// Threads for reads that would hold an event loop up.
+    /// Threads for reads that would block an event loop.
     private static let readerThreads = 2
 
     private let configuration: MemberConfiguration
@@ -68,7 +68,7 @@ package final class RunningMember: @unchecked Sendable {
     ) async throws -> RunningMember {
         let configuration = DefaultHost.advertise(in: configuration, logger: logger)
         if configuration.locksMemory { try MemoryLock.take(logger) }
-        // The ports come first: without them nothing is made on the disk.
+        // The ports come first: without them nothing is created on disk.
         let sockets = configuration.sockets
         let peerSockets = try configuration.listenPeerURLs.map { try ListeningSocket($0, sockets) }
         let listeners = try ClientListeners(configuration)
@@ -250,7 +250,7 @@ package final class RunningMember: @unchecked Sendable {
             configuration, opened, parts, fragmentBytes: Server.Configuration(configuration).maximumMessageSize)
     }
 
-    /// Transfers leadership, stops serving, finishes what is under way, and closes the files.
+    /// Transfers leadership, stops serving, finishes the calls in flight, and closes the files.
     package func stop() async {
         notice.memberStops()
         await withCheckedContinuation { continuation in
