@@ -208,4 +208,4 @@ def test_flags_as_people_type_them(ctl):
     for flag in ("-C", "--peers", "--endpoint", "-endpoints"):
         assert run(flag, f"http://{address}", "set", "/a", "1", variables=old).stdout == "1\n", flag
     assert run("get", "/a", variables=old | {"ETCDCTL_PEERS": f"http://{address}"}).stdout == "1\n"
-    assert run("--version", variables=old).stdout.endswith("API version: 2\n")
+    assert "\nAPI version: 2\nswift-etcd release: " in run("--version", variables=old).stdout

@@ -176,6 +176,9 @@ def add_fifth_member(site: Site) -> None:
     site.follow("five-members.md")
     members = site.machines["infra5"].type("etcdctl member list")
     assert len(re.findall(r", started, .*, false$", members, re.M)) == 5, members
+    # What a restore would read.
+    [listed] = {machine.type(". /etc/default/etcd; echo $ETCD_INITIAL_CLUSTER") for machine in site.machines.values()}
+    assert listed.count("=") == 5, listed
 
 
 def check_separate_cas(site: Site) -> None:

@@ -164,10 +164,7 @@ struct DirectoryReport {
     private func use(by version: ClusterVersion, format: ClusterVersion, cluster: ClusterVersion?) -> String {
         if !isWhole { return "no: it is damaged" }
         if let cluster, version < cluster {
-            let way =
-                version.minor + 1 == cluster.minor
-                ? "`etcdctl downgrade enable \(version.series)` changes that"
-                : "a downgrade goes one minor version at a time"
+            let way = "`etcdctl downgrade enable \(version.series)` changes that"
             return "no: the cluster has version \(cluster.series); \(way)"
         }
         if let needed = demands?.minimum, version < needed {

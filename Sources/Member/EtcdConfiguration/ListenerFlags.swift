@@ -14,11 +14,11 @@ extension MemberConfiguration {
             "URLs to listen on for HTTP only; listen-client-urls then serve only gRPC."),
         .unsigned(
             "max-concurrent-streams", UInt64(UInt32.max), upTo: UInt64(UInt32.max),
-            "Maximum number of concurrent streams per client connection."),
+            "Maximum number of concurrent streams per client connection. The default means 16384."),
         .toggle("enable-grpc-gateway", true, "Serve the JSON gateway."),
         .choice(
             "grpc-gateway-errors", ["v1", "v2"], "v1",
-            "JSON error format: that of etcd 3.4 and 3.5, or of 3.6 and 3.7. etcd does not have this flag."),
+            "JSON error format: 'v1' (as etcd 3.4 and 3.5) or 'v2' (as 3.6 and 3.7). etcd does not have this flag."),
         .duration("grpc-keepalive-min-time", "5s", "Minimum interval allowed between a client's keepalive pings."),
         .duration("grpc-keepalive-interval", "2h", "Idle time before a keepalive ping to a client; 0 disables pings."),
         .duration("grpc-keepalive-timeout", "20s", "Timeout for the response to a keepalive ping; 0 waits forever."),

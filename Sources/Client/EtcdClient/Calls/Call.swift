@@ -178,7 +178,7 @@ final class Call: CallObserver, @unchecked Sendable {
             if needsToken { engine.login.suspect(token) }
             return
         }
-        fail(.unreached(engine.obstacles ?? failure?.message ?? "no endpoint answered"))
+        fail(.unreached(engine.obstacles ?? failure?.message ?? "no endpoint responded"))
     }
 
     /// Cancels the call.

@@ -52,7 +52,7 @@ final class WatchHub {
         feeds[id] = feed
         if let limit {
             deadlines[id] = engine.after(TimeAmount(limit)) { [self] in
-                let reason = engine.obstacles ?? lastFailure?.message ?? "no endpoint answered"
+                let reason = engine.obstacles ?? lastFailure?.message ?? "no endpoint responded"
                 remove(id, .failure(EtcdError.unreached(reason)))
             }
         }

@@ -131,7 +131,7 @@ enum Maintenance {
     // MARK: Downgrade
 
     private static let downgrade = Command(
-        "downgrade", "Downgrades the cluster to the previous minor version",
+        "downgrade", "Downgrades the cluster to an earlier minor version",
         commands: [
             step("validate", "Checks whether the cluster can be downgraded to a version", action: .validate),
             step("enable", "Starts a downgrade to a version", action: .enable),

@@ -1,5 +1,6 @@
 import EtcdClient
 import EtcdCommandLine
+import EtcdRelease
 import EtcdPlainHTTP
 import NIOHTTP1
 
@@ -45,7 +46,7 @@ enum Version2 {
     ).with { $0.sharedFlags = flags }
 
     private static let version = Command("version", "", "Shows the version of this tool") { _ in
-        StandardOutput.write("etcdctl version: \(Control.version)\nAPI version: 2\n")
+        StandardOutput.write("etcdctl version: \(Control.version)\nAPI version: 2\n\(Release.line)\n")
     }
 
     /// Normalizes the words for the parser: the v2 tool also accepts long flags with one dash, and `--version`.
