@@ -60,6 +60,10 @@ import Testing
         (#"mod(a) > "0""#, #"malformed comparison: mod(a) > "0"; got mod("")  """#),
         (#"mod("a") > 0"#, #"malformed comparison: mod("a") > 0; got mod("a") > """#),
         (#"foo("a") = "1""#, #"malformed comparison: foo("a") = "1" (unknown target foo)"#),
+        (
+            #"m("a") > "0" && m("b") > "0""#,
+            #"malformed comparison: m("a") > "0" && m("b") > "0" (text follows the closing quote)"#
+        ),
         (#"mod("a") > "x""#, #"invalid txn compare request: mod("a") > "x""#),
     ])
     func malformedComparisons(line: String, expected: String) {

@@ -146,7 +146,7 @@ import Testing
             sent += 16_000
         }
         #expect(!client.channel.isActive && sent <= LargeHeads.largestHead + 32_000)
-        #expect(reason.value.contains("head is too large"))
+        #expect(reason.value.contains("headers are too large"))
     }
 
     /// Frames of others within a head are against the protocol, and nothing is lost in silence.

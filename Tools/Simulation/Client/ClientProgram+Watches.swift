@@ -76,7 +76,7 @@ extension ClientProgram {
                 failed("watch", since: now - 3_000_000, EtcdError.permissionDenied, members: 3)
             }
         } catch let error as EtcdError where error.reasonOfSilence != nil {
-            if !surroundings.isNarrow { failed("watch", since: began, error) }
+            if !surroundings.isNarrow { failed("watch", since: began, error, members: surroundings.isBalanced ? 3 : 2) }
         } catch {
             recorder.check(Task.isCancelled, "c\(number)'s watch ends: \(error)")
         }
@@ -115,7 +115,7 @@ extension ClientProgram {
 
     private func checkPace(_ position: Position) {
         let due = now - longestDelay
-        guard position.waitingSince <= due, cluster.isSteady(since: due) else { return }
+        guard position.waitingSince <= due, isSteady(since: due) else { return }
         guard position.store === cluster.store || position.follow() else {
             return recorder.violate("c\(number)'s watch goes on, though a restore has undone what it has seen")
         }
@@ -140,7 +140,7 @@ extension ClientProgram {
             }
             wrongSince = wrongSince ?? now
             let due = now - 2 * longestDelay
-            recorder.check(wrongSince ?? now > due || !cluster.isSteady(since: due), "c\(number)'s mirror is stale")
+            recorder.check(wrongSince ?? now > due || !isSteady(since: due), "c\(number)'s mirror is stale")
         }
         for try await step in etcd.mirror(.prefix("key/")) {
             switch step {

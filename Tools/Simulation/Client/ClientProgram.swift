@@ -32,10 +32,11 @@ final class ClientProgram: @unchecked Sendable {
         self.ledger = ledger
         var random = surroundings.cluster.simulator.makeRandom()
         let members = surroundings.cluster.members.shuffled(using: &random)
-        var configuration = Etcd.Configuration(endpoints: try members.map { try Etcd.Endpoint("m\($0.number)") })
+        let hosts = surroundings.isBalanced ? ["balancer"] : members.map { "m\($0.number)" }
+        var configuration = Etcd.Configuration(endpoints: try hosts.map { try Etcd.Endpoint($0) })
         configuration.surroundings = surroundings
         configuration.logger = Logger(label: "") { _ in RecordedLog(surroundings: surroundings) }
-        configuration.requiresLeader = !random.one(in: 4)
+        configuration.requiresLeader = !random.one(in: 4) || surroundings.isBalanced
         configuration.watchBufferBytes = random.pick([300, 16 << 20])
         if surroundings.cluster.tokenLife != nil, random.one(in: 3) {
             configuration.tokenSource = { surroundings.cluster.issueToken() }
@@ -88,10 +89,17 @@ final class ClientProgram: @unchecked Sendable {
         try await etcd.sleep(for: .milliseconds(1 + random.below(milliseconds)))
     }
 
+    /// Whether this client could reach a quorum since `time`. Behind a load balancer it has no probes to compare, and is promised
+    /// only to leave a member that is cut off from its peers.
+    func isSteady(since time: Int64, members: Int = 2) -> Bool {
+        let isCutOff = cluster.members.contains { !$0.isLearner && $0.trouble == .isolated && $0.troubleSince < time }
+        return cluster.isSteady(since: time, members: surroundings.isBalanced && !isCutOff ? 3 : members)
+    }
+
     /// A call that began at `began` has failed, which it must not while a quorum could be reached.
     func failed(_ what: String, since began: Int64, _ error: any Error, members: Int = 2) {
         recorder.check(
-            Task.isCancelled || !cluster.isSteady(since: began, members: members),
+            Task.isCancelled || !isSteady(since: began, members: members),
             "c\(number)'s \(what) fails though \(members) members could be reached: \(error)")
     }
 

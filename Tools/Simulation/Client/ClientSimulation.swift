@@ -42,9 +42,10 @@ package final class ClientSimulation {
             .started, 0, UInt64(cluster.tokenLife ?? 0), 0, 0,
             cluster.members.map { "m\($0.number): \($0.dialect)\($0.callsOfProxy == nil ? "" : " behind a proxy")" }
                 .joined(separator: ", "))
-        for number in 1...3 {
+        for number in 1...4 {
             let surroundings = SimulatedSurroundings(number, cluster)
             surroundings.isNarrow = number == 3 && random.one(in: 3)
+            surroundings.isBalanced = number == 4
             surroundings.dialled = { [unowned self] connection, member in
                 guard cutsNext.remove(member.number) != nil else { return }
                 connection.isMute = random.one(in: 2)
@@ -53,7 +54,7 @@ package final class ClientSimulation {
                 simulator.after(delay, connection.cut)
             }
             programs.append(try ClientProgram(surroundings, ledger))
-            programs[number - 1].begin(onlyWatches: number == 3)
+            programs[number - 1].begin(onlyWatches: number >= 3)
         }
         planFault()
         check()

@@ -112,6 +112,8 @@ final class ModelConnection: Wire {
     private var encoder = HPACKEncoder(allocator: ByteBufferAllocator())
     private var lastStream: UInt32 = 0
     private var hasSaidGoAway = false
+    /// The last ping, and how many have come too soon after another, since the server last sent headers or data.
+    private var pings: (last: Int64, early: Int)?
 
     private var cluster: ModelCluster { member.cluster }
     private var hasProxy: Bool { member.callsOfProxy != nil }
@@ -246,10 +248,19 @@ final class ModelConnection: Wire {
         case 1: begin(ModelCall(stream, try decoder.decodeHeaders(from: &payload), self))
         case 3: call.map(forget)
         case 4 where flags == 0: write(4, flags: 1, stream: 0, [])
-        case 6 where flags == 0: write(6, flags: 1, stream: 0, Array(payload.readableBytesView))
+        case 6 where flags == 0:
+            if !hasProxy { countPing() }
+            write(6, flags: 1, stream: 0, Array(payload.readableBytesView))
         case 7: cluster.simulator.recorder.violate("a client rejects valid HTTP/2")
         default: break
         }
+    }
+
+    /// etcd closes the connection at the third ping that follows another within five seconds.
+    private func countPing() {
+        let early = pings.map { $0.early + (cluster.now - $0.last < 5_000_000 ? 1 : 0) } ?? 0
+        pings = (cluster.now, early)
+        cluster.simulator.recorder.check(early < 3, "c\(surroundings.number) pings too often")
     }
 
     private func begin(_ call: ModelCall) {
@@ -274,6 +285,7 @@ final class ModelConnection: Wire {
     // MARK: What the server sends
 
     fileprivate func send(_ message: [UInt8], on call: ModelCall) {
+        pings = nil
         if !call.hasHead { writeHead(Self.grpcHead, call, isLast: false) }
         var writer = WireWriter()
         writer.messagePrefix(length: message.count)

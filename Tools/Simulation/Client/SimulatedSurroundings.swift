@@ -24,6 +24,9 @@ final class SimulatedSurroundings: Surroundings, TaskExecutor, @unchecked Sendab
     private var deeds = (second: Int64(0), counts: Deed.allCases.map { _ in 0 })
     /// Whether only 5 kB a second reach the client.
     var isNarrow = false
+    /// Whether its only endpoint is a TCP load balancer, which takes the voters in turn.
+    var isBalanced = false
+    private var turn = 0
     /// Called for each connection that is made.
     var dialled: ((ModelConnection, ModelMember) -> Void)?
 
@@ -78,7 +81,9 @@ final class SimulatedSurroundings: Surroundings, TaskExecutor, @unchecked Sendab
     }
 
     func findRoutes(to endpoint: Etcd.Endpoint, _ found: @escaping (Result<[any Route], EtcdError>) -> Void) {
-        let member = cluster.members.first { endpoint.host == "m\($0.number)" } ?? cluster.members[0]
+        let voters = cluster.members.filter { !$0.isLearner }
+        turn += 1
+        let member = cluster.members.first { endpoint.host == "m\($0.number)" } ?? voters[turn % voters.count]
         let wrong = member.wrongAddressRefuses.map { [WrongRoute(refuses: $0, simulator: simulator)] } ?? []
         simulator.after(random.delay(around: 200)) { [self] in
             found(.success(wrong + [MemberRoute(member: member, surroundings: self)]))

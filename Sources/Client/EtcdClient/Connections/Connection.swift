@@ -31,8 +31,8 @@ final class Connection: CallConnection, WireUser {
     /// How many acknowledgements may queue up for a server that causes them and does not read.
     private static let unreadAcknowledgements = 10_000
 
-    /// The shortest ping interval that etcd's members allow.
-    private static let checkInterval = TimeAmount.seconds(5)
+    /// Members close a connection whose pings come less than five seconds apart, and the network may bring two closer.
+    private static let checkInterval = TimeAmount.seconds(6)
 
     /// Nil once closed.
     var tell: ((Connection, Event) -> Void)?
@@ -175,15 +175,14 @@ final class Connection: CallConnection, WireUser {
     /// Pings a connection that accepts no calls, and thus no probe, to learn soon whether it still works.
     func checkLife(within timeout: TimeAmount) {
         let (now, heard) = (surroundings.now, lastHeard)
-        guard !isForsaken, now - lastCheck >= Self.checkInterval, now - heard >= timeout else { return }
-        lastCheck = now
+        let isUnanswered = heard < lastCheck
+        guard !isForsaken, isUnanswered || now - lastCheck >= Self.checkInterval, now - heard >= timeout else { return }
         _ = surroundings.schedule(in: timeout) { [weak self] in
             guard let self, lastHeard == heard else { return }
             isForsaken = true
             tell?(self, .forsaken)
         }
-        session.ping()
-        flush()
+        nudge()
     }
 
     /// Whether the server has sent anything since the connection was forsaken, or since a ping so shortly before that no other could
@@ -207,8 +206,12 @@ final class Connection: CallConnection, WireUser {
             guard lastHeard == heard else { return scheduleKeepalive() }
             close(EtcdMessages.EtcdError(.unavailable, "keepalive ping timed out"))
         }
-        session.ping()
-        flush()
+        // One that is still unanswered will do.
+        if heard >= lastCheck {
+            lastCheck = surroundings.now
+            session.ping()
+            flush()
+        }
         tell?(self, .quiet)
     }
 }

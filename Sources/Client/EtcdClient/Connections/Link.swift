@@ -31,7 +31,7 @@ final class Link {
 
     /// How long the only endpoint may reject calls before another connection is tried: longer than an election. The pause
     /// then doubles, so that thousands of clients do not flood a cluster that has no quorum.
-    private static let rejectionPauses = TimeAmount.seconds(1)...TimeAmount.seconds(32)
+    private static let rejectionPauses = TimeAmount.seconds(1)...TimeAmount.seconds(8)
 
     let endpoint: Endpoint
     private(set) var connection: (any CallConnection)?

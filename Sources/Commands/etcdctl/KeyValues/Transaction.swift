@@ -152,8 +152,8 @@ enum Comparison {
         guard let key, let value else {
             throw malformed("; got \(target)(\"\(key ?? "")\") \(sign) \"\"")
         }
-        // An unescaped quote has cut the value short.
-        guard rest.first.map(Words.isSpace) ?? true else { throw malformed(" (text follows the closing quote)") }
+        // An unescaped quote has cut the value short, or a second comparison would be ignored.
+        guard rest.allSatisfy(Words.isSpace) else { throw malformed(" (text follows the closing quote)") }
         let operand = try operand(target, value, line)
         let results: [String: Compare.Result] = ["=": .equal, "!=": .notEqual, ">": .greater, "<": .less]
         guard let result = results[sign] else {
