@@ -1,7 +1,7 @@
 import EtcdClient
 import EtcdCommandLine
-import EtcdRelease
 import EtcdPlainHTTP
+import EtcdRelease
 import NIOHTTP1
 
 /// The commands that `etcdctl` has with `ETCDCTL_API=2`.
