@@ -49,6 +49,8 @@ final class ClientProgram: @unchecked Sendable {
 
     /// Begins the program's tasks. One that only watches has no call by which it would notice a frozen member.
     func begin(onlyWatches: Bool) {
+        // Its connections stay silent for long, and only then do pings add up.
+        if surroundings.isBalanced, random.one(in: 3) { return start { try await self.watch("idle/") } }
         start { try await self.watch("key/") }
         start { try await self.mirror() }
         // It falls behind every compaction, and must not keep the others with a member in trouble.
