@@ -158,6 +158,20 @@ def test_damage_is_found(stopped):
     assert run(settings.ETCDUTL_UNDER_TEST, "check", stopped.data_dir).returncode == 0
 
 
+def test_the_check_refuses_a_hole_in_the_log_as_a_start_does(member_with):
+    member = member_with(settings.UNDER_TEST, name="holed").start()
+    member.etcdctl = settings.ETCDCTL_UNDER_TEST
+    for number in range(10):
+        Session(member).quiet("put", f"key{number}", "x" * 1000)
+    member.stop()
+    with next((member.data_dir / "member/wal").glob("*.wal")).open("r+b") as log:
+        log.seek(4096)
+        log.write(bytes(512))
+    done = run(settings.ETCDUTL_UNDER_TEST, "check", member.data_dir)
+    assert done.returncode == 1 and "damaged" in done.stdout, done.stdout
+    assert member.launch().process.wait(settings.START_TIMEOUT) == 1
+
+
 @pytest.mark.parametrize("harm", ("damaged", "missing"))
 def test_a_lost_snapshot_file_of_an_older_version(member_with, harm):
     """Only from 3.6 on the database can stand in for it. The check says the same every time, since it changes nothing."""

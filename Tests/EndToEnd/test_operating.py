@@ -181,6 +181,12 @@ def add_fifth_member(site: Site) -> None:
     assert listed.count("=") == 5, listed
 
 
+def lose_another_member(site: Site) -> None:
+    """One page leaves what the next one needs."""
+    lose("infra2")(site)
+    site.follow("replace-a-member.md")
+
+
 def check_separate_cas(site: Site) -> None:
     """The peer port takes a peer's certificate, and not a client's."""
     get = "cd /etc/etcd; curl -fsS --cacert peer-ca.crt --cert {0}.crt --key {0}.key https://10.0.0.2:2380/version"
@@ -193,7 +199,7 @@ BEFORE: dict[str, Callable[[Site], None]] = {
     "replace-a-member.md": lose("infra2"), "lost-majority.md": lose("infra2", "infra3"), "upgrade.md": keep_package,
     "five-members.md": Site.add_machine,
 }
-AFTER = {"five-members.md": add_fifth_member, "tls.md": check_separate_cas}
+AFTER = {"five-members.md": add_fifth_member, "tls.md": check_separate_cas, "lost-majority.md": lose_another_member}
 
 
 def test_install(site_with):

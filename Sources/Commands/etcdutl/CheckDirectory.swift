@@ -70,7 +70,7 @@ struct DirectoryReport {
             let found = try LogStart(log: path, snapshots: snapshots)
             for damage in found.damaged { lines.append(("snapshot", "damaged, an older one is used: \(damage)")) }
             let start = found.place
-            let contents = try WriteAheadLog.read(disk: disk, directory: path, at: start)
+            let contents = try RestoredLog.read(path, from: found, disk: disk, applied: backend?.consistentIndex ?? 0)
             lastIndex = contents.entries.last?.index ?? start.index
             demands = LogDemands(contents.entries)
             if let record = found.recordWithoutFile, found.damaged.isEmpty, let backend,
@@ -170,7 +170,8 @@ struct DirectoryReport {
         if let needed = demands?.minimum, version < needed {
             return "no: until the next snapshot, the log has entries that need \(needed.series) or later"
         }
-        if version < format {
+        // etcd 3.4 ignores what 3.5 has added to the database.
+        if version < format && !(format <= .lowest && cluster == version) {
             return version < .lowest
                 ? "no: the database cannot be migrated to that version"
                 : "after `etcdutl migrate --target-version \(version.series)`"

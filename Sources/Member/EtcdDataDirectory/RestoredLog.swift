@@ -27,12 +27,7 @@ package struct RestoredLog {
             let start = try LogStart(log: paths.wal, snapshots: SnapshotDirectory(disk: disk, path: paths.snapshots))
             let opened = try WriteAheadLog.openRepairing(
                 disk: disk, directory: paths.wal, at: start.place, options: options
-            ) { contents in
-                // A member applies only what is on its own disk, and the only voter commits nothing else.
-                let own = (try? Self.ids(in: contents.metadata))?.member ?? 0
-                return applied > (contents.entries.last?.index ?? start.place.index)
-                    || Self.members(after: start.snapshot, contents.entries).voters == [own]
-            }
+            ) { commitsAreDurable($0, from: start, applied: applied) }
             let ids = try ids(in: opened.contents.metadata)
             var notes = start.damaged.map { "\($0)" }
             if let repair = opened.repair {
@@ -45,6 +40,22 @@ package struct RestoredLog {
                 entries: opened.contents.entries, memberID: ids.member, clusterID: ids.cluster, notes: notes,
                 recordWithoutFile: start.recordWithoutFile)
         }
+    }
+
+    /// Reads the log without changing it, and refuses the damage that a start would refuse.
+    package static func read(_ path: String, from start: LogStart, disk: any Disk, applied: UInt64) throws(WALError)
+        -> LogContents
+    {
+        try WriteAheadLog.read(disk: disk, directory: path, at: start.place) {
+            commitsAreDurable($0, from: start, applied: applied)
+        }
+    }
+
+    /// A member applies only what is on its own disk, and the only voter commits nothing else.
+    private static func commitsAreDurable(_ contents: LogContents, from start: LogStart, applied: UInt64) -> Bool {
+        let own = (try? ids(in: contents.metadata))?.member ?? 0
+        return applied > (contents.entries.last?.index ?? start.place.index)
+            || members(after: start.snapshot, contents.entries).voters == [own]
     }
 
     /// The index of the last entry, or that of the snapshot if there is none after it.

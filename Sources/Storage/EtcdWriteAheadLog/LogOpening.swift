@@ -76,10 +76,8 @@ extension WriteAheadLog {
         } catch {
             try collector.tolerateTornTail(error)
         }
-        if options.synchronizes, commitsAreDurable(collector.contents),
-            try reader.end.commitsFurtherOn(above: max(collector.lastIndex, start.index))
-        {
-            throw .corrupt(file: reader.path, offset: reader.offset, reader.flaw)
+        if options.synchronizes, commitsAreDurable(collector.contents) {
+            try reader.refuseHole(above: max(collector.lastIndex, start.index))
         }
         if let torn = collector.contents.tornTail { throw torn }
         guard collector.metStart else { throw .snapshotNotFound(directory: path, start) }
@@ -128,6 +126,13 @@ extension WriteAheadLog {
     public static func read(
         disk: any Disk, directory path: String, at start: WALSnapshot = WALSnapshot()
     ) throws(WALError) -> LogContents {
+        try read(disk: disk, directory: path, at: start) { _ in false }
+    }
+
+    /// The same, but it throws where ``openRepairing(disk:directory:at:options:commitsAreDurable:)`` would refuse the log.
+    package static func read(
+        disk: any Disk, directory path: String, at start: WALSnapshot, commitsAreDurable: (LogContents) -> Bool
+    ) throws(WALError) -> LogContents {
         let directory = LogDirectory(disk: disk, path: path)
         let reader = try directory.reader(try directory.segments(from: start.index))
         var collector = LogCollector(start: start)
@@ -136,6 +141,7 @@ extension WriteAheadLog {
         } catch {
             try collector.tolerateTornTail(error)
         }
+        if commitsAreDurable(collector.contents) { try reader.refuseHole(above: max(collector.lastIndex, start.index)) }
         guard collector.metStart else { throw .snapshotNotFound(directory: path, start) }
         return collector.contents
     }
@@ -202,5 +208,12 @@ extension WriteAheadLog {
     private static func parent(of path: String) -> String {
         guard let slash = path.lastIndex(of: "/") else { return "." }
         return slash == path.startIndex ? "/" : String(path[..<slash])
+    }
+}
+
+extension RecordReader {
+    /// Throws if the records end at a hole, behind which an entry above `index` is committed.
+    fileprivate func refuseHole(above index: UInt64) throws(WALError) {
+        if try end.commitsFurtherOn(above: index) { throw .corrupt(file: path, offset: offset, flaw) }
     }
 }
