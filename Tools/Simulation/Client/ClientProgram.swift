@@ -55,6 +55,10 @@ final class ClientProgram: @unchecked Sendable {
         start { try await self.mirror() }
         // It falls behind every compaction, and must not keep the others with a member in trouble.
         if random.one(in: 2) { start { try await self.watch("idle/") } }
+        // Late calls bring probes, whose results must not keep it with its member.
+        if surroundings.isBalanced, random.one(in: 2) {
+            for _ in 0..<4 { start { _ = try await self.etcd.timingOut(after: .seconds(1)).get("key/0") } }
+        }
         guard !onlyWatches else { return }
         start { try await self.write() }
         start { try await self.read() }

@@ -85,7 +85,8 @@ final class SimulatedSurroundings: Surroundings, TaskExecutor, @unchecked Sendab
         turn += 1
         let member = cluster.members.first { endpoint.host == "m\($0.number)" } ?? voters[turn % voters.count]
         let wrong = member.wrongAddressRefuses.map { [WrongRoute(refuses: $0, simulator: simulator)] } ?? []
-        simulator.after(random.delay(around: 200)) { [self] in
+        // A balancer may be slow to connect though its round trips are fast.
+        simulator.after(isBalanced && random.one(in: 2) ? 700_000 : random.delay(around: 200)) { [self] in
             found(.success(wrong + [MemberRoute(member: member, surroundings: self)]))
         }
     }

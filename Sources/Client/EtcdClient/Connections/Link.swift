@@ -32,6 +32,8 @@ final class Link {
     /// How long the only endpoint may reject calls before another connection is tried: longer than an election. The pause
     /// then doubles, so that thousands of clients do not flood a cluster that has no quorum.
     private static let rejectionPauses = TimeAmount.seconds(1)...TimeAmount.seconds(8)
+    /// Rejections further apart than this belong to different outages.
+    private static let rejectionMemory = TimeAmount.minutes(5)
 
     let endpoint: Endpoint
     private(set) var connection: (any CallConnection)?
@@ -66,6 +68,8 @@ final class Link {
     private var isIll = false
     /// The latest rejection by the only endpoint, and when one leads to another connection.
     private var rejections: (last: NIODeadline, next: NIODeadline, pause: TimeAmount)?
+    /// Whether the dial is for that connection. The link counts as good meanwhile, which must not cancel it.
+    private var isSeekingMember = false
     private var isRetired = false
 
     private var surroundings: any Surroundings { engine.surroundings }
@@ -114,7 +118,7 @@ final class Link {
             }
         }
         dial = Dial(endpoint, engine.configuration, keepalive, surroundings) { [self] result in
-            dial = nil
+            (dial, isSeekingMember) = (nil, false)
             switch result {
             case .success(let new):
                 new.tell = heard
@@ -221,7 +225,7 @@ final class Link {
             if new == .good, isIll { present.recoveries += 1 }
             if new != .slow { isIll = new != .good }
             // The replacement connection is not needed.
-            if new != .silent {
+            if new != .silent, !isSeekingMember {
                 dial.take()?.cancel()
                 redial.take()?.cancel()
             }
@@ -278,13 +282,14 @@ final class Link {
     private func reconnectIfStillRejected() {
         guard connection is Connection else { return }
         let (now, pauses) = (surroundings.now, Self.rejectionPauses)
-        guard let (last, next, pause) = rejections, now - last < pauses.upperBound else {
+        guard let (last, next, pause) = rejections, now - last < Self.rejectionMemory else {
             rejections = (now, now + pauses.lowerBound, pauses.lowerBound * 2)
             return
         }
         rejections?.last = now
         guard now >= next else { return }
         rejections = (now, now + pause, min(pause * 2, pauses.upperBound))
+        isSeekingMember = true
         connect()
     }
 
