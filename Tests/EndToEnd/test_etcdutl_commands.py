@@ -158,6 +158,13 @@ def test_damage_is_found(stopped):
     assert run(settings.ETCDUTL_UNDER_TEST, "check", stopped.data_dir).returncode == 0
 
 
+def test_the_check_finds_a_log_that_is_elsewhere(stopped, tmp_path):
+    elsewhere = shutil.move(stopped.data_dir / "member/wal", tmp_path / "wal")
+    done = run(settings.ETCDUTL_UNDER_TEST, "check", stopped.data_dir)
+    assert done.returncode == 1 and "--wal-dir" in done.stdout, done.stdout
+    assert json.loads(ours("check", stopped.data_dir, "--wal-dir", elsewhere, "-w", "json"))["whole"]
+
+
 def test_the_check_refuses_a_hole_in_the_log_as_a_start_does(member_with):
     member = member_with(settings.UNDER_TEST, name="holed").start()
     member.etcdctl = settings.ETCDCTL_UNDER_TEST

@@ -11,7 +11,8 @@ import EtcdWriteAheadLog
 /// `etcdutl check`: whether a data directory is intact, what it contains, and which etcd versions can use it.
 enum CheckDirectory {
     static let command = Command(
-        "check", "<data-dir>", "Verifies a data directory and reports its contents and which etcd versions can use it"
+        "check", "<data-dir>", "Verifies a data directory and reports its contents and which etcd versions can use it",
+        flags: [SnapshotFile.walDirectory.definition]
     ) { invocation in
         let report = try DirectoryReport(invocation.arguments[0], invocation)
         if invocation[Utility.form] == "json" {
@@ -51,7 +52,8 @@ struct DirectoryReport {
         let database = try DatabaseAccess.openReading(path, invocation)
         defer { database.close() }
         let backend = Result { try Backend(reading: database, on: POSIXDisk()) }
-        readLog(directory, beside: try? backend.get())
+        let wal = invocation[SnapshotFile.walDirectory]
+        readLog(wal.isEmpty ? "\(directory)/member/wal" : wal, of: directory, beside: try? backend.get())
         do {
             let saved = SavedState(beside: "\(directory)/member/snap", on: POSIXDisk())
             try readDatabase(database, backend, saved)
@@ -61,9 +63,8 @@ struct DirectoryReport {
         }
     }
 
-    private mutating func readLog(_ directory: String, beside backend: Backend?) {
+    private mutating func readLog(_ path: String, of directory: String, beside backend: Backend?) {
         let disk = POSIXDisk()
-        let path = "\(directory)/member/wal"
         do {
             var snapshots = SnapshotDirectory(disk: disk, path: "\(directory)/member/snap")
             snapshots.setsDamageAside = false
@@ -97,7 +98,8 @@ struct DirectoryReport {
             }
         } catch {
             isWhole = false
-            lines.append(("log", "damaged: \(error)"))
+            let missing = "missing: there is no \(path); if the member uses --wal-dir, pass it"
+            lines.append(("log", disk.exists(path) ? "damaged: \(error)" : missing))
         }
     }
 

@@ -107,7 +107,7 @@ package enum SnapshotFile {
     // MARK: Restore
 
     private static let directory = Flag("data-dir", nil, "", "data directory to create")
-    private static let walDirectory = Flag("wal-dir", nil, "", "WAL directory, if not inside the data directory")
+    static let walDirectory = Flag("wal-dir", nil, "", "WAL directory, if not inside the data directory")
     private static let cluster = Flag(
         "initial-cluster", nil, "default=http://localhost:2380", "all members of the new cluster, as name=peer URL")
     private static let token = Flag(
