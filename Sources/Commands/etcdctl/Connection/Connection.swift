@@ -238,7 +238,9 @@ extension Etcd.Configuration {
         let (interval, pingTimeout) = (invocation[GlobalFlags.keepaliveTime], invocation[GlobalFlags.keepaliveTimeout])
         let never = Duration.seconds(Int32.max)
         timeout = invocation[GlobalFlags.commandTimeout]
-        connectTimeout = invocation[GlobalFlags.dialTimeout] > .zero ? invocation[GlobalFlags.dialTimeout] : never
+        // Without a limit, one attempt still ends after gRPC's default, so that another can follow.
+        connectTimeout =
+            invocation[GlobalFlags.dialTimeout] > .zero ? invocation[GlobalFlags.dialTimeout] : .seconds(20)
         // Servers close connections that ping more often; etcd's client has the same minimum.
         keepaliveInterval = interval > .zero ? max(interval, .seconds(10)) : never
         // gRPC's default.
