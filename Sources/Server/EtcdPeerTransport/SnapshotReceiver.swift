@@ -109,7 +109,11 @@ final class SnapshotReceiver: @unchecked Sendable {
             let chunks = waiting
             waiting = []
             let bytes = chunks.reduce(0) { $0 + $1.readableBytes }
-            run({ try keeper.abandonOnFailure { try keeper.write(chunks) } }, then: { $0.waitingBytes -= bytes })
+            // NIO reuses a buffer that nobody holds. Keeping them until the loop has heard of the write orders that reuse by a
+            // lock, which the thread sanitizer sees, and not by a reference count alone.
+            run(
+                { try keeper.abandonOnFailure { try keeper.write(chunks) } },
+                then: { receiver in withExtendedLifetime(chunks) { receiver.waitingBytes -= bytes } })
         } else if let end {
             let announcesHash = announcesHash
             run(
