@@ -69,11 +69,13 @@ extension ClientProgram {
         } catch EtcdError.permissionDenied {
             recorder.note(.denied, -number)
             let isForbidden = prefix == "forbidden/" || (prefix == "secret/" && cluster.secretsForbiddenUntil >= began)
+            // A slow reader gets the error behind its buffered events, long after it came.
+            let earliest = isSlow ? began : now
             // etcd 3.4 says the same of a token that has expired on its way, or that a change of users has overtaken.
             let isOvertaken =
-                cluster.usersChangedAt >= now - 1_000_000 && cluster.members.contains { $0.dialect == .version34 }
+                cluster.usersChangedAt >= earliest - 1_000_000 && cluster.members.contains { $0.dialect == .version34 }
             if !isForbidden, !isOvertaken {
-                failed("watch", since: now - 3_000_000, EtcdError.permissionDenied, members: 3)
+                failed("watch", since: earliest - 3_000_000, EtcdError.permissionDenied, members: 3)
             }
         } catch let error as EtcdError where error.reasonOfSilence != nil {
             if !surroundings.isNarrow { failed("watch", since: began, error, members: surroundings.isBalanced ? 3 : 2) }
