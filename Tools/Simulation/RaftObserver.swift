@@ -290,6 +290,8 @@ final class RaftObserver {
         revisions.firstIndex { $0 >= revision }.map { commitTimes[$0] }
     }
 
+    func isRemoved(_ id: UInt64) -> Bool { memberships[memberships.count - 1].state.removed.contains(id) }
+
     /// A member's list of members is that of the log, in Raft as well as in its database.
     func checkMembers(of process: MemberProcess) {
         let index = process.core.appliedIndex

@@ -51,7 +51,7 @@ struct RecoveryDrill {
         else { return }
         rehearse(
             "a new cluster forced from m\(machine.number)", noting: .newClusterForced,
-            floor: world.observer.startedAt(machine)
+            floor: world.observer.startedAt(machine), isRemoved: world.observer.isRemoved(machine.memberID)
         ) { member in
             try image.plant(on: member.disk)
             member.configuration.forcesNewCluster = true
@@ -59,7 +59,8 @@ struct RecoveryDrill {
     }
 
     private mutating func rehearse(
-        _ what: String, noting kind: Recorder.Kind, floor: Int64, prepare: (SweepMember) throws -> Void
+        _ what: String, noting kind: Recorder.Kind, floor: Int64, isRemoved: Bool = false,
+        prepare: (SweepMember) throws -> Void
     ) {
         do {
             let trial = try SweepTrial(
@@ -74,6 +75,7 @@ struct RecoveryDrill {
                 try trial.start()
                 try checkNewMember(trial)
             } catch is SweepTrial.Refused {
+                if isRemoved && member.refusal?.contains("was removed from its cluster") == true { return }
                 throw SweepViolation(description: "it ends: \(member.refusal ?? "")")
             }
             world.recorder.note(kind, 0)

@@ -132,6 +132,7 @@ package struct DataDirectory {
         try restored.takeSentDatabase(stateMachine, backend: &backend)
         try restored.replaceMissingSnapshot(backend, in: snapshots, servesStoreV2: configuration.v2.isEnabled)
         if !isNew {
+            if configuration.forcesNewCluster { try restored.refuseToForceIfRemoved(backend) }
             try restored.coverApplied(backend, snapshots, isForced: configuration.forcesNewCluster)
             if configuration.forcesNewCluster { try restored.forceNewCluster(applied: backend.consistentIndex) }
         }

@@ -53,6 +53,26 @@ extension RestoredLog {
             clusterID: clusterID, firstPeers: peers)
     }
 
+    /// A removed id is never taken again, so a cluster that is forced from such a member would have none that works.
+    func refuseToForceIfRemoved(_ backend: Backend) throws(StartError) {
+        let committed = max(hardState.commit, backend.consistentIndex)
+        let stored = try explaining("cannot read \(backend.path)") { try backend.all(.membersRemoved) }
+        let isRemoved =
+            stored.contains { $0.key == Array(Identity.text(memberID).utf8) }
+            || entries.contains { entry in
+                // The database knows whether an entry that it has applied was refused.
+                guard entry.type == .configurationChange, entry.index > backend.consistentIndex,
+                    entry.index <= committed, let change = try? ConfigurationChange(decoding: entry.data)
+                else { return false }
+                return change.type == .removeNode && change.nodeID == memberID
+                    && Self.members(after: snapshot, entries.filter { $0.index < entry.index }).voters != [memberID]
+            }
+        guard isRemoved else { return }
+        throw StartError(
+            "cannot force a new cluster: member \(Identity.text(memberID)) was removed from its cluster; force it from "
+                + "another member, or restore \(backend.path) with `etcdutl snapshot restore --skip-hash-check`")
+    }
+
     /// Makes this member the only one of its cluster, as `--force-new-cluster` asks: what is not committed is dropped,
     /// and entries that remove the others (and add or promote this one, should it not vote) are appended as committed.
     ///

@@ -72,7 +72,7 @@ package struct RestoredLog {
     var members: (voters: Set<UInt64>, learners: Set<UInt64>) { Self.members(after: snapshot, entries) }
 
     /// The members after `snapshot` and `entries`, if no change among them is refused.
-    private static func members(
+    static func members(
         after snapshot: Snapshot, _ entries: [Entry]
     ) -> (voters: Set<UInt64>, learners: Set<UInt64>) {
         var voters = Set(snapshot.metadata.confState.voters)

@@ -55,6 +55,24 @@ import Testing
         try image.startLosingPower(situation == .forced ? Self.force : []) { try checkHandsOn(contents, $0) }
     }
 
+    /// Its removal may be in its database, or only in its log.
+    @Test(arguments: [false, true])
+    func aRemovedMemberRefusesToBeForced(isStored: Bool) throws {
+        let trio = try Trio(seed: 1, arguments: Self.lenient)
+        let leader = try trio.elect()
+        let earlier = try DirectoryImage(of: leader)
+        _ = try leader.core.removeMember(leader.core.settings.memberID, now: leader.now)
+        try trio.settle()
+        try leader.stop()
+        var image = try DirectoryImage(of: leader)
+        if !isStored {
+            let later = image
+            image = earlier
+            image.takeLog(of: later)
+        }
+        #expect { try image.start(Self.force) } throws: { "\($0)".contains("was removed from its cluster") }
+    }
+
     /// The log is long enough, but its last entries are a deposed leader's, which the database never saw.
     @Test(arguments: [false, true])
     func entriesThatWereReplacedDoNotCount(isForced: Bool) throws {
