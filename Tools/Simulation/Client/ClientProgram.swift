@@ -184,9 +184,10 @@ final class ClientProgram: @unchecked Sendable {
             }
             let since = max(began, now - seconds * 1_000_000)
             failed("lease", since: since, error)
-            // A token of two seconds does not outlast two slow round trips.
+            // A token does not outlast two slow round trips if it lives for two seconds, or while users keep changing.
+            let tokensEnd = cluster.tokenLife == 2_000_000 || (cluster.tokensAge && cluster.usersChangedAt >= since)
             recorder.check(
-                cluster.tokenLife == 2_000_000 || !cluster.isSteady(since: since, members: 3, despiteLatency: true),
+                tokensEnd || !cluster.isSteady(since: since, members: 3, despiteLatency: true),
                 "c\(number) has lost a lease to a network that is only slow")
         }
         try await session.close()
