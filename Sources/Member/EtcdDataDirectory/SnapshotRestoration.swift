@@ -160,7 +160,7 @@ package struct SnapshotRestoration {
         }
         Applier.save(place.confState, in: backend)
         if revisionBump > 0 {
-            let newest = try Self.newestRevision(backend)
+            let newest = try backend.newestStoredRevision()
             guard newest <= Self.highestRevision - revisionBump else {
                 throw StartError(
                     "--bump-revision is too large: the revision \(newest) may be raised to \(Self.highestRevision) at most"
@@ -175,13 +175,5 @@ package struct SnapshotRestoration {
         // A matching checksum says only that the file is as it was saved. No member starts from a history with gaps,
         // unless a raised revision has just made it count as compacted.
         try Store.checkHistory(in: backend)
-    }
-
-    private static func newestRevision(_ backend: Backend) throws -> Int64 {
-        let transaction = try backend.database.beginRead()
-        defer { transaction.close() }
-        guard var cursor = try transaction.bucket(BackendBucket.key.name)?.cursor(), let last = try cursor.last()
-        else { return 1 }
-        return RevisionKey(last.key)?.main ?? 1
     }
 }

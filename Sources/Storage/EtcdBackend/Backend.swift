@@ -267,6 +267,12 @@ public final class Backend {
         return contents.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map { ($0.key, $0.value) }
     }
 
+    /// The revision of the last change in the file; 1 when there is none.
+    package func newestStoredRevision() throws(BackendError) -> Int64 {
+        var cursor = file.keyBucket.cursor()
+        return try onFile { () throws(BoltError) in try cursor.last() }.flatMap { RevisionKey($0.key) }?.main ?? 1
+    }
+
     /// The `key` bucket as it is now.
     public func view() -> BackendView {
         BackendView(file: file, frozen: frozen?.log ?? .empty, active: active.log.view)

@@ -37,17 +37,40 @@ struct Restoration {
         var failure: StoreError?
         do throws(BackendError) {
             marks.finished = try mark(backend, MetaKey.finishedCompactRevision) ?? -1
-            marks.compacted = max(marks.finished, try mark(backend, MetaKey.scheduledCompactRevision) ?? -1)
+            let scheduled = try mark(backend, MetaKey.scheduledCompactRevision)
+            marks.compacted = max(marks.finished, scheduled ?? -1)
+            var (newest, isRaised) = (Int64(1), false)
             var history = HistoryCheck(compacted: marks.compacted)
             try backend.view().forEach(fromMain: 0) { key, value in
                 do throws(StoreError) { take(key, try history.take(key, value), value.count) } catch { failure = error }
+                newest = key.main
+                if value.isEmpty && key.main == scheduled { isRaised = true }
                 return failure == nil
+            }
+            // A restore that raises the revision sets the mark without regard to the other one.
+            if failure == nil, let scheduled, !isRaised {
+                try check(scheduled: scheduled, finished: marks.finished, newest: newest, in: backend)
             }
         } catch {
             throw .backend(error)
         }
         if let failure { throw failure }
         return marks
+    }
+
+    /// A compaction is scheduled before it finishes, and at a revision that the store has reached. It may have removed the
+    /// newest changes, but each of those revisions took an entry of the log.
+    private static func check(
+        scheduled: Int64, finished: Int64, newest: Int64, in backend: Backend
+    ) throws(BackendError) {
+        let removed = UInt64(clamping: scheduled - max(newest, finished))
+        // A file that no member has written has no consistent index.
+        guard finished > scheduled || removed > backend.consistentIndex && backend.consistentIndex > 0 else { return }
+        throw .corrupt(
+            path: backend.path,
+            what:
+                "a compaction is scheduled at revision \(scheduled), but the last one finished at \(finished) and the "
+                + "newest change is at \(newest)")
     }
 
     static func mark(_ backend: Backend, _ key: [UInt8]) throws(BackendError) -> Int64? {

@@ -242,7 +242,9 @@ public struct SavedIndex {
         }
         defer { file.close() }
         guard let head = try? Head(file.read(at: 0, count: Head.size)), head.format == .current, head.state == state,
-            head.marks == (try? Self.marks(in: backend))
+            head.marks == (try? Self.marks(in: backend)),
+            // A lost write can put an earlier leaf in the place of the root, where lookups would take it for the whole tree.
+            (try? max(backend.newestStoredRevision(), head.compactedRevision)) == head.currentRevision
         else { return nil }
         return try? read(file, after: head)
     }

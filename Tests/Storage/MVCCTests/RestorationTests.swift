@@ -158,6 +158,19 @@ struct RestorationTests {
         #expect(store.end().revision == 4)
     }
 
+    @Test(
+        "marks of compaction that no log can have led to are refused",
+        arguments: [(3, 2, true), (12, 2, true), (13, 2, false), (1 << 48, 2, false), (2, 3, false)])
+    func impossibleMarks(scheduled: Int, finished: Int, isPossible: Bool) throws {
+        let backend = try Backend(disk: MemoryDisk(), path: "db")
+        let (key, value) = put("a", at: 2, create: 2, version: 1)
+        backend.appendKeyValue(key, value)
+        backend.put(.meta, MetaKey.scheduledCompactRevision, RevisionKey(main: Int64(scheduled), sub: 0).bytes)
+        backend.put(.meta, MetaKey.finishedCompactRevision, RevisionKey(main: Int64(finished), sub: 0).bytes)
+        backend.setConsistentIndex(10, term: 1)
+        #expect(((try? Store(backend: backend)) != nil) == isPossible)
+    }
+
     @Test("a mark that is no revision is refused")
     func damagedMark() throws {
         let backend = try Backend(disk: MemoryDisk(), path: "db")

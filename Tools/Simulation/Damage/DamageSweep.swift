@@ -133,6 +133,9 @@ package struct DamageSweep {
                 case .contents?, .earlierPage?: trial.isKnown = false
                 case nil: break
                 }
+                if case .contents? = blind, let after = DatabaseMap(damaged.files[damage.path] ?? []) {
+                    trial.seemsCompacted = after.compacted > map.compacted
+                }
                 trial.isDamaged = true
                 try damaged.plant(on: trial.member.disk)
                 let isThrough = try trial.followUp()

@@ -7,7 +7,7 @@ struct DatabaseMap {
     private(set) var contents: [Range<Int>] = []
     private(set) var consistentIndex: UInt64 = 0
     private var revisions: [(main: Int, sub: Int)] = []
-    private var compacted = 1
+    private(set) var compacted = 1
     private var used: Set<Int> = []
     /// The meta pages and the pages of the trees.
     private var live: Set<Int> = []
@@ -60,6 +60,7 @@ struct DatabaseMap {
             try require(revision > previous && (revision.main <= compacted || revision == next))
             previous = revision
         }
+        try require(compacted <= previous.main || UInt64(compacted - previous.main) <= consistentIndex)
     }
 
     /// Reads the page and those below it, and returns its first key.

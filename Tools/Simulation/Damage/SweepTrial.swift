@@ -26,6 +26,8 @@ final class SweepTrial {
     var isDamaged = false
     /// Whether the store's contents are known; see ``BlindSpot``.
     var isKnown = true
+    /// Whether the damage looks like a later compaction that is not finished yet.
+    var seemsCompacted = false
     /// Whether the member has told of damage.
     private(set) var hasReported = false
     var random: SimulationRandom
@@ -105,6 +107,7 @@ final class SweepTrial {
                 + "compaction, other leases or other roles")
         let (wrong, error) = (reached ?? expected).compare(with: core.applier.store.view())
         if let wrong, isKnown { throw SweepViolation(description: "\(who) gives \(wrong)") }
+        if seemsCompacted, case .compacted? = error { return (reached ?? expected, nil) }
         return (reached ?? expected, error)
     }
 
