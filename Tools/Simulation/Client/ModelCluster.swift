@@ -20,7 +20,7 @@ final class ModelCluster {
     /// How long a token lasts; nil while users are off.
     let tokenLife: Int64?
     /// Whether a token carries the revision of users and roles, as a JSON Web Token does.
-    private let tokensAge: Bool
+    let tokensAge: Bool
     private var tokens: [(end: Int64, revision: Int)] = []
     private var authRevision = 0
     private(set) var usersChangedAt = Int64.min
