@@ -403,6 +403,7 @@ let commandsTargets = group(
             "etcdctl",
             [
                 "EtcdClient", "EtcdCommandLine", "EtcdGoText", "EtcdJSONMapping", "EtcdMessages", "EtcdPlainHTTP",
+                "EtcdMembership", "EtcdTLS", .product(name: "NIOSSL", package: "swift-nio-ssl"),
                 "EtcdRPCClient", "EtcdWireFormat", log, .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),

@@ -16,7 +16,9 @@ enum Control {
                     Get.command, Put.command, Delete.command, Transaction.command, Compaction.command, Watch.command,
                     Lease.command,
                 ])
-                + group("Cluster maintenance commands", [Endpoints.command, Member.command] + Maintenance.commands)
+                + group(
+                    "Cluster maintenance commands",
+                    [Endpoints.command, Member.command] + Maintenance.commands + [Doctor.command])
                 + group("Concurrency commands", [Lock.command, Elect.command])
                 + group("Authentication commands", [Authentication.command, User.command, Role.command])
                 + group(

@@ -9,7 +9,8 @@ enum Member {
         "learner", nil, false, "add it as a learner, which does not vote until it is promoted")
 
     static let command = Command(
-        "member", "Manages the cluster's membership", commands: [add, remove, update, list, promote])
+        "member", "Manages the cluster's membership",
+        commands: [add, remove, update, list, promote, MemberReplace.command])
 
     private static let add = Command(
         cluster: "add", "<memberName> [options]", "Adds a member and prints the settings to start it with",

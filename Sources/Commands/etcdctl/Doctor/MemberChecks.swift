@@ -1,0 +1,184 @@
+import EtcdCommandLine
+
+/// Who is there, who works, and whether that is enough.
+extension Examination {
+    mutating func members() {
+        endpoints()
+        if !view.isListed, !view.members.isEmpty {
+            let reasons = view.endpoints.map { endpoint in
+                let obstacle = endpoint.members?.failure ?? endpoint.status.failure
+                return "\(endpoint.url): \(obstacle.map(Self.explained) ?? "a learner lists none")"
+            }
+            add(.unchecked, "No list of the members (\(reasons.joined(separator: "; "))).")
+        }
+        for member in view.members where view.isListed { examine(member) }
+        conclude("All respond: \(Self.names(view.members)).")
+    }
+
+    private static func explained(_ obstacle: Obstacle) -> String {
+        obstacle.reason + (obstacle.reason.hasSuffix("user name is empty") ? "; give --user" : "")
+    }
+
+    /// What is wrong with the endpoints that the user gave.
+    private mutating func endpoints() {
+        for stranger in view.strangers where stranger.isGiven {
+            let ids = [stranger.status.value?.clusterID ?? 0, view.clusterID].map { NumberText.hex($0) }
+            add(
+                .critical,
+                "\(stranger.url) belongs to cluster \(ids[0]), not to \(ids[1]), which is examined here. "
+                    + "Clients that have both endpoints see two different stores: correct their list.",
+                [writer.line(["doctor"], at: [stranger.url])])
+        }
+        let advertised = view.members.flatMap(\.advertised).map(\.url)
+        for endpoint in view.endpoints where endpoint.isGiven {
+            switch endpoint.status {
+            case .success(let state) where !view.members.contains { $0.id == state.id }:
+                add(
+                    .critical,
+                    "\(endpoint.url) is \(NumberText.hex(state.id)), which the cluster does not list: it was removed, "
+                        + "or is left from before a recovery. Stop it, since its clients see another store.")
+            case .failure(let obstacle) where !advertised.contains(endpoint.url):
+                let level: Diagnosis.Level =
+                    obstacle.kind == .access ? .unchecked : view.members.isEmpty ? .critical : .warning
+                add(level, "No status from \(endpoint.url): \(Self.explained(obstacle)).")
+            default: break
+            }
+        }
+    }
+
+    private mutating func examine(_ member: MemberView) {
+        let (name, id) = (member.label, NumberText.hex(member.id))
+        if member.metrics?.isUnderRepair == true {
+            return add(
+                .warning, member,
+                "\(name) has found its database damaged and is under repair. It serves again by itself if swift-etcd "
+                    + "leads a healthy majority; otherwise its log says why it waits. Check its disk.")
+        }
+        guard !member.listed.name.isEmpty else {
+            let urls = member.listed.peerURLs.joined(separator: ",")
+            let harm = member.listed.isLearner ? "" : " It counts for the quorum already."
+            return add(
+                .warning, member, "\(id) (\(urls)) was added and has not started.\(harm) Start it, or remove it.",
+                [command("member", "remove", id)])
+        }
+        guard let status = member.status else { return examineWithoutStatus(member) }
+        for error in status.errors ?? [] where ActiveAlarm(error) == nil && !error.hasSuffix("no leader") {
+            add(.warning, member, "\(name) reports: \(error)")
+        }
+        if !member.advertised.contains(where: { $0.status.value?.id == member.id }) {
+            add(
+                .note, member,
+                "\(name) responds at \(member.endpoint?.url ?? ""), but from here not at the URLs that it advertises "
+                    + "(\(member.listed.clientURLs.joined(separator: ","))). Options such as --cluster use those.")
+        }
+        if member.listed.isLearner, member.isServing {
+            add(
+                .note, member, "\(name) is a learner that has caught up. Promote it, if it is meant to vote.",
+                [command("member", "promote", id)])
+        }
+    }
+
+    private mutating func examineWithoutStatus(_ member: MemberView) {
+        let name = member.label
+        let urls = member.listed.clientURLs.joined(separator: ",")
+        let reason = member.obstacle.map(Self.explained) ?? "another member responds there"
+        if member.obstacle?.kind == .access {
+            // No user can log in at a learner, and its metrics say the same.
+            guard !member.listed.isLearner || member.state == nil else { return }
+            add(.unchecked, member, "No status from \(name): \(reason).")
+        } else if member.responds {
+            add(.warning, member, "\(name) runs, but does not serve at \(urls): \(reason). See its log.")
+        } else if member.isConnected == true {
+            add(
+                .unchecked, member,
+                "\(name) cannot be reached at \(urls): \(reason). Its peers are connected to it, so it is starting, "
+                    + "has just frozen, or has another address from here: add that to --endpoints.")
+        } else {
+            let peers = member.isConnected == false ? ", and no peer is connected to it" : ""
+            let canReplace = view.hasQuorum
+            add(
+                .warning, member,
+                "\(name) does not respond at \(urls) (\(reason))\(peers). Start it."
+                    + (canReplace ? " If its data is lost, replace it." : ""),
+                canReplace ? replacement(of: member) : [])
+        }
+    }
+
+    mutating func quorum() {
+        guard view.hasQuorum else { return missingQuorum() }
+        for member in view.members where member.metrics?.isUnderRepair != true {
+            if member.status?.hasLeader == false {
+                add(
+                    .critical, member,
+                    "\(member.label) has no leader, though the cluster has one. Its clients get errors or old data: "
+                        + "check the network between it and its peers.")
+            } else if let obstacle = member.endpoint?.read?.failure {
+                add(
+                    obstacle.kind == .access ? .unchecked : .critical, member,
+                    "A linearizable read on \(member.label) failed: \(Self.explained(obstacle)).")
+            }
+        }
+        guard view.isListed else { return add(.unchecked, "There is a quorum, of an unknown number of members.") }
+        let (voters, serving) = (view.voters.count, view.voters.count(where: \.isServing))
+        let unseen = view.voters.count { !$0.isServing && Self.mayWork($0) }
+        let spare = serving - ClusterView.quorum(of: voters)
+        let count = "\(serving) of \(voters) voters \(serving == 1 ? "serves" : "serve")"
+        if unseen > 0 {
+            add(.unchecked, "There is a quorum. \(count), and \(unseen) could not be checked.")
+        } else if serving < voters {
+            add(
+                .warning, "\(count): " + (spare > 0 ? "\(spare) more may fail." : "one more failure stops the cluster.")
+            )
+        } else if voters % 2 == 0 {
+            add(.note, "\(voters) voters survive no more failures than \(voters - 1) do. Add one, or remove one.")
+        }
+        conclude("\(count), and \(view.leader?.label ?? "one") leads. \(spare > 0 ? "\(spare)" : "None") may fail.")
+    }
+
+    /// Whether only this machine or this user may be why it was not seen to serve.
+    private static func mayWork(_ member: MemberView) -> Bool {
+        if let obstacle = member.endpoint?.read?.failure { return obstacle.kind == .access }
+        return member.responds ? member.obstacle?.kind == .access : member.isConnected == true
+    }
+
+    private mutating func missingQuorum() {
+        let hasFailed = view.endpoints.contains { ($0.read?.failure?.kind ?? .access) != .access }
+        guard hasFailed || !view.members.contains(where: { $0.state?.hasLeader == true }) else {
+            return add(.unchecked, "Members know a leader, but no linearizable read could be tried to confirm it.")
+        }
+        let responding = view.voters.filter(\.responds)
+        let needed = ClusterView.quorum(of: view.voters.count)
+        let advice =
+            view.isListed && responding.count >= needed
+            ? "Enough voters run: check the network between them, their peer certificates and their disks."
+            : "Start the members that are down. If a majority is lost for good, stop all, and start the member with the "
+                + "newest data once with --force-new-cluster."
+        let count =
+            view.isListed ? " \(responding.count) of \(view.voters.count) voters respond; it takes \(needed)." : ""
+        add(.critical, "No member that responds has a quorum: writes and linearizable reads fail.\(count) \(advice)")
+    }
+
+    mutating func lag() {
+        for (member, behind) in known("status", { $0.endpoint?.entriesBehind }) where behind > 0 {
+            add(
+                .warning, member,
+                "\(member.label) has not applied \(behind) entries that were committed seconds before. "
+                    + "Unless it is catching up or defragmenting, check its disk, processor and network.")
+        }
+        conclude("No member is behind.")
+    }
+
+    mutating func versions() {
+        let versions = known("version") { $0.state?.version }
+        // The fault is that of etcd's issue 13766.
+        for (member, version) in versions where ["3.5.0", "3.5.1", "3.5.2"].contains(version) {
+            add(.warning, member, "\(member.label) runs \(version), which can lose writes in a crash. Upgrade it.")
+        }
+        let groups = Dictionary(grouping: versions, by: \.value).sorted { $0.key < $1.key }
+        if groups.count > 1 {
+            let list = groups.map { "\($0.key) (\(Self.names($0.value.map(\.member))))" }.joined(separator: ", ")
+            add(.note, "Members run \(list). The cluster has the features of the oldest until all are upgraded.")
+        }
+        conclude("All run \(groups.first?.key ?? "").")
+    }
+}

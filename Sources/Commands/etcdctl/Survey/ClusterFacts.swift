@@ -1,0 +1,99 @@
+/// What was observed of a cluster from this machine. A ``Surveyor`` gathers it; nothing in it is a judgement.
+struct ClusterFacts: Sendable {
+    /// Those that the user gave, in their order, and then those that members advertise.
+    var endpoints: [EndpointFacts] = []
+    /// What `/metrics` said, by URL.
+    var metrics: [String: Observed<MemberMetrics>] = [:]
+    /// The attempts to compare hashes, each by member.
+    var hashes: [[UInt64: Observed<StoreHash>]] = []
+    /// By a description of where each is used.
+    var certificates: [String: Observed<CertificatePeriod>] = [:]
+    /// The time on this machine, in seconds since 1970.
+    var now = 0.0
+}
+
+typealias Observed<Value> = Result<Value, Obstacle>
+
+/// Why something could not be observed or done.
+struct Obstacle: Error, Equatable {
+    enum Kind {
+        /// No connection, or no response in time.
+        case silence
+        /// The member responded, but wants another user, or could not log this one in.
+        case access
+        /// Any other error of the member.
+        case refusal
+    }
+
+    var kind: Kind
+    var reason: String
+
+    init(_ kind: Kind, _ reason: String) {
+        self.kind = kind
+        self.reason = reason
+    }
+}
+
+extension Result {
+    var value: Success? { try? get() }
+    var failure: Failure? { if case .failure(let failure) = self { failure } else { nil } }
+}
+
+/// What one client URL said.
+struct EndpointFacts: Sendable {
+    var url: String
+    /// Whether the user gave it.
+    var isGiven = false
+    /// The latest status.
+    var status: Observed<MemberState>
+    /// The members as it lists them; nil if it was not asked.
+    var members: Observed<[ListedMember]>?
+    /// The outcome of a linearizable read; nil if none was tried.
+    var read: Observed<Void>?
+    /// The committed entries that it had still not applied after a wait.
+    var entriesBehind: UInt64 = 0
+}
+
+/// A member in the cluster's list.
+struct ListedMember: Equatable, Sendable {
+    var id: UInt64
+    /// Empty until it has started.
+    var name = ""
+    var peerURLs: [String] = []
+    var clientURLs: [String] = []
+    var isLearner = false
+}
+
+/// What a member says of itself, in its status or in its metrics.
+struct MemberState: Equatable, Sendable {
+    var id: UInt64
+    /// 0 in metrics.
+    var clusterID: UInt64 = 0
+    var version = ""
+    var hasLeader = true
+    var isLeader = false
+    var isLearner = false
+    var term: UInt64 = 0
+    var committed: UInt64 = 0
+    var applied: UInt64 = 0
+    var revision = 0
+    /// Of the database, in bytes.
+    var size = 0
+    var sizeInUse = 0
+    /// 0 if it is not reported; negative if there is none.
+    var quota = 0
+    /// The errors in the status, among them the cluster's alarms; nil in metrics.
+    var errors: [String]?
+}
+
+struct StoreHash: Hashable, Sendable {
+    var hash: UInt32
+    var revision: Int
+    var compactRevision = 0
+}
+
+/// When a certificate is valid, in seconds since 1970.
+struct CertificatePeriod: Equatable, Sendable {
+    var start: Double?
+    var end: Double
+}

@@ -1,0 +1,102 @@
+import EtcdCommandLine
+
+/// The facts by member. An endpoint counts for the member that it says it is, whoever advertises it: it may be a proxy, or
+/// `localhost` on another machine.
+struct ClusterView {
+    /// That of the first endpoint that reported one; 0 if none did.
+    let clusterID: UInt64
+    /// The endpoints that are not known to belong to another cluster.
+    let endpoints: [EndpointFacts]
+    /// The endpoints of other clusters.
+    let strangers: [EndpointFacts]
+    /// Whether ``members`` is the cluster's list, and not just those who responded.
+    let isListed: Bool
+    let members: [MemberView]
+
+    init(_ facts: ClusterFacts) {
+        let clusterID = facts.endpoints.lazy.compactMap { $0.status.value?.clusterID }.first ?? 0
+        let isOwn = { (endpoint: EndpointFacts) in (endpoint.status.value?.clusterID ?? clusterID) == clusterID }
+        let (endpoints, strangers) = (facts.endpoints.filter(isOwn), facts.endpoints.filter { !isOwn($0) })
+        let metrics = facts.metrics.sorted { $0.key < $1.key }
+            .filter { url, _ in !strangers.contains { $0.url == url } }.compactMap(\.value.value)
+        let list = Self.newestList(endpoints)
+        let responding = endpoints.compactMap(\.status.value) + metrics.map(\.state)
+        let known =
+            list
+            ?? Dictionary(grouping: responding, by: \.id).map { ListedMember(id: $0, isLearner: $1[0].isLearner) }
+        members = known.sorted { ($0.name, $0.id) < ($1.name, $1.id) }.map { MemberView($0, endpoints, metrics) }
+        (self.clusterID, self.endpoints, self.strangers, isListed) = (clusterID, endpoints, strangers, list != nil)
+    }
+
+    /// A member that is cut off or behind may list those of the past.
+    private static func newestList(_ endpoints: [EndpointFacts]) -> [ListedMember]? {
+        func rank(_ endpoint: EndpointFacts) -> (Int, UInt64) {
+            (endpoint.read?.value == nil ? 0 : 1, endpoint.status.value?.applied ?? 0)
+        }
+        return endpoints.filter { $0.members?.value != nil }.max { rank($0) < rank($1) }?.members?.value
+    }
+
+    var voters: [MemberView] { members.filter { !$0.listed.isLearner } }
+    var leader: MemberView? { members.filter { $0.state?.isLeader == true }.max { $0.term < $1.term } }
+
+    /// Whether a linearizable read has succeeded.
+    var hasQuorum: Bool { endpoints.contains { $0.read?.value != nil } }
+
+    /// Where commands for the whole cluster can be sent.
+    var workingURLs: [String] {
+        let serving = voters.filter(\.isServing)
+        return (serving.isEmpty ? voters : serving).compactMap { $0.endpoint?.url }
+    }
+
+    static func quorum(of voters: Int) -> Int { voters / 2 + 1 }
+}
+
+/// All that is known of one member.
+struct MemberView {
+    let listed: ListedMember
+    /// An endpoint at which it responded, its own if possible.
+    let endpoint: EndpointFacts?
+    /// The endpoints that it advertises.
+    let advertised: [EndpointFacts]
+    let metrics: MemberMetrics?
+    /// Whether any other member is connected to it; nil if their metrics are not known.
+    let isConnected: Bool?
+
+    fileprivate init(_ listed: ListedMember, _ endpoints: [EndpointFacts], _ all: [MemberMetrics]) {
+        self.listed = listed
+        advertised = endpoints.filter { endpoint in listed.clientURLs.contains { Self.isSame($0, endpoint.url) } }
+        endpoint = (advertised + endpoints).first { $0.status.value?.id == listed.id }
+        metrics = all.first { $0.state.id == listed.id }
+        let others = all.filter { $0.state.id != listed.id }
+        isConnected = others.isEmpty ? nil : others.contains { $0.connectedPeers.contains(listed.id) }
+    }
+
+    /// Whether an advertised URL is an endpoint, which users may write without its scheme.
+    static func isSame(_ advertised: String, _ endpoint: String) -> Bool {
+        [endpoint, "http://" + endpoint, "https://" + endpoint].contains(advertised)
+    }
+
+    var id: UInt64 { listed.id }
+    var label: String { listed.name.isEmpty ? NumberText.hex(id) : listed.name }
+    var status: MemberState? { endpoint?.status.value }
+    /// Metrics need no login, which is impossible on a learner or without a quorum.
+    var state: MemberState? { status ?? metrics?.state }
+    fileprivate var term: UInt64 { state?.term ?? 0 }
+
+    /// Why there is no status, if its own URLs say so.
+    var obstacle: Obstacle? {
+        let obstacles = status == nil ? advertised.compactMap(\.status.failure) : []
+        return obstacles.first { $0.kind != .silence } ?? obstacles.first
+    }
+
+    /// Whether it said anything at all to this machine.
+    var responds: Bool { state != nil || (obstacle?.kind ?? .silence) != .silence }
+
+    /// Whether it is seen to work: a voter by a linearizable read, a learner by following the leader. A learner cannot log
+    /// anyone in, but even to refuse it must have caught up once.
+    var isServing: Bool {
+        guard listed.isLearner else { return endpoint?.read?.value != nil }
+        guard let endpoint else { return obstacle?.kind == .access && state?.hasLeader != false }
+        return status?.hasLeader == true && endpoint.entriesBehind == 0
+    }
+}

@@ -1,0 +1,122 @@
+import EtcdClient
+import EtcdCommandLine
+import EtcdMessages
+
+/// Gathers ``ClusterFacts``. It asks all endpoints at once, so members that are frozen cost one timeout for each step.
+struct Surveyor: Sendable {
+    /// The timeout of one request, unless `--command-timeout` is set: three of etcd's election timeouts, so that an election
+    /// is not taken for an outage.
+    private static let usualTimeout = Duration.seconds(3)
+    /// The most advertised URLs that are asked. Clusters have up to nine members, with a URL or two each.
+    private static let mostAdvertised = 64
+    /// Between two looks at a member that is behind, or between two attempts to compare hashes.
+    private static let pause = Duration.milliseconds(200)
+
+    let calls: MemberCalls
+    private let given: [String]
+    private let metricsURLs: [String]
+
+    static let metricsFlag = Flag(
+        "metrics-urls", nil, [String](), "where members serve /metrics, if not on their client URLs; comma-separated")
+
+    init(_ connection: Connection) throws {
+        let isSet = connection.invocation.has(GlobalFlags.commandTimeout)
+        calls = MemberCalls(connection, timeout: isSet ? try connection.commandTimeout : Self.usualTimeout)
+        given = connection.configuration.endpoints.map(\.description)
+        metricsURLs = connection.invocation[Self.metricsFlag]
+        for url in metricsURLs { _ = try connection.only(url) }
+    }
+
+    /// Who the members are, and which of them work.
+    func members() async -> ClusterFacts {
+        var facts = ClusterFacts(now: CurrentTime.unixSeconds)
+        await ask(given, areGiven: true, metricsURLs: metricsURLs, into: &facts)
+        var advertised: [String] = []
+        for url in ClusterView(facts).members.flatMap(\.listed.clientURLs).prefix(Self.mostAdvertised) {
+            if !(given + advertised).contains(where: { MemberView.isSame(url, $0) }) { advertised.append(url) }
+        }
+        await ask(advertised, areGiven: false, metricsURLs: [], into: &facts)
+        let view = ClusterView(facts)
+        let committed = view.members.compactMap(\.status?.committed).max() ?? 0
+        facts.endpoints = await each(view.endpoints) { await examine($0, committed: committed) } + view.strangers
+        return facts
+    }
+
+    private func ask(_ urls: [String], areGiven: Bool, metricsURLs: [String], into facts: inout ClusterFacts) async {
+        async let metrics = each(urls + metricsURLs) { ($0, await calls.metrics($0)) }
+        facts.endpoints += await each(urls) { url in
+            var endpoint = EndpointFacts(url: url, isGiven: areGiven, status: await calls.status(url))
+            if endpoint.status.value?.isLearner == false { endpoint.members = await calls.members(url) }
+            return endpoint
+        }
+        for (url, found) in await metrics { facts.metrics[url] = found }
+    }
+
+    /// Tries a linearizable read, and waits for the member to apply what was `committed` before. Comparing indexes of one
+    /// moment would call the members of every busy cluster behind.
+    private func examine(_ endpoint: EndpointFacts, committed: UInt64) async -> EndpointFacts {
+        guard let first = endpoint.status.value else { return endpoint }
+        var endpoint = endpoint
+        let deadline = ContinuousClock.now + calls.timeout
+        if !first.isLearner { endpoint.read = await calls.read(endpoint.url) }
+        // After the read, the list has every change that was committed before it.
+        if endpoint.read?.value != nil { endpoint.members = await calls.members(endpoint.url) }
+        // Behind a load balancer, another member may respond.
+        while let state = await calls.status(endpoint.url).value, state.id == first.id {
+            endpoint.status = .success(state)
+            endpoint.entriesBehind = committed - min(committed, state.applied)
+            guard endpoint.entriesBehind > 0, ContinuousClock.now < deadline, await Self.rest() else { break }
+        }
+        return endpoint
+    }
+
+    /// Pauses; false if the task is cancelled.
+    private static func rest() async -> Bool { (try? await Task.sleep(for: pause)) != nil }
+
+    /// Asks the voters for their hashes at one revision, until ``HashComparison`` is satisfied or `timeout` is over.
+    func addHashes(to facts: inout ClusterFacts, timeout: Duration) async {
+        let urls = ClusterView(facts).voters.compactMap { member in member.endpoint.map { (member.id, $0.url) } }
+        let deadline = ContinuousClock.now + timeout
+        while urls.count > 1, !HashComparison(facts.hashes).isSettled, ContinuousClock.now < deadline {
+            if !facts.hashes.isEmpty, await !Self.rest() { return }
+            let revisions = await each(urls) { await calls.status($0.1).value?.revision }.compactMap { $0 }
+            // etcd refuses to hash at the revision of its last compaction, unless that is asked for as the latest. In a
+            // busy cluster the latest is not the same for long, so attempts take turns.
+            let isLatest = facts.hashes.count % 2 == 1 && Set(revisions).count == 1
+            let revision = isLatest ? 0 : revisions.min() ?? 0
+            let hashes = await each(urls) { id, url in
+                (id, await calls.hash(url, of: id, at: revision, timeout: max(deadline - .now, calls.timeout)))
+            }
+            facts.hashes.append(Dictionary(hashes) { first, _ in first })
+        }
+    }
+
+    /// Looks at the certificates of this command, and at those of members whose metrics do not name them.
+    func addCertificates(to facts: inout ClusterFacts) async {
+        var places: [(name: String, url: String)] = []
+        for member in ClusterView(facts).members where member.responds && member.metrics?.isSwiftEtcd != true {
+            let client = member.endpoint.map { [$0.url] } ?? member.listed.clientURLs.prefix(1).map { $0 }
+            places += client.filter(calls.isSecure).map { ("the certificate of \(member.label) at \($0)", $0) }
+            places += member.listed.peerURLs.prefix(1).filter { $0.hasPrefix("https:") }.map {
+                ("the peer certificate of \(member.label) at \($0)", $0)
+            }
+        }
+        let shown = await each(places) { ($0.name, await CertificateProbe.shown(at: $0.url, timeout: calls.timeout)) }
+        for (name, period) in shown { facts.certificates[name] = period }
+        for (flag, isAuthority) in [(GlobalFlags.certificate, false), (GlobalFlags.trusted, true)] {
+            let path = calls.connection.invocation[flag]
+            guard !path.isEmpty else { continue }
+            facts.certificates["--\(flag.name) \(path)"] = CertificateProbe.file(path, isAuthority: isAuthority)
+        }
+    }
+
+    /// Maps all `items` at once, keeping their order.
+    private func each<Item: Sendable, Value: Sendable>(
+        _ items: [Item], _ body: @escaping @Sendable (Item) async -> Value
+    ) async -> [Value] {
+        await withTaskGroup(of: (Int, Value).self) { group in
+            for (place, item) in items.enumerated() { group.addTask { (place, await body(item)) } }
+            return await group.reduce(into: []) { $0.append($1) }.sorted { $0.0 < $1.0 }.map(\.1)
+        }
+    }
+}

@@ -1,0 +1,303 @@
+import EtcdMessages
+import TestSupport
+import Testing
+
+@testable import etcdctl
+
+extension ClusterFacts {
+    /// Members named a, b, … with the IDs 1, 2, …, of which a leads, and all are well.
+    static func healthy(_ count: Int = 3) -> ClusterFacts {
+        let members = (1...count).map { number in
+            let name = String(Unicode.Scalar(UInt8(96 + number)))
+            return ListedMember(
+                id: UInt64(number), name: name, peerURLs: ["http://\(name):2380"], clientURLs: ["http://\(name):2379"])
+        }
+        var facts = ClusterFacts(now: 1_800_000_000)
+        for member in members {
+            let state = MemberState(
+                id: member.id, clusterID: 0xC1, version: "3.5.30", isLeader: member.id == 1, revision: 70,
+                size: 1_000_000,
+                sizeInUse: 900_000, errors: [])
+            let url = member.clientURLs[0]
+            facts.endpoints.append(
+                EndpointFacts(
+                    url: url, isGiven: member.id == 1, status: .success(state), members: .success(members),
+                    read: .success(())))
+            let fast = MemberMetrics.Durations(buckets: [0.128: 1000, 0.256: 1000, .infinity: 1000])
+            facts.metrics[url] = .success(
+                MemberMetrics(
+                    state: MemberState(id: member.id, version: "3.5.30", quota: 2_000_000_000),
+                    connectedPeers: Set(members.map(\.id)).subtracting([member.id]), logSyncs: fast, commits: fast,
+                    clockOffset: -0.5...0.5))
+        }
+        facts.hash(Array(repeating: 7, count: count))
+        return facts
+    }
+
+    mutating func status(_ numbers: Int..., change: (inout MemberState) -> Void) {
+        for number in numbers {
+            endpoints[number - 1].status = endpoints[number - 1].status.map { changed($0, change) }
+        }
+    }
+
+    mutating func metrics(_ numbers: Int..., change: (inout MemberMetrics) -> Void) {
+        for url in numbers.map({ endpoints[$0 - 1].url }) { metrics[url] = metrics[url]?.map { changed($0, change) } }
+    }
+
+    mutating func list(_ number: Int, change: (inout ListedMember) -> Void) {
+        for place in endpoints.indices {
+            endpoints[place].members = endpoints[place].members?.map { changed($0) { change(&$0[number - 1]) } }
+        }
+    }
+
+    /// This machine gets no status from the member.
+    mutating func hide(_ number: Int, _ obstacle: Obstacle = Obstacle(.silence, "connection refused")) {
+        let old = endpoints[number - 1]
+        endpoints[number - 1] = EndpointFacts(url: old.url, isGiven: old.isGiven, status: .failure(obstacle))
+        if obstacle.kind == .silence { metrics[old.url] = .failure(obstacle) }
+        hashes = hashes.map { $0.filter { $0.key != number } }
+    }
+
+    mutating func kill(_ number: Int) {
+        hide(number)
+        for other in endpoints.indices { metrics(other + 1) { $0.connectedPeers.remove(UInt64(number)) } }
+    }
+
+    /// Each list is one attempt's hashes.
+    mutating func hash(_ attempts: [UInt32]..., compacted: [Int] = []) {
+        hashes = attempts.map { hashes in
+            Dictionary(
+                uniqueKeysWithValues: hashes.enumerated().map { place, hash in
+                    let compacted = compacted.dropFirst(place).first ?? 0
+                    return (
+                        UInt64(place + 1), .success(StoreHash(hash: hash, revision: 70, compactRevision: compacted))
+                    )
+                })
+        }
+    }
+}
+
+private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> Value {
+    var copy = value
+    change(&copy)
+    return copy
+}
+
+@Suite struct DiagnosisTests {
+    struct Case: CustomTestStringConvertible, Sendable {
+        let testDescription: String
+        /// Level, check and member of what is found, besides what could not be checked.
+        let found: [String]
+        let exitCode: Int32
+        /// The commands' words after `--endpoints=`.
+        let commands: [String]
+        let change: @Sendable (inout ClusterFacts) -> Void
+
+        init(
+            _ name: String, _ found: [String], exit: Int32, commands: [String] = [],
+            _ change: @escaping @Sendable (inout ClusterFacts) -> Void
+        ) {
+            (testDescription, self.found, exitCode, self.commands, self.change) = (name, found, exit, commands, change)
+        }
+    }
+
+    static let all = "http://a:2379,http://b:2379,http://c:2379"
+    static let replaceC = "http://a:2379,http://b:2379 member replace c --peer-urls=http://c:2380"
+    static let timeout = Obstacle(.silence, "no response in time")
+
+    static let members: [Case] = [
+        Case("all is well", [], exit: 0) { _ in },
+        Case("a lone member", [], exit: 0) { $0 = .healthy(1) },
+        Case("four voters", ["note quorum"], exit: 0) { $0 = .healthy(4) },
+        Case("a dead member", ["warning members 3", "warning quorum"], exit: 1, commands: [replaceC]) { $0.kill(3) },
+        Case("a member that only its peers reach", [], exit: 3) { $0.hide(3) },
+        Case("no quorum", ["warning members 2", "warning members 3", "critical quorum"], exit: 2) {
+            $0.kill(2)
+            $0.kill(3)
+            $0.endpoints[0].read = .failure(timeout)
+        },
+        Case("no quorum, and so no login", ["critical quorum"], exit: 2) {
+            $0.endpoints.removeLast(2)
+            $0.hide(1, Obstacle(.access, "no login"))
+            $0.metrics = $0.metrics.filter { $0.key == "http://a:2379" }
+            $0.metrics(1) { $0.state.hasLeader = false }
+        },
+        Case("nobody responds", ["critical members"], exit: 2) {
+            $0 = ClusterFacts(endpoints: [EndpointFacts(url: "a:2379", isGiven: true, status: .failure(timeout))])
+        },
+        Case("a member is cut off", ["critical quorum 3", "warning quorum"], exit: 2) {
+            $0.status(3) { ($0.hasLeader, $0.errors) = (false, ["etcdserver: no leader"]) }
+            $0.endpoints[2].read = .failure(timeout)
+        },
+        Case(
+            "a voter has not started", ["warning members 3", "warning quorum"], exit: 1,
+            commands: ["http://a:2379,http://b:2379 member remove 3"]
+        ) {
+            $0.kill(3)
+            $0.list(3) { ($0.name, $0.clientURLs) = ("", []) }
+        },
+        Case("a learner has caught up", ["note members 4"], exit: 3, commands: ["\(all) member promote 4"]) {
+            $0 = .healthy(4)
+            $0.list(4) { $0.isLearner = true }
+            $0.hash([7, 7, 7])
+        },
+        Case("a member under repair", ["warning members 3", "warning quorum"], exit: 1) {
+            $0.hide(3, Obstacle(.refusal, "unavailable"))
+            $0.metrics(3) { $0.isUnderRepair = true }
+        },
+        Case("a member is reached at another address", ["note members 1"], exit: 0) {
+            $0.endpoints[0].url = "tunnel:1"
+        },
+        Case("endpoints of two clusters", ["critical members"], exit: 2, commands: ["other:2379 doctor"]) {
+            let other = MemberState(id: 1, clusterID: 0xC2)
+            $0.endpoints.append(EndpointFacts(url: "other:2379", isGiven: true, status: .success(other)))
+        },
+        Case("a member that was removed still runs", ["critical members"], exit: 2) {
+            let old = MemberState(id: 9, clusterID: 0xC1)
+            $0.endpoints.append(EndpointFacts(url: "old:2379", isGiven: true, status: .success(old)))
+        },
+        Case("indexes differ for a moment", [], exit: 0) { $0.status(1) { $0.committed = 90_000 } },
+        Case("a member stays behind", ["warning lag 2"], exit: 1) { $0.endpoints[1].entriesBehind = 5 },
+        Case("two versions", ["note versions"], exit: 0) { $0.status(2) { $0.version = "3.4.23" } },
+        Case("a version that loses writes", ["warning versions 1"], exit: 1) {
+            $0 = .healthy(1)
+            $0.status(1) { $0.version = "3.5.2" }
+        },
+    ]
+
+    static let stores: [Case] = [
+        Case("one is outvoted", ["critical hashes 3"], exit: 2, commands: [replaceC]) {
+            $0.hash([7, 7, 8], [7, 7, 8], [7, 7, 8])
+        },
+        Case(
+            "all differ", ["critical hashes"], exit: 2,
+            commands: ["a", "b", "c"].enumerated().map { "http://\($1):2379 snapshot save \($0 + 1).db" }
+        ) { $0.hash([6, 7, 8], [6, 7, 8], [6, 7, 8]) },
+        Case("a difference passes", [], exit: 0) { $0.hash([7, 7, 8], [7, 7, 7]) },
+        Case("a difference is not confirmed", [], exit: 3) { $0.hash([7, 7, 8]) },
+        Case("one has compacted further", [], exit: 3) {
+            $0.hash([7, 7, 8], [7, 7, 8], [7, 7, 8], compacted: [5, 5, 9])
+        },
+        Case("the user is not root", [], exit: 3) {
+            $0.hashes = [
+                $0.hashes[0].mapValues { _ in .failure(Obstacle(.access, EtcdError.permissionDenied.message)) }
+            ]
+        },
+        Case(
+            "NOSPACE", ["critical alarms 2"], exit: 2,
+            commands: [
+                "\(all) compact --physical 70 --command-timeout=10m",
+                "http://b:2379,http://c:2379,http://a:2379 defrag --command-timeout=10m", "\(all) alarm disarm",
+            ]
+        ) { $0.status(1, 2, 3) { $0.errors = ["memberID:2 alarm:NOSPACE "] } },
+        Case("CORRUPT", ["critical alarms 3"], exit: 2, commands: [replaceC, "\(all) alarm disarm"]) {
+            $0.status(1, 2, 3) { $0.errors = ["memberID:3  alarm:CORRUPT"] }
+        },
+        Case(
+            "near the quota", ["warning quota 2"], exit: 1,
+            commands: [
+                "\(all) compact --physical 70 --command-timeout=10m", "http://b:2379 defrag --command-timeout=10m",
+            ]
+        ) { $0.status(2) { ($0.size, $0.sizeInUse) = (1_700_000_000, 1_600_000_000) } },
+        Case(
+            "free pages after a compaction", ["note fragmentation 2"], exit: 0,
+            commands: ["http://b:2379 defrag --command-timeout=10m"]
+        ) { $0.status(2) { $0.size = 500_000_000 } },
+        Case("a small file is mostly free", [], exit: 0) { $0.status(2) { $0.size = 50_000_000 } },
+        Case("no quota", [], exit: 0) { $0.metrics(1, 2, 3) { $0.state.quota = -1 } },
+    ]
+
+    static let machines: [Case] = [
+        Case("no metrics", [], exit: 3) { $0.metrics = [:] },
+        Case("the leader's disk is slow", ["warning disks 1"], exit: 1, commands: ["http://a:2379 move-leader 2"]) {
+            $0.metrics(1) { $0.logSyncs.buckets[0.128] = 900 }
+        },
+        Case("a few slow fsyncs", [], exit: 0) { $0.metrics(1) { $0.logSyncs.buckets = [0.128: 20, .infinity: 23] } },
+        Case("a member was repaired", ["warning disks 2"], exit: 1) { $0.metrics(2) { $0.damagedFiles = 1 } },
+        Case("a certificate lasts a month", [], exit: 0) { $0.metrics(2) { $0.certificates = ["p": 1_802_600_000] } },
+        Case("a certificate lasts a week", ["warning certificates"], exit: 1) {
+            $0.metrics(2) { $0.certificates = ["p": 1_800_600_000] }
+        },
+        Case("a certificate has expired", ["critical certificates"], exit: 2) {
+            $0.certificates = ["--cert c": .success(CertificatePeriod(end: 1_700_000_000))]
+        },
+        Case("a clock is ahead", ["warning clocks"], exit: 1) { $0.metrics(2) { $0.clockOffset = 3...4 } },
+        Case("a slow response says little of a clock", [], exit: 0) { $0.metrics(2) { $0.clockOffset = 0.4...4 } },
+        Case("this machine's clock is behind", ["note clocks"], exit: 0) {
+            $0.metrics(1, 2, 3) { $0.clockOffset = 30...31 }
+        },
+    ]
+
+    @Test(arguments: members + stores + machines) func findings(_ one: Case) {
+        let diagnosis = Diagnosis(changed(.healthy(), one.change), commands: CommandWriter())
+        let found = diagnosis.findings.filter { ![.ok, .unchecked].contains($0.level) }
+        #expect(
+            found.map { "\($0.level) \($0.check)" + ($0.member.map { " \($0)" } ?? "") } == one.found,
+            "\(diagnosis.text)")
+        #expect(diagnosis.level.exitCode == one.exitCode, "\(diagnosis.text)")
+        let commands: [String] = found.flatMap(\.commands).filter { $0.hasPrefix("etcdctl") }
+        #expect(commands == one.commands.map { "etcdctl --endpoints=" + $0 })
+        #expect(Set(diagnosis.findings.map(\.check)).count == Diagnosis.Check.allCases.count)
+    }
+
+    @Test func nothingIsCalledWellForAMemberThatWasNotSeen() {
+        let diagnosis = Diagnosis(changed(.healthy()) { $0.hide(3) }, commands: CommandWriter())
+        // Alarms are the cluster's, and no URL has TLS.
+        #expect(diagnosis.findings.filter { $0.level == .ok }.map(\.check) == [.alarms, .certificates])
+    }
+
+    @Test func aNameStaysText() {
+        var facts = ClusterFacts.healthy()
+        facts.kill(3)
+        facts.list(3) { $0.name = "-x'\n\u{1B}[2J" }
+        let text = Diagnosis(facts, commands: CommandWriter()).text
+        #expect(text.contains(#"member replace --peer-urls=http://c:2380 -- $'-x\x27\x0a\x1b\x5b2J'"#))
+        #expect(text.contains(#"-x' \x1b[2J does not respond"#))
+    }
+
+    @Test(arguments: [
+        ("infra-1", "infra-1"), ("", "''"), ("a b;$(c)", "'a b;$(c)'"), ("it's", #"'it'\''s'"#),
+        ("'\u{301}", "''\\''\u{301}'"), ("http://[::1]:2379", "'http://[::1]:2379'"),
+    ])
+    func quoting(text: String, word: String) { #expect(CommandWriter.quoted(text) == word) }
+
+    @Test func aVariableIsNotShadowedByAFlag() {
+        let writer = CommandWriter(flags: ["--user=me"], hasEndpointsVariable: true)
+        #expect(writer.line(["defrag"], at: ["b:2379"]) == "ETCDCTL_ENDPOINTS=b:2379 etcdctl --user=me defrag")
+    }
+
+    static let page = #"""
+        # HELP etcd_server_id Server or member ID in hexadecimal format.
+        etcd_server_id{server_id="8e9e05c52164694d"} 1
+        etcd_server_quota_backend_bytes 2.147483648e+09
+        etcd_network_active_peers{Local="8e9e05c52164694d",Remote="a1"} 1
+        etcd_network_active_peers{Local="8e9e05c52164694d",Remote="a2"} 0
+        etcd_disk_wal_fsync_duration_seconds_bucket{le="0.128"} 90
+        etcd_disk_wal_fsync_duration_seconds_bucket{le="+Inf"} 100
+        swift_etcd_certificate_expiry_timestamp_seconds{listener="peer",path="/a \"b\"},c"} 1.8e+09
+        """#
+
+    @Test func metricsAreRead() throws {
+        var metrics = try #require(MemberMetrics(text: Array(Self.page.utf8)))
+        #expect(metrics.state.id == 0x8e9e_05c5_2164_694d && metrics.state.quota == 1 << 31)
+        #expect(metrics.connectedPeers == [0xA1] && metrics.logSyncs.count(over: 0.1) == 10)
+        #expect(metrics.certificates == [#"/a "b"},c"#: 1.8e9])
+        metrics.readClock(date: "Sun, 06 Nov 1994 08:49:37 GMT", sent: 784_111_770, received: 784_111_772)
+        #expect(metrics.clockOffset == 5...8)
+    }
+
+    @Test func anyMetricsGiveADiagnosis() {
+        var random = SplitMix64(seed: 1)
+        let pieces = ["\"", "\\", "{", "}", "\n", " ", "-", "e99", "NaN", "9999999", "\u{FF}"].map { Array($0.utf8) }
+        for _ in 0..<300 {
+            var text = Array(Self.page.utf8)
+            for _ in 0..<4 {
+                let place = Int.random(in: 0..<text.count, using: &random)
+                text.replaceSubrange(place...place, with: pieces.randomElement(using: &random) ?? [])
+            }
+            guard let metrics = MemberMetrics(text: text) else { continue }
+            let diagnosis = Diagnosis(ClusterFacts(metrics: ["a": .success(metrics)]), commands: CommandWriter())
+            #expect(diagnosis.level >= .unchecked)
+        }
+    }
+}
