@@ -26,7 +26,7 @@ NO_DISKS = "--skip=disks"
 
 def etcdctl(endpoints, *words):
     command = [settings.ETCDCTL_UNDER_TEST, "--endpoints", ",".join(endpoints), *words]
-    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
+    return subprocess.run(command, capture_output=True, text=True, timeout=40, check=False)
 
 
 class Report:
@@ -126,11 +126,13 @@ def test_tls_and_a_user_who_is_not_root(directory, kind):
     trust = f"--cacert={authority.cert_file}"
     try:
         member.launch()
-        wait_until(lambda: etcdctl([url], trust, "user", "add", "reader:secret").returncode == 0, "the member to serve")
+        wait_until(lambda: etcdctl([url], trust, "user", "add", "reader:secret").returncode == 0, "the member to serve", 30)
         for words in ("user add root:secret", "auth enable"):
             assert etcdctl([url], trust, *words.split()).returncode == 0
         report = Report([url], trust, "--user=reader:secret")
-        assert (report.code, report.faults, report.at("unchecked")) == (1, {"certificates"}, set()), report
+        assert (report.code, report.faults) == (1, {"certificates"}), report
+        # etcd 3.5 tells its status, which has the alarms, only to root.
+        assert report.at("unchecked") == ({"alarms"} if member.is_genuine else set()), report
         assert "quorum" in Report([url], trust).at("unchecked")
         # Without the CA, only the other port says anything.
         report = Report([url], f"--metrics-urls={metrics}")
@@ -159,8 +161,8 @@ def test_a_replacement_is_interrupted_and_goes_on(cluster_with, kinds):
     assert printed.returncode == 0, printed.stderr
     dead.initial_cluster, dead.initial_state = json.loads(printed.stdout)["settings"]["ETCD_INITIAL_CLUSTER"], "existing"
     dead.launch()
-    done = etcdctl(others, *replace)
-    assert "has taken its place and votes" in done.stdout, done.stderr
+    done = etcdctl(others, *replace, "--timeout=30s")
+    assert "has taken its place and votes" in done.stdout, done.stderr + dead.log_end()
 
     members = cluster.listed(by=cluster.leader())
     assert len(members) == 3 and not any(member.isLearner or member.ID == old for member in members)

@@ -28,8 +28,8 @@ private struct ModelCluster {
     var voters: [Member] { members.filter { !$0.listed.isLearner } }
     var hasQuorum: Bool { voters.count(where: \.isUp) > voters.count / 2 }
 
-    /// What a survey finds, which misses the members in `unseen`.
-    func view(unseen: Set<UInt64> = []) -> ClusterView {
+    /// What a survey finds, which misses the members in `unseen`. One that is `starting` meanwhile is listed, and not yet connected.
+    func view(unseen: Set<UInt64> = [], starting: UInt64? = nil) -> ClusterView {
         var facts = ClusterFacts()
         let silence = Obstacle(.silence, "no response in time")
         for member in members {
@@ -46,7 +46,7 @@ private struct ModelCluster {
                 )
             }
             facts.endpoints.append(endpoint)
-            let connected = Set(members.filter(\.isUp).map(\.listed.id))
+            let connected = Set(members.filter { $0.isUp && $0.listed.id != starting }.map(\.listed.id))
             if hasMetrics { facts.metrics[url] = .success(MemberMetrics(state: state, connectedPeers: connected)) }
         }
         return ClusterView(facts)
@@ -191,13 +191,16 @@ private struct ModelCluster {
                 if !isUp { cluster.connectedSince = cluster.now }
             }
             if !late.isEmpty, chance(0.3) { _ = cluster.apply(late.removeFirst(), urls: wish.peerURLs) }
+            let starting = cluster.members.first { $0.listed.name.isEmpty }?.listed.id
             if let announced, chance(0.5) { cluster.advance(announced, name: "c") }
             if chance(trouble * 0.15) { replacement = Replacement(wish) }
             // Without metrics, nothing tells a member that this machine cannot reach from a dead one.
             let unseen = cluster.members.filter {
                 ($0.listed.name != "c" || cluster.hasMetrics) && chance(trouble * 0.05)
             }
-            switch replacement.next(cluster.view(unseen: Set(unseen.map(\.listed.id))), now: cluster.now) {
+            switch replacement.next(
+                cluster.view(unseen: Set(unseen.map(\.listed.id)), starting: starting), now: cluster.now)
+            {
             case .change(let change, _):
                 var after = cluster
                 _ = after.apply(change, urls: wish.peerURLs)

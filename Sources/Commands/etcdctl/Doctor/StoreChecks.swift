@@ -25,7 +25,7 @@ extension Examination {
         // Every member reports those of the whole cluster, but one that is cut off may report those of the past.
         let serving = view.members.filter(\.isServing).compactMap(\.status?.errors)
         let reports = serving.isEmpty ? view.members.compactMap(\.status?.errors) : serving
-        guard !reports.isEmpty else { return add(.unchecked, "No status from any member.") }
+        guard !reports.isEmpty else { return add(.unchecked, "No member has told this user its status.") }
         let alarms = Dictionary(grouping: Set(reports.joined().compactMap(ActiveAlarm.init)), by: \.kind)
         for (kind, raised) in alarms.sorted(by: { $0.key < $1.key }) {
             let members = view.members.filter { member in raised.contains { $0.member == member.id } }

@@ -73,7 +73,7 @@ enum MemberReplace {
                     url, method, request, isRepeatable: false, timeout: connection.answerTimeout)
                 if let obstacle = outcome.failure { replacement.failed(obstacle) } else { say(report) }
             case .announce(let id, let cluster):
-                say("Start \(wish.name) with an empty data directory (and --wal-dir), and with these settings:")
+                say("Unless it runs already, start \(wish.name) with an empty data directory and these settings:")
                 announce(id, cluster, wish, connection.output)
                 if connection.invocation[noWait] { return say("Then run this command again without --no-wait.") }
             case .wait(let reason):

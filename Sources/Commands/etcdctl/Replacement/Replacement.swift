@@ -43,10 +43,17 @@ struct Replacement {
     /// seconds after members have connected.
     static let patience = Duration.seconds(20)
 
+    /// How long a member must stay silent before it is removed. A survey is not of one moment, so a single one takes a member
+    /// that starts meanwhile for dead. A learner may be the new member in a restart, for which systemd waits five seconds.
+    static let silenceOfVoter = Duration.milliseconds(500)
+    static let silenceOfLearner = Duration.seconds(10)
+
     private let wish: Wish
     private var clusterID: UInt64?
     /// The one member that this run may remove.
     private var old: UInt64?
+    /// The member that every view since then has shown silent.
+    private var silent: (id: UInt64, since: Duration)?
     private var hasAskedForLearner = false
     /// The new member, once it has been announced.
     private var new: UInt64?
@@ -115,7 +122,10 @@ struct Replacement {
             return .refuse("someone else is changing the members; run the command again")
         }
         if member.isServing { return .refuse("\(member.label) is serving; stop it first") }
-        if member.responds || member.isConnected == true { return stuck("\(member.label) still runs; stop it", now) }
+        if member.responds || member.isConnected == true {
+            silent = nil
+            return stuck("\(member.label) still runs; stop it", now)
+        }
         if let learner = view.members.first(where: { $0.listed.isLearner && $0.id != member.id }) {
             return .refuse(
                 "\(learner.label) is a learner, and etcd allows only one by default; promote or remove it first")
@@ -123,6 +133,11 @@ struct Replacement {
         // The removal itself is committed by a quorum of the voters before it.
         if let shortage = shortage(view, needing: ClusterView.quorum(of: view.voters.count)) {
             return stuck(shortage, now)
+        }
+        let since = silent.flatMap { $0.id == member.id ? $0.since : nil } ?? now
+        silent = (member.id, since)
+        guard now - since >= (member.listed.isLearner ? Self.silenceOfLearner : Self.silenceOfVoter) else {
+            return .wait("making sure that \(member.label) is down")
         }
         old = member.id
         return change(.remove(member.id), view, url, now)

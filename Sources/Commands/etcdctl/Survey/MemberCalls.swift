@@ -29,6 +29,18 @@ final class MemberCalls: Sendable {
     }
 
     func status(_ url: String) async -> Observed<MemberState> {
+        let status = await reportedStatus(url)
+        // Some versions of etcd tell it only to root. Any response names the member, and its metrics have most of the rest.
+        guard status.failure?.reason == EtcdMessages.EtcdError.permissionDenied.message,
+            let reply = await call(url, .memberList).value,
+            let header = try? Reply(method: .memberList, bytes: reply).header,
+            var state = await metrics(url).value?.state, state.id == header.memberID
+        else { return status }
+        (state.clusterID, state.term) = (header.clusterID, header.raftTerm)
+        return .success(state)
+    }
+
+    private func reportedStatus(_ url: String) async -> Observed<MemberState> {
         observe(Fields.StatusResponse.self, await callAsAnyone(url, .status)) { status in
             let header = try status.header
             let leader = status.number(.leader)

@@ -46,7 +46,8 @@ struct Surveyor: Sendable {
         async let metrics = each(urls + metricsURLs) { ($0, await calls.metrics($0)) }
         facts.endpoints += await each(urls) { url in
             var endpoint = EndpointFacts(url: url, isGiven: areGiven, status: await calls.status(url))
-            if endpoint.status.value?.isLearner == false { endpoint.members = await calls.members(url) }
+            let isDenied = endpoint.status.failure?.reason == EtcdMessages.EtcdError.permissionDenied.message
+            if isDenied || endpoint.status.value?.isLearner == false { endpoint.members = await calls.members(url) }
             return endpoint
         }
         for (url, found) in await metrics { facts.metrics[url] = found }
