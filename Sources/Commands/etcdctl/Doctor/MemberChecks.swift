@@ -130,7 +130,7 @@ extension Examination {
                 .warning, "\(count): " + (spare > 0 ? "\(spare) more may fail." : "one more failure stops the cluster.")
             )
         } else if voters % 2 == 0 {
-            add(.note, "\(voters) voters survive no more failures than \(voters - 1) do. Add one, or remove one.")
+            add(.note, "\(voters) voters survive no more failures than \(voters - 1) would. Add one, or remove one.")
         }
         conclude("\(count), and \(view.leader?.label ?? "one") leads. \(spare > 0 ? "\(spare)" : "None") may fail.")
     }

@@ -51,7 +51,7 @@ extension Examination {
     }
 
     mutating func hashes() {
-        guard view.members.count > 1 else { return conclude("A lone member has none to compare with.") }
+        guard view.members.count > 1 else { return conclude("There is no second member to compare with.") }
         let comparison = HashComparison(facts.hashes)
         let groups = comparison.groups.map { ids in view.members.filter { ids.contains($0.id) } }
         if groups.count > 1, view.isListed, groups[0].count >= ClusterView.quorum(of: view.voters.count) {
