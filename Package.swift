@@ -178,7 +178,7 @@ let memberTargets = group(
         library(
             "EtcdDataDirectory",
             [
-                "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdConfiguration", "EtcdDisk", "EtcdLease",
+                "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdConfiguration", "EtcdDisk", "EtcdGoText", "EtcdLease",
                 "EtcdMembership", "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat",
                 "EtcdWriteAheadLog", crypto,
             ]),

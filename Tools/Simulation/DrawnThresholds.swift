@@ -4,6 +4,7 @@ import EtcdMemberCore
 struct DrawnThresholds {
     var member = MemberThresholds()
     var pace = MemberLoop.Pace()
+    var scrub = Scrub.Pace()
     /// Small in any case, so that a short run moves through several.
     var segmentSize: Int
 
@@ -15,6 +16,9 @@ struct DrawnThresholds {
         draw(&member.store.savedIndex.block, [1, 200, 2_000])
         draw(&member.store.savedFreeListBytes, [0, 0, 60_000])
         draw(&member.store.dropQueue, [1, 8, 50])
+        draw(&member.store.checksums.slack, [0, 4_000])
+        draw(&member.store.checksums.piece, [256, 2_048])
+        draw(&scrub.piece, [4_096, 20_000])
         if random.one(in: 4) { member.snapshotBytes = random.pick([4_000, 30_000]) }
         if random.one(in: 3) {
             member.raft = (random.pick([300, 4_000]), random.pick([1, 500, 10_000]), random.pick([4, 32]))
@@ -31,6 +35,7 @@ struct DrawnThresholds {
         let choices = [
             ("backend-batch-limit", ["5", "100"]), ("backend-batch-interval", ["10ms", "600ms"]),
             ("compaction-sleep-interval", ["20ms", "100ms"]), ("max-wals", ["1", "2"]), ("max-snapshots", ["1", "2"]),
+            ("scrub-interval", ["2s", "20s"]),
         ]
         return choices.flatMap { flag, values in random.one(in: 2) ? ["--\(flag)", random.pick(values)] : [] }
     }

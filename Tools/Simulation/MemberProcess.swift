@@ -78,6 +78,9 @@ final class MemberProcess {
             work: BackendWork(
                 disk: machine.disk, walDirectory: opened.paths.wal, snapshots: opened.snapshots,
                 kept: BackendWork.Kept(machine.configuration)))
+        backendWork.work.scrub = Scrub(
+            opened.core.applier.backend.scrubTarget, interval: machine.configuration.scrubMilliseconds,
+            now: machine.clock, unixMilliseconds: unixMilliseconds, pace: thresholds.scrub)
         watch = WatchWork(
             clusterID: opened.clusterID, memberID: opened.memberID,
             revision: opened.core.applier.store.currentRevision)

@@ -24,7 +24,17 @@ struct BackendQueue {
 
 /// The threads that wait for the disk.
 extension MemberProcess {
+    /// A step of the scrub falls between two orders, which take effect at once.
+    private func scrubLater() {
+        guard let due = backendWork.work.scrub?.nextStep else { return }
+        later(min(max(1, due - now), 1_000) * 1_000) { [self] in
+            _ = backendWork.work.scrub?.step(at: now)
+            scrubLater()
+        }
+    }
+
     func beginLog() {
+        scrubLater()
         logWork.segment = opened.log.tailPath
         order(.prepareSegment(opened.log))
     }

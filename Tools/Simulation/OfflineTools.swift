@@ -9,7 +9,8 @@ extension SimulatedMachine {
         let path = MemberPaths(configuration).database
         guard DataDirectory.exists(configuration, on: disk) else { return }
         do {
-            let backend = try Backend(disk: disk, path: path)
+            let backend = try Backend(
+                disk: disk, path: path, options: BackendOptions(checksums: ChecksumFile(beside: path, on: disk)))
             defer { backend.close() }
             try backend.defragment()
             world.recorder.note(.defragmentedOffline, number)
@@ -24,7 +25,7 @@ extension SimulatedMachine {
             let paths = MemberPaths(configuration)
             guard DataDirectory.exists(configuration, on: disk) else { return }
             do {
-                let options = BackendOptions(database: DatabaseOptions(readOnly: true))
+                let options = BackendOptions(checksums: ChecksumFile(beside: paths.database, on: disk), readOnly: true)
                 let backend = try Backend(disk: disk, path: paths.database, options: options)
                 defer { backend.close() }
                 let findings = OfflineCheck.findings(in: backend, saved: SavedState(beside: paths.snapshots, on: disk))

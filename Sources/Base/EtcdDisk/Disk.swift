@@ -114,6 +114,9 @@ public protocol FileMapping: AnyObject, Sendable {
 extension FileMapping {
     /// Does nothing, as is right for a file in memory.
     public func willRead(_ range: Range<Int>) {}
+
+    /// Whether reading what the file cannot supply raises SIGBUS.
+    package var raisesBusErrors: Bool { self is POSIXMapping }
 }
 
 /// A failed disk operation: what was asked, for which file, and the system's reason.

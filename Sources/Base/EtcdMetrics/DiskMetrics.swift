@@ -10,6 +10,8 @@ package final class DiskMetrics: Sendable {
     /// How long commits waited while a defragmentation exchanged the files. etcd has no such metric, because there
     /// everything waits for the whole defragmentation.
     package let defragmentationPause: Histogram
+    package let scrubbedBytes: Counter
+    package let scrubPasses: Counter
     /// The time to encode a Raft snapshot.
     package let snapshotEncoding: Histogram
     /// The time to sync its file.
@@ -45,6 +47,10 @@ package final class DiskMetrics: Sendable {
             "swift_etcd_disk_backend_defrag_pause_seconds",
             "How long backend commits were blocked while defragmentation swapped the files.",
             bounds: Buckets.disk)
+        scrubbedBytes = registry.counter(
+            "swift_etcd_disk_backend_scrub_bytes_total", "Bytes of the backend that the scrub has read.")
+        scrubPasses = registry.counter(
+            "swift_etcd_disk_backend_scrub_passes_total", "How often the scrub has verified the whole backend.")
         snapshotEncoding = registry.histogram(
             "etcd_debugging_snap_save_marshalling_duration_seconds",
             "The marshalling cost distributions of save called by snapshot.", bounds: Buckets.disk)

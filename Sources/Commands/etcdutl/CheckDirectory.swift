@@ -60,6 +60,18 @@ struct DirectoryReport {
         } catch {
             isWhole = false
             lines.append(("database", "damaged: \(error)"))
+            let checksums = ChecksumFile(beside: path, on: POSIXDisk())?.path
+            lines.append(("keys", DamagedKeys.summary(ofDatabaseAt: path, checksums: checksums, on: POSIXDisk())))
+        }
+        lines.append(("checksums", Self.text(of: database.checksumOrigin ?? .missing)))
+    }
+
+    private static func text(of origin: ChecksumOrigin) -> String {
+        switch origin {
+        case .stored: "used: every page in use was compared with member/checksums"
+        case .missing: "none yet; the next start makes them"
+        case .outdated: "not used: another program has written the database; the next start makes new ones"
+        case .corrupt: "not used: member/checksums is corrupt; the next start makes new ones"
         }
     }
 

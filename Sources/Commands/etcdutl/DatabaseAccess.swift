@@ -1,6 +1,7 @@
 import EtcdBackend
 import EtcdBolt
 import EtcdCommandLine
+import EtcdDataDirectory
 import EtcdDisk
 
 #if canImport(Glibc)
@@ -22,8 +23,9 @@ enum DatabaseAccess {
 
     static func openReading(_ path: String, _ invocation: Invocation) throws -> Database {
         try checkExists(path)
+        let options = BackendOptions(checksums: ChecksumFile(beside: path, on: POSIXDisk()), readOnly: true)
         return try whileWaiting(for: path, invocation) {
-            try Database(disk: POSIXDisk(), path: path, options: DatabaseOptions(readOnly: true), waitingForLock: $0)
+            try Database(disk: POSIXDisk(), path: path, options: options.database, waitingForLock: $0)
         }
     }
 
@@ -32,7 +34,7 @@ enum DatabaseAccess {
         _ path: String, _ invocation: Invocation, isReadOnly: Bool = false
     ) throws -> Backend {
         try checkExists(path)
-        let options = BackendOptions(database: DatabaseOptions(readOnly: isReadOnly))
+        let options = BackendOptions(checksums: ChecksumFile(beside: path, on: POSIXDisk()), readOnly: isReadOnly)
         return try whileWaiting(for: path, invocation) {
             try Backend(disk: POSIXDisk(), path: path, options: options, waitingForLock: $0)
         }

@@ -49,6 +49,8 @@ package struct MemberConfiguration: Sendable {
     package var compaction: CompactionSettings
     /// The megabytes that a defragmentation at startup must free to be worth running; 0 disables it.
     package var bootstrapDefragmentationMegabytes: Int
+    /// The time within which the scrub reads the whole database; 0 is never.
+    package var scrubMilliseconds: Int64
     /// The time between two progress notifications to a watcher that gets nothing else.
     package var watchProgressMilliseconds: Int64
     /// The time between two checks of a downgrade.
@@ -177,6 +179,7 @@ package struct MemberConfiguration: Sendable {
         backendBatchLimit = limit <= 0 ? 10_000 : limit
         compaction = CompactionSettings(settings)
         bootstrapDefragmentationMegabytes = settings.number("bootstrap-defrag-threshold-megabytes")
+        scrubMilliseconds = settings.milliseconds("scrub-interval")
         watchProgressMilliseconds = settings.milliseconds("watch-progress-notify-interval")
         downgradeCheckMilliseconds = settings.milliseconds("downgrade-check-time")
         locksMemory = settings.isOn("memory-mlock")

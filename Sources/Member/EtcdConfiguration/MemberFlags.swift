@@ -44,6 +44,7 @@ extension MemberConfiguration {
             "Defragment at startup if that frees at least this many megabytes; 0 disables it."
         )
         .formerly("experimental-bootstrap-defrag-threshold-megabytes"),
+        .duration("scrub-interval", "24h", "Time within which the whole database is verified; 0s disables the scrub."),
         .duration("watch-progress-notify-interval", "10m", "Interval between watch progress notifications.")
             .formerly("experimental-watch-progress-notify-interval"),
         .toggle("memory-mlock", false, "Lock the process's memory so that it is never swapped out.")

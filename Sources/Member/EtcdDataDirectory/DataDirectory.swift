@@ -11,6 +11,7 @@ package struct MemberPaths: Sendable {
     package var wal: String
     package var snapshots: String
     package var database: String { "\(snapshots)/db" }
+    package var checksums: String { "\(member)/checksums" }
     /// The directory that contains the files, except a log that is elsewhere.
     package var member: String
     /// The directory that the member was given.
@@ -87,6 +88,24 @@ package struct DataDirectory {
         joining joined: (cluster: RunningCluster, own: Member)? = nil,
         comparison: URLComparison = URLComparison()
     ) throws(StartError) -> DataDirectory {
+        do {
+            return try openFiles(configuration, surroundings, joining: joined, comparison: comparison)
+        } catch var error {
+            let paths = MemberPaths(configuration)
+            // A database that is merely too old has nothing to salvage.
+            if error.isDatabaseCorrupt && error.description.hasSuffix(RestoredLog.replacement) {
+                let keys = DamagedKeys.summary(
+                    ofDatabaseAt: paths.database, checksums: paths.checksums, on: surroundings.disk)
+                error.description += " (\(keys))"
+            }
+            throw error
+        }
+    }
+
+    private static func openFiles(
+        _ configuration: MemberConfiguration, _ surroundings: Surroundings,
+        joining joined: (cluster: RunningCluster, own: Member)?, comparison: URLComparison
+    ) throws(StartError) -> DataDirectory {
         let paths = MemberPaths(configuration)
         let disk = surroundings.disk
         let isNew = !exists(configuration, on: disk)
@@ -103,9 +122,11 @@ package struct DataDirectory {
             try createDurably(parentDirectory(of: paths.wal), disk)
             try makeNamesDurable(paths, disk)
         }
+        let saved = SavedState(beside: paths.snapshots, on: disk, surroundings.thresholds)
         var backend = try explaining("cannot open the database \(paths.database)") {
             try Backend(
-                disk: disk, path: paths.database, saved: SavedState(beside: paths.snapshots, on: disk).freeList,
+                disk: disk, path: paths.database, options: BackendOptions(checksums: saved.checksums),
+                saved: saved.freeList,
                 waitingForLock: { surroundings.waitingForLock(paths.database) })
         }
         if isNew && backend.consistentIndex > 0 {

@@ -7,6 +7,7 @@ import EtcdMVCC
 package struct StoreThresholds: Sendable {
     package var savedIndex = SavedIndex.Sizes()
     package var savedFreeListBytes = SavedFreeList.usualLeastBytes
+    package var checksums = ChecksumFile.Sizes()
     package var dropQueue = Store.usualDropQueueLimit
 
     package init() {}
@@ -17,6 +18,8 @@ package struct StoreThresholds: Sendable {
 package struct SavedState {
     package let index: SavedIndex
     package let freeList: SavedFreeList
+    /// Unlike the others, these are kept up to date while the member runs.
+    package let checksums: ChecksumFile
 
     /// The files that belong to the database in the folder `snapshots`.
     package init(beside snapshots: String, on disk: any Disk, _ thresholds: StoreThresholds = StoreThresholds()) {
@@ -24,6 +27,7 @@ package struct SavedState {
         func path(_ name: Substring) -> String { (folder + [name]).joined(separator: "/") }
         index = SavedIndex(disk: disk, path: path("index"), sizes: thresholds.savedIndex)
         freeList = SavedFreeList(disk: disk, path: path("free"), leastBytes: thresholds.savedFreeListBytes)
+        checksums = ChecksumFile(disk: disk, path: path("checksums"), sizes: thresholds.checksums)
     }
 
     /// A note for the operator about the index that an earlier version saved.

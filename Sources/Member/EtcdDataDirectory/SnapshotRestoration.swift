@@ -133,7 +133,9 @@ package struct SnapshotRestoration {
     /// Refuses a file that is not an etcd database. Without a checksum, only its pages can show that a copy is
     /// truncated or damaged.
     private func checkDatabase(_ path: String, _ disk: any Disk) throws {
-        let database = try Database(disk: disk, path: path, options: DatabaseOptions(readOnly: true))
+        // A member's own database has checksums beside it, which fit the copy, too.
+        let options = BackendOptions(checksums: ChecksumFile(beside: snapshot, on: disk), readOnly: true)
+        let database = try Database(disk: disk, path: path, options: options.database)
         defer { database.close() }
         let transaction = try database.beginRead()
         defer { transaction.close() }
@@ -150,7 +152,8 @@ package struct SnapshotRestoration {
     private func rewrite(
         _ path: String, _ members: [Member], _ place: SnapshotMetadata, _ disk: any Disk
     ) throws {
-        let backend = try Backend(disk: disk, path: path)
+        let checksums = SavedState(beside: parentDirectory(of: path), on: disk).checksums
+        let backend = try Backend(disk: disk, path: path, options: BackendOptions(checksums: checksums))
         defer { backend.close() }
         for bucket in [BackendBucket.members, .membersRemoved] {
             for (key, _) in try backend.all(bucket) { backend.delete(bucket, key) }

@@ -115,9 +115,10 @@ package struct StateMachineFiles: Sendable {
             throw SnapshotInstallationError(
                 description: "the database \(sent) has applied entries up to index \(consistentIndex) only")
         }
+        try saved.checksums.remove()
         try disk.rename(sent, to: database)
         try disk.synchronizeDirectory(snapshots.path)
-        return try Backend(disk: disk, path: database)
+        return try Backend(disk: disk, path: database, options: BackendOptions(checksums: saved.checksums))
     }
 
     /// Opens the state machine that came with `snapshot`, which the log has already recorded. Any thread may call this.

@@ -16,6 +16,12 @@ public struct BackendOptions: Sendable {
     public init(database: DatabaseOptions = .init()) {
         self.database = database
     }
+
+    /// The default options, with the file's checksums in `checksums`.
+    package init(checksums: ChecksumFile?, readOnly: Bool = false) {
+        database = DatabaseOptions(readOnly: readOnly)
+        database.checksums = checksums
+    }
 }
 
 /// One state of a database's file.

@@ -36,10 +36,14 @@ public final class BackendSnapshot: Sendable {
     public var size: Int { file.transaction.fileSize }
 
     /// Hands the file image, from its first byte to its last, to `sink` in chunks that are valid during the call. If a
-    /// member's file is damaged, it throws before handing out anything.
+    /// member's file is damaged, it throws before handing out anything; if that happens meanwhile, before the damaged chunk.
     public func write(to sink: (UnsafeRawBufferPointer) throws -> Void) throws {
         try check()
-        try file.transaction.writeCopy(to: sink)
+        do {
+            try file.transaction.writeCopy(to: sink)
+        } catch let error as BoltError {
+            throw file.damage.noting(.bolt(error))
+        }
     }
 
     /// The CRC-32C over the names, keys and values of all buckets in order, as `Maintenance.Hash` reports it. The

@@ -90,6 +90,7 @@ public final class Defragmentation: @unchecked Sendable {
     public func cancel() {
         guard ownsTemporary else { return }
         ownsTemporary = false
+        copy?.discardChecksums()
         copy?.target.close()
         copy = nil
         behind = []
@@ -124,7 +125,7 @@ public final class Defragmentation: @unchecked Sendable {
         let original = current.database
         try checkSpace(for: original.sizeInUse)
         ownsTemporary = true
-        let copy = try onFile { () throws(BoltError) in try CompactCopy(of: original, at: temporary, on: disk) }
+        let copy = try onFile { () throws(BoltError) in try CompactCopy(replacing: original, at: temporary, on: disk) }
         self.copy = copy
         return copy
     }
@@ -153,6 +154,7 @@ public final class Defragmentation: @unchecked Sendable {
         try onDisk { () throws(DiskError) in try disk.synchronizeDirectory(directory) }
         // Its bytes stay as they are: it may have another name, or be open in a program that copies it.
         old.retire()
+        try onFile { () throws(BoltError) in try copy.replaceChecksums() }
     }
 
     /// A view of the new file as of the exchange.

@@ -15,7 +15,7 @@ final class FileView: @unchecked Sendable {
             transaction = try database.beginRead()
             found = try transaction.bucket(BackendBucket.key.name)
         } catch {
-            throw .bolt(error)
+            throw damage.noting(.bolt(error))
         }
         guard let found else { throw .corrupt(path: path, what: "there is no bucket `key`") }
         keyBucket = found

@@ -91,8 +91,13 @@ public enum PageDefect: Equatable, Sendable, CustomStringConvertible {
     /// The free list's entry `index` is out of bounds or out of order.
     case freeListEntry(index: Int)
 
+    /// A sector of the page does not have its checksum. It is no case of its own, which would break programs that switch
+    /// over all of them; only a member's database has checksums.
+    static let checksum = PageDefect.freeListEntry(index: -1)
+
     public var description: String {
         switch self {
+        case Self.checksum: return "checksum mismatch"
         case .outOfBounds(let limit): return "out of bounds, pages end at \(limit)"
         case .wrongID(let id): return "its header says page \(id)"
         case .wrongFlags(let flags): return "unexpected flags 0x\(String(flags, radix: 16))"

@@ -26,7 +26,11 @@ public struct Bucket: @unchecked Sendable {
     ) throws(BoltError) -> UnsafeRawBufferPointer? {
         let key = ByteView(key)
         try place.move(to: key, in: self)
-        guard let element = try place.element(with: key), !element.isBucket else { return nil }
+        guard let element = try place.element(with: key), !element.isBucket else {
+            // Only verified pages show that a key is absent.
+            return space.sums == nil ? nil : try get(key.buffer)
+        }
+        if space.sums != nil { try place.verify(element, in: space) }
         return element.value.buffer
     }
 

@@ -18,12 +18,27 @@ public final class CompactCopy {
     /// The last copied key or bucket in the innermost of them; nil at its beginning.
     private var last: [UInt8]?
     private var isComplete = false
+    /// The leaves of the original from which the open transaction has borrowed.
+    private var borrowed: [PageView] = []
 
     /// Begins the copy of `source` in a new file at `path`, where there must be no file or an empty one. The page size
     /// and the kind of free list are the original's. Throws what opening throws.
-    public init(of source: Database, at path: String, on disk: any Disk) throws(BoltError) {
+    public convenience init(of source: Database, at path: String, on disk: any Disk) throws(BoltError) {
+        try self.init(of: source, at: path, on: disk, checksums: nil)
+    }
+
+    /// Begins a copy that will replace `source`, with checksums if that has some. ``replaceChecksums()`` or
+    /// ``discardChecksums()`` ends it.
+    package convenience init(replacing source: Database, at path: String, on disk: any Disk) throws(BoltError) {
+        let next = source.file.checksums?.place.next
+        try onDisk { () throws(DiskError) in try next?.remove() }
+        try self.init(of: source, at: path, on: disk, checksums: next)
+    }
+
+    private init(of source: Database, at path: String, on disk: any Disk, checksums: ChecksumFile?) throws(BoltError) {
         self.source = source
         var options = source.options
+        options.checksums = checksums
         options.pageSize = source.pageSize
         options.readOnly = false
         target = try Database(disk: disk, path: path, options: options)
@@ -63,8 +78,17 @@ public final class CompactCopy {
 
     /// Returns when the chunks so far are on stable storage, so that ``makeDurable()`` has less to wait for.
     public func synchronize() throws(BoltError) {
-        try onDisk { () throws(DiskError) in try target.file.file.synchronize() }
+        try target.synchronize()
     }
+
+    /// To be called once the copy durably has the original's name.
+    package func replaceChecksums() throws(BoltError) {
+        guard let old = source.file.checksums else { return }
+        try onDisk { () throws(DiskError) in try target.file.checksums?.replace(old) }
+    }
+
+    /// To be called when the copy is abandoned. The next opening removes what this cannot.
+    package func discardChecksums() { try? target.file.checksums?.discard() }
 
     /// How much one chunk may still take.
     struct Chunk {
@@ -80,6 +104,9 @@ public final class CompactCopy {
     func advance(
         from state: ReadTransaction, chunk: inout Chunk, catchingUp: (WriteTransaction) throws(BoltError) -> Void
     ) throws(BoltError) -> Bool {
+        // Checksums name their state by its meta page, so the copy's must differ from all that the original has had.
+        if target.file.checksums != nil { target.leastTransaction = state.meta.transaction + 1 }
+        defer { borrowed = [] }
         let write = try target.beginWrite()
         do throws(BoltError) {
             try catchingUp(write)
@@ -90,6 +117,8 @@ public final class CompactCopy {
         }
         // Values are borrowed from `state` until here.
         try write.commit()
+        // They have new checksums now, so they must not have changed before they were copied.
+        for leaf in borrowed { try state.space.verify(leaf) }
         return isComplete
     }
 
@@ -114,6 +143,7 @@ public final class CompactCopy {
                 reached = nil
                 return try enter([UInt8](key), of: original, &chunk)
             }
+            if let leaf = cursor.leaf, leaf.base != borrowed.last?.base { borrowed.append(leaf) }
             try copy?.putBorrowed(key, value)
             reached = key
             chunk.bytes -= key.count + value.count

@@ -24,6 +24,12 @@ public struct Cursor {
         self.editing = editing
     }
 
+    /// The leaf that the cursor is in, unless the transaction has changed it.
+    var leaf: PageView? {
+        guard case .page(let page)? = path.last?.layer else { return nil }
+        return page
+    }
+
     /// A key and its value; the value of a nested bucket is nil.
     public typealias Element = (key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer?)
 

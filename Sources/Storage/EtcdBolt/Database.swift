@@ -31,6 +31,8 @@ public final class Database: @unchecked Sendable {
     /// Whether a commit returns only when it is on stable storage. When false, only ``makeDurable()`` makes commits
     /// durable, and a crash before it may leave anything in the file. That is for a file that is still being made.
     var synchronizesCommits = true
+    /// The next commit gets at least this number.
+    var leastTransaction: UInt64 = 0
 
     private struct Shared {
         var meta: Meta
@@ -72,12 +74,20 @@ public final class Database: @unchecked Sendable {
         self.options = options
         self.currentSlot = slot
         self.otherSlotIsSame = otherIsSame
-        self.file = try DatabaseFile(opened, mapLength: options.initialMapLength)
+        let checksums = try onDisk { () throws(DiskError) -> DatabaseChecksums? in
+            guard let place = options.checksums else { return nil }
+            return try DatabaseChecksums(place, of: opened, meta, readOnly: options.readOnly)
+        }
+        self.file = try DatabaseFile(
+            opened, mapLength: options.initialMapLength, checksums: checksums,
+            isVerified: checksums.map { $0.origin == .stored || !options.readOnly } ?? false)
         self.writer = PageWriter(pageSize: meta.pageSize)
         file.inheritedMetaOffset = Int(slot) * meta.pageSize
         let space = file.space(pageSize: meta.pageSize, pageCount: meta.pageCount)
         var free: [UInt64] = []
-        let known = options.readOnly ? nil : saved?.take(for: meta, of: opened)
+        var known = options.readOnly ? nil : saved?.take(for: meta, of: opened)
+        // New checksums would vouch for any damage, so the file is walked.
+        if let checksums, checksums.origin != .stored { known = nil }
         hasSavedFreeList = known != nil
         if let known {
             free = known
@@ -116,7 +126,7 @@ public final class Database: @unchecked Sendable {
     }
 
     /// The valid meta page with the higher transaction number, and whether the other one describes the same state.
-    private static func currentMeta(
+    static func currentMeta(
         of file: any DiskFile, length: Int
     ) throws(BoltError) -> (meta: Meta, slot: UInt64, otherIsSame: Bool) {
         let first = try meta(in: file, at: 0)
@@ -150,16 +160,17 @@ public final class Database: @unchecked Sendable {
     /// The number of the transaction that changes the state of `meta`. Its parity decides which meta page it is written
     /// to. That page must not be the only one that describes the newest state, so a number may be skipped.
     func nextTransaction(after meta: Meta) -> UInt64 {
-        let next = meta.transaction &+ 1
+        let next = max(meta.transaction &+ 1, leastTransaction)
         return next & 1 == currentSlot && !otherSlotIsSame ? next &+ 1 : next
     }
 
-    /// Makes the written pages durable, then the meta page that refers to them.
-    func store(_ meta: Meta) throws(BoltError) {
+    /// Makes the written pages and their checksums durable, then the meta page that refers to them.
+    func store(_ meta: Meta, after before: Meta) throws(BoltError) {
         let slot = meta.transaction & 1
         let page = meta.page(slot: slot)
         try onDisk { () throws(DiskError) in
             if synchronizesCommits { try file.file.synchronize() }
+            try file.checksums?.store(meta, after: before, synchronizes: synchronizesCommits)
             try file.file.write(page, at: Int(slot) * meta.pageSize)
             if synchronizesCommits { try file.file.synchronize() }
         }
@@ -169,8 +180,21 @@ public final class Database: @unchecked Sendable {
 
     /// Makes all commits so far durable, and every later one before it returns. For the writer.
     func makeDurable() throws(BoltError) {
-        try onDisk { () throws(DiskError) in try file.file.synchronize() }
+        try synchronize()
         synchronizesCommits = true
+    }
+
+    /// Makes all commits so far durable. For the writer.
+    func synchronize() throws(BoltError) {
+        try onDisk { () throws(DiskError) in
+            try file.file.synchronize()
+            try file.checksums?.synchronize()
+        }
+    }
+
+    /// Whether `path` still names the file.
+    package func isNamed(_ path: String, on disk: any Disk) throws(DiskError) -> Bool {
+        try file.file.isNamed(path, on: disk)
     }
 
     /// The size of the file's pages, in bytes.

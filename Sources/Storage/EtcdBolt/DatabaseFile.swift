@@ -10,6 +10,9 @@ final class DatabaseFile {
     private static let mappingStep = 1 << 30
 
     let file: any DiskFile
+    let checksums: DatabaseChecksums?
+    /// Whether reads are verified.
+    let isVerified: Bool
     /// The file's length in bytes.
     private(set) var length: Int
     private(set) var mapping: any FileMapping
@@ -17,18 +20,22 @@ final class DatabaseFile {
     var inheritedMetaOffset: Int?
 
     /// Takes over `file` and maps it, with room for `mapLength` bytes.
-    init(_ file: any DiskFile, mapLength: Int) throws(BoltError) {
+    init(_ file: any DiskFile, mapLength: Int, checksums: DatabaseChecksums?, isVerified: Bool) throws(BoltError) {
         self.file = file
+        self.checksums = checksums
+        self.isVerified = isVerified
         let length = try onDisk { () throws(DiskError) in try file.size() }
         self.length = length
         let mapped = max(mapLength, Self.mapLength(for: length))
         self.mapping = try onDisk { () throws(DiskError) in try file.map(length: mapped) }
+        if isVerified { mapping = GuardedMapping(mapping) }
     }
 
     /// Writes pages that are free in the newest state. They are durable with the next synchronisation.
     func write(_ pages: UnsafeRawBufferPointer, at offset: Int) throws(BoltError) {
         try secureInheritedMeta()
         try grow(to: offset + pages.count)
+        checksums?.note(pages, at: offset)
         try onDisk { () throws(DiskError) in try file.write(pages, at: offset) }
     }
 
@@ -59,11 +66,13 @@ final class DatabaseFile {
         guard end > mapping.bytes.count else { return }
         let wanted = Self.mapLength(for: end)
         mapping = try onDisk { () throws(DiskError) in try file.map(length: wanted) }
+        if isVerified { mapping = GuardedMapping(mapping) }
     }
 
     /// Closes the file, drops its lock and releases the mapping; readers keep theirs.
     func close() {
         mapping = NoMapping()
+        checksums?.close()
         file.close()
     }
 
@@ -74,9 +83,11 @@ final class DatabaseFile {
 
     /// The pages up to `pageCount`, which the mapping and the file cover.
     func space(pageSize: Int, pageCount: UInt64) -> PageSpace {
-        PageSpace(
+        let storage = isVerified ? checksums?.table.storage : nil
+        return PageSpace(
             base: mapping.bytes.baseAddress ?? ByteView.nowhere, pageSize: pageSize, pageCount: pageCount,
-            mapping: mapping)
+            mapping: storage.map { MappingWithChecksums(mapping, $0) } ?? mapping,
+            sums: UnsafePointer(storage?.sums.baseAddress))
     }
 
     private static func mapLength(for end: Int) -> Int {

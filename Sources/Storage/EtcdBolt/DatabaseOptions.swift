@@ -11,6 +11,8 @@ public struct DatabaseOptions: Sendable {
     public var synchronizesFreelist: Bool
     /// Whether the database is only read; the file must exist.
     public var readOnly: Bool
+    /// Where the checksums of the file's sectors are kept; nil for none.
+    package var checksums: ChecksumFile?
 
     /// 10 GiB is above the largest size that etcd recommends for its backend (8 GiB).
     public static let defaultMapLength = 10 << 30

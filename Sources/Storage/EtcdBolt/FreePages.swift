@@ -24,7 +24,7 @@ struct FreePages {
     private var takenLog: [(transaction: UInt64, starts: [UInt64])] = []
     /// What the transaction in progress has done.
     private var taken: [PageRun] = []
-    private var freed: [PageRun] = []
+    private(set) var freed: [PageRun] = []
     /// Where the last run was cut off, so that the pages of one commit lie side by side.
     private var hint: UInt64 = 0
     /// One past the file's last page, the transaction in progress included.

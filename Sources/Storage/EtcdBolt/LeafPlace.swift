@@ -1,4 +1,5 @@
 import CEtcdShims
+import EtcdChecksum
 
 /// Where a key of a bucket was found. The next key is often on the same page and, when keys are read in order, often
 /// right after it. Only for use with one bucket of one transaction.
@@ -18,6 +19,8 @@ public struct LeafPlace {
     /// The branches above the previous leaf, and its elements: the next leaf is taken to be alike.
     private var depth = 0
     private var elements = 0
+    /// The sector in which the previous element ended, which was verified with it.
+    private var verified = -1
 
     /// The position before the first search.
     public init() {}
@@ -35,7 +38,7 @@ public struct LeafPlace {
     mutating func move(to key: ByteView, in bucket: Bucket) throws(BoltError) {
         if holds(key) {
             if page != nil { return }
-            let next = try bucket.space.page(approached)
+            let next = try bucket.space.unverifiedPage(approached)
             // A damaged tree may be deeper here than elsewhere.
             if next.isLeaf { return arrive(at: next) }
         }
@@ -49,8 +52,16 @@ public struct LeafPlace {
             guard let page, page.count > 0 else { return }
             likely = expectedIndex(of: key, among: page.count)
             // The processor prefetches the rest of a longer value by itself.
-            let start = try page.key(likely).start
-            for line in 0..<3 { etcd_prefetch(start + line &* Self.line) }
+            var start = try page.key(likely).start
+            var lines = 3
+            if let sums = bucket.space.sums {
+                let sector = (start - bucket.space.base) / SectorChecksum.size
+                etcd_prefetch(sums + sector)
+                (start, lines) = (
+                    bucket.space.base + sector &* SectorChecksum.size, SectorChecksum.size / Self.line &+ 2
+                )
+            }
+            for line in 0..<lines { etcd_prefetch(start + line &* Self.line) }
         } else if !holds(key) {
             try descend(to: key, in: bucket, branches: depth)
             guard approached != 0, approached < bucket.space.pageCount else { return }
@@ -63,7 +74,8 @@ public struct LeafPlace {
     /// Goes from the root to the leaf for `key`, or stops before the page below so many `branches`.
     private mutating func descend(to key: ByteView, in bucket: Bucket, branches: Int) throws(BoltError) {
         (page, approached, lower, upper, depth) = (nil, 0, nil, nil, 0)
-        var page = try bucket.space.root(of: bucket.header)
+        var page =
+            if let inline = bucket.header.inline { inline } else { try bucket.space.unverifiedPage(bucket.header.root) }
         while !page.isLeaf {
             depth &+= 1
             guard depth < BoltLimit.treeDepth else { throw .damagedPage(id: page.id, defect: .tooDeep) }
@@ -76,7 +88,7 @@ public struct LeafPlace {
                 approached = page.child(child)
                 return
             }
-            page = try bucket.space.page(page.child(child))
+            page = try bucket.space.unverifiedPage(page.child(child))
         }
         arrive(at: page)
     }
@@ -98,6 +110,23 @@ public struct LeafPlace {
         guard isThere else { return nil }
         likely = index &+ 1
         return try page.leaf(index)
+    }
+
+    /// Verifies the sectors of `element`, which was just found. The way to it needs no check: if damage has led elsewhere,
+    /// the key is not found, or in an earlier copy of its record.
+    @inline(__always)
+    mutating func verify(_ element: LeafElement, in space: PageSpace) throws(BoltError) {
+        guard let page else { return }
+        let end = element.value.start + element.value.count
+        // The next element repeats where this one ends, which saves verifying the table.
+        let next = element.index &+ 1 < page.count ? try page.key(element.index &+ 1).start : nil
+        if next != end {
+            let entry = page.base + (Format.pageHeaderSize &+ element.index &* Format.elementSize)
+            try space.verify(space.sectors(at: entry, count: Format.elementSize))
+        }
+        let sectors = space.sectors(at: element.key.start, count: end - element.key.start)
+        try space.verify(sectors.lowerBound == verified ? sectors.dropFirst() : sectors)
+        verified = sectors.upperBound &- 1
     }
 
     /// The index of `key` if the keys between the separators are evenly spaced, as revisions nearly are. A search that

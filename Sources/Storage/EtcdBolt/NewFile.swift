@@ -13,11 +13,7 @@ enum NewFile {
         try onDisk { () throws(DiskError) in
             try file.write(image, at: 0)
             try file.synchronize()
-            if let slash = file.path.lastIndex(of: "/") {
-                try disk.synchronizeDirectory(slash == file.path.startIndex ? "/" : String(file.path[..<slash]))
-            } else {
-                try disk.synchronizeDirectory(".")
-            }
+            try disk.synchronizeDirectory(directory(of: file.path))
         }
     }
 
@@ -48,4 +44,9 @@ enum NewFile {
         }
         return image
     }
+}
+
+func directory(of path: String) -> String {
+    guard let slash = path.lastIndex(of: "/") else { return "." }
+    return slash == path.startIndex ? "/" : String(path[..<slash])
 }

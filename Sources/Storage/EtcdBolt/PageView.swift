@@ -169,12 +169,22 @@ struct PageSpace: @unchecked Sendable {
     let pageSize: Int
     /// One past the last page; the file is at least that long.
     let pageCount: UInt64
-    /// Keeps the mapped bytes valid.
+    /// Keeps the mapped bytes and their checksums valid.
     let mapping: any FileMapping
+    /// The checksum of each sector; nil if the file has none.
+    let sums: UnsafePointer<UInt32>?
 
-    /// The tree page `id`.
+    /// The tree page `id`, verified.
     @inline(__always)
     func page(_ id: UInt64) throws(BoltError) -> PageView {
+        let page = try unverifiedPage(id)
+        if sums != nil { try verify(page) }
+        return page
+    }
+
+    /// The tree page `id`, for a caller that verifies what it takes from it.
+    @inline(__always)
+    func unverifiedPage(_ id: UInt64) throws(BoltError) -> PageView {
         guard id >= Format.firstDataPage && id < pageCount else {
             throw .damagedPage(id: id, defect: .outOfBounds(limit: pageCount))
         }
@@ -191,8 +201,9 @@ struct PageSpace: @unchecked Sendable {
     /// The root page of the bucket.
     @inline(__always)
     func root(of bucket: BucketHeader) throws(BoltError) -> PageView {
-        if let inline = bucket.inline { return inline }
-        return try page(bucket.root)
+        guard let inline = bucket.inline else { return try page(bucket.root) }
+        if sums != nil { try verify(inline) }
+        return inline
     }
 
     /// How many pages the tree page `view` fills.

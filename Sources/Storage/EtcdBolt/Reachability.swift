@@ -7,14 +7,14 @@ struct Reachability {
     private static let chunkSize = 1 << 20
 
     private let space: PageSpace
-    private let file: any DiskFile
+    private let file: (any DiskFile)?
     private var fetched = PageBits()
     private let chunk = UnsafeMutableRawBufferPointer.allocate(byteCount: chunkSize, alignment: 4096)
     private var used = PageBits()
     private var waiting: [PageView] = []
 
     /// The pages of `space` that neither the trees of `meta` nor its stored free list use, in ascending order.
-    static func freeIDs(in space: PageSpace, of file: any DiskFile, _ meta: Meta) throws(BoltError) -> [UInt64] {
+    static func freeIDs(in space: PageSpace, of file: (any DiskFile)?, _ meta: Meta) throws(BoltError) -> [UInt64] {
         var walk = Reachability(space: space, file: file)
         defer { walk.chunk.deallocate() }
         try walk.visit(meta.root)
@@ -23,13 +23,13 @@ struct Reachability {
         return (Format.firstDataPage..<space.pageCount).filter { !walk.used.contains($0) }
     }
 
-    private init(space: PageSpace, file: any DiskFile) {
+    private init(space: PageSpace, file: (any DiskFile)?) {
         self.space = space
         self.file = file
     }
 
     private mutating func fetch(_ id: UInt64) throws(BoltError) {
-        guard id < space.pageCount else { return }
+        guard let file, id < space.pageCount else { return }
         let index = Int(id) * space.pageSize / Self.chunkSize
         guard !fetched.contains(UInt64(index)) else { return }
         fetched.insert(UInt64(index))

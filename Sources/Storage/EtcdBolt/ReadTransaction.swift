@@ -69,25 +69,46 @@ public final class ReadTransaction: @unchecked Sendable {
 
     /// Gives `sink` the whole file of this state, ``fileSize`` bytes in order, as bbolt's `Tx.WriteTo` does: both meta
     /// pages describe this state, the second under a transaction number lower by one. The borrowed bytes are valid for the
-    /// call. Throws what `sink` throws.
+    /// call. With checksums, each chunk is verified as it is handed out, and free pages are zeros. Throws what `sink`
+    /// throws, and `damagedPage`.
     public func writeCopy(to sink: (UnsafeRawBufferPointer) throws -> Void) throws {
+        // The pages were read a moment ago by whoever checked the state, so they are not fetched again.
+        var free = space.sums == nil ? [] : try Reachability.freeIDs(in: space, of: nil, meta)[...]
         var second = meta
         second.transaction = max(meta.transaction, 1) - 1
         let metaPages = meta.page(slot: 0) + second.page(slot: 1)
         try metaPages.withUnsafeBytes(sink)
-        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: Self.copyChunkSize, alignment: 4096)
+        let buffer = UnsafeMutableRawBufferPointer.allocate(
+            byteCount: max(Self.copyChunkSize, meta.pageSize), alignment: 4096)
         defer { buffer.deallocate() }
         try withExtendedLifetime(self) {
             var offset = metaPages.count
             while offset < fileSize {
                 let chunk = UnsafeMutableRawBufferPointer(rebasing: buffer[..<min(buffer.count, fileSize - offset)])
                 // Read, not taken from the mapping, because the system then reads ahead when the file is not cached.
-                if try database.read(into: chunk, at: offset) {
-                    try sink(UnsafeRawBufferPointer(chunk))
-                } else {
-                    try sink(UnsafeRawBufferPointer(start: space.base + offset, count: chunk.count))
+                if try !database.read(into: chunk, at: offset) {
+                    chunk.copyMemory(from: UnsafeRawBufferPointer(start: space.base + offset, count: chunk.count))
                 }
+                if space.sums != nil { try verify(chunk, at: offset, clearing: &free) }
+                try sink(UnsafeRawBufferPointer(chunk))
                 offset += chunk.count
+            }
+        }
+    }
+
+    /// Verifies a copy of the file's bytes from `offset` on. Free pages cannot be verified, since commits reuse them
+    /// meanwhile, so they are cleared.
+    private func verify(
+        _ chunk: UnsafeMutableRawBufferPointer, at offset: Int, clearing free: inout ArraySlice<UInt64>
+    ) throws(BoltError) {
+        for start in stride(from: 0, to: chunk.count, by: meta.pageSize) {
+            let page = UnsafeMutableRawBufferPointer(rebasing: chunk[start..<start + meta.pageSize])
+            let id = UInt64((offset + start) / meta.pageSize)
+            if free.first == id {
+                free.removeFirst()
+                page.initializeMemory(as: UInt8.self, repeating: 0)
+            } else {
+                try space.verify(PageRun(start: id, count: 1), copy: page.baseAddress)
             }
         }
     }

@@ -50,9 +50,11 @@ public final class WriteTransaction {
             if let damage = scope.damage { throw damage }
             if let rootPage = try root.settleRoot() {
                 next.root = rootPage
-            } else if !leavingFreeList {
+            } else if !leavingFreeList && meta.transaction >= database.leastTransaction {
                 return rollback()
             }
+            // What was copied from these pages gets a new checksum, so they must still be intact now that it is copied.
+            for run in database.freePages.freed { try scope.space.verify(run) }
             next.transaction = database.nextTransaction(after: meta)
             try settleFreeList(&next, storing: leavingFreeList || database.options.synchronizesFreelist)
             next.pageCount = database.freePages.pageCount
@@ -65,7 +67,7 @@ public final class WriteTransaction {
             throw error
         }
         do throws(BoltError) {
-            try database.store(next)
+            try database.store(next, after: meta)
         } catch {
             scope.isOpen = false
             database.endWrite(refusal: error.description)

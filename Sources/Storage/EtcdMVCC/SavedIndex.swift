@@ -237,6 +237,8 @@ public struct SavedIndex {
         defer {
             for path in [unfinished, path] where !backend.isReadOnly && disk.exists(path) { try? disk.remove(path) }
         }
+        // New checksums would vouch for any damage, so the file is read.
+        guard !backend.database.hasNewChecksums else { return nil }
         guard disk.exists(path), let state = try? backend.state(), let file = try? disk.open(path, .read) else {
             return nil
         }

@@ -110,7 +110,10 @@ package struct DamageSweep {
             cluster: RunningCluster(id: core.applier.cluster.id, members: core.applier.cluster.sortedMembers))
         life.member.leavesFreeList = seed & 4 == 0
         life.member.stop(stop, &life.random)
-        let sound = try DirectoryImage(life.member.disk)
+        var sound = try DirectoryImage(life.member.disk)
+        // Every third directory is as etcd or an earlier version leaves it.
+        let hasChecksums = seed % 3 != 0
+        if !hasChecksums { sound.files[DirectoryImage.checksums] = nil }
         guard let map = DatabaseMap(sound.files[DirectoryImage.database] ?? []) else {
             throw SweepViolation(description: "the database is malformed")
         }
@@ -128,15 +131,21 @@ package struct DamageSweep {
             attempt("\(damage)") { random in
                 let blind = BlindSpot(damage, sound: sound, damaged: damaged, map)
                 let trial = try SweepTrial(style, possible: [life.expected], at: Self.laterTime, random)
+                // What the format cannot tell, checksums do.
+                let isTold = hasChecksums && damage.path == DirectoryImage.database
+                trial.hasChecksums = hasChecksums
                 switch blind {
                 case .endOfLog(let kept)?: trial.possible = possible(from: max(kept, map.consistentIndex))
-                case .contents?, .earlierPage?: trial.isKnown = false
+                case .contents?, .earlierPage?: trial.isKnown = isTold
                 case nil: break
                 }
+                var seemsCompacted = false
                 if case .contents? = blind, let after = DatabaseMap(damaged.files[damage.path] ?? []) {
-                    trial.seemsCompacted = after.compacted > map.compacted
+                    seemsCompacted = after.compacted > map.compacted
                 }
-                trial.isDamaged = true
+                trial.seemsCompacted = seemsCompacted && !isTold
+                // Damage to the checksums must not condemn the database.
+                trial.isDamaged = damage.path != DirectoryImage.checksums
                 try damaged.plant(on: trial.member.disk)
                 let isThrough = try trial.followUp()
                 // To tell of damage does not excuse having done it.
@@ -148,10 +157,13 @@ package struct DamageSweep {
                 }
                 if damage.path == DirectoryImage.database, let database = damaged.files[damage.path] {
                     trial.possible = [possible(from: map.consistentIndex)[0]]
+                    // The file travels without its checksums.
+                    (trial.isKnown, trial.seemsCompacted) = (blind == nil, seemsCompacted)
                     try sender.send(database, at: map.consistentIndex, trial)
                 }
                 if trial.hasReported { return "reported" }
-                return isThrough ? blind.map { "cannot be told: \($0.name)" } ?? "right" : "refused"
+                guard isThrough else { return "refused" }
+                return blind.flatMap { isTold ? nil : "cannot be told: \($0.name)" } ?? "right"
             }
         }
         guard style.isLarge else { return }
@@ -195,6 +207,7 @@ package struct DamageSweep {
                 trial.random = random
                 trial.member.stop(.orderly, &trial.random)
                 trial.member.disk.crash(random: &trial.random)
+                try trial.requireChecksums()
                 _ = try trial.followUp()
                 return "right after a power loss"
             }

@@ -4,6 +4,7 @@ import EtcdDisk
 struct DirectoryImage {
     static let folder = "data"
     static let database = "data/member/snap/db"
+    static let checksums = "data/member/checksums"
 
     var files: [String: [UInt8]] = [:]
     /// Decay does not change them.

@@ -73,6 +73,8 @@ final class SweepMember {
             disk: removal, randomNumber: { $0 / 2 }, unixMilliseconds: UInt64(now), waitingForLock: { _ in },
             raftLog: nil)
         surroundings.logOptions.segmentSize = 16 << 10
+        surroundings.thresholds.store.checksums.piece = 256
+        surroundings.thresholds.store.checksums.slack = 2_000
         if style.isLarge {
             surroundings.thresholds.store.savedIndex.leastKeys = 0
             surroundings.thresholds.store.savedIndex.block = 256
@@ -89,6 +91,8 @@ final class SweepMember {
                     kept: BackendWork.Kept(configuration)),
                 removal: removal,
                 requestIDs: RequestIDs(memberID: opened.memberID, startedAt: UInt64(now), series: .clients))
+            process?.work.scrub = Scrub(
+                opened.core.applier.backend.scrubTarget, interval: 1, now: now, unixMilliseconds: UInt64(now))
         } catch {
             end("\(error)")
         }
@@ -146,6 +150,11 @@ final class SweepMember {
         }
         take(.messages([message]))
         return true
+    }
+
+    /// Lets the scrub go over the whole file, or as far as the first damage.
+    func scrub(at now: Int64) {
+        while let step = process?.work.scrub?.step(at: now), step.bytes > 0, !step.completesPass {}
     }
 
     // MARK: Turns

@@ -1,4 +1,5 @@
 import EtcdBackend
+import EtcdBolt
 import EtcdDataDirectory
 import EtcdDisk
 import EtcdMemberCore
@@ -28,6 +29,8 @@ final class SweepTrial {
     var isKnown = true
     /// Whether the damage looks like a later compaction that is not finished yet.
     var seemsCompacted = false
+    /// Whether the checksums are from before the damage.
+    var hasChecksums = true
     /// Whether the member has told of damage.
     private(set) var hasReported = false
     var random: SimulationRandom
@@ -93,6 +96,16 @@ final class SweepTrial {
         let (reached, error) = try compare(core, "it")
         possible = [reached]
         if let error { try hasFailed("a read (\(error))") }
+    }
+
+    /// After a scrub that finds nothing, everything can be read.
+    private func scrub() throws {
+        member.scrub(at: cluster.now)
+        guard let core = member.core else { throw Refused() }
+        if core.isDamaged { return try hasFailed("a scrub") }
+        if isKnown, hasChecksums, let error = try compare(core, "it").error {
+            throw SweepViolation(description: "the scrub finds nothing, but a read fails: \(error)")
+        }
     }
 
     private func hash() throws {
@@ -183,11 +196,22 @@ final class SweepTrial {
         try awaitCatchingUp(of: other)
     }
 
+    /// A stopped member that has got as far as a log has checksums for its database.
+    func requireChecksums() throws {
+        guard DataDirectory.exists(member.configuration, on: member.disk) else { return }
+        let checksums = ChecksumFile(disk: member.disk, path: DirectoryImage.checksums)
+        let backend = try Backend(
+            disk: member.disk, path: DirectoryImage.database,
+            options: BackendOptions(checksums: checksums, readOnly: true))
+        defer { backend.close() }
+        try require(backend.database.checksumOrigin == .stored, "its checksums are lost")
+    }
+
     // MARK: What follows every case
 
     /// Reads, writes and all that reads the whole file, in any order, over three runs. Returns whether the member got through all.
     func followUp() throws -> Bool {
-        var duties = [join, backUpAndRestore, compact, defragment, hash, writeSome].shuffled(using: &random)
+        var duties = [join, backUpAndRestore, compact, defragment, hash, scrub, writeSome].shuffled(using: &random)
         var hasRefused = false
         for run in 0..<3 {
             do {
@@ -197,7 +221,7 @@ final class SweepTrial {
                 }
                 // A reader that meets the damage first would hide what the others make of it.
                 if possible.count > 1 || random.one(in: 2) { try read() }
-                for _ in 0..<(run == 0 ? 4 : 1) { try duties.removeLast()() }
+                for _ in 0..<(run == 0 ? 5 : 1) { try duties.removeLast()() }
                 try writeSome()
                 try read()
             } catch is Refused {

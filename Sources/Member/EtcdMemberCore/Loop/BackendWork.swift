@@ -66,6 +66,8 @@ package final class BackendWork {
     private let kept: Kept
     /// The defragmentation that is in progress.
     package private(set) var defragmentation: Defragmentation?
+    /// Its owner takes the steps, between two orders.
+    package var scrub: Scrub?
 
     package init(disk: any Disk, walDirectory: String, snapshots: SnapshotDirectory, kept: Kept) {
         self.disk = disk
@@ -96,7 +98,9 @@ package final class BackendWork {
                 cancelDefragmentation()
                 tell(.defragmented(work, .overtaken))
             }
-            tell(.restored(try restoration.files.restore(restoration.snapshot, publisher: restoration.publisher)))
+            let state = try restoration.files.restore(restoration.snapshot, publisher: restoration.publisher)
+            scrub?.target = state.applier.backend.scrubTarget
+            tell(.restored(state))
         case .removeSentDatabases(let index):
             removing(reached) { try snapshots.removeDatabases(below: index) }
         case .prepareSegment(let log):

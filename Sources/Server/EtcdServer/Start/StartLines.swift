@@ -1,3 +1,4 @@
+import EtcdBolt
 import EtcdConfiguration
 import EtcdMemberCore
 import EtcdMembership
@@ -38,6 +39,11 @@ enum StartLines {
                 "compact-rev": .stringConvertible(applier.store.compactedRevision),
                 "keys": .stringConvertible(applier.store.keyCount),
             ])
+        if let origin = applier.backend.database.checksumOrigin, origin != .stored {
+            logger.log(
+                level: origin == .corrupt ? .warning : .info, "made new checksums for the backend",
+                metadata: ["path": .string(opened.paths.checksums), "previous-checksums": .string("\(origin)")])
+        }
         let applied = min(applier.backend.consistentIndex, state.commit)
         logger.info(
             "restarting local member",

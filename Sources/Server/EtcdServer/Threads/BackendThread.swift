@@ -89,6 +89,7 @@ final class BackendThread: Sendable {
         /// In milliseconds; nil if there is nothing to do until the next order.
         private var nextLook: Int64? {
             var next = pace.map { $0.nextStep / 1_000_000 } ?? .max
+            if let scrub = work.scrub { next = min(next, scrub.nextStep) }
             if thread.removal.isUnderWay { next = min(next, nextGivingBack) }
             if !retired.isEmpty || !leftovers.isEmpty {
                 next = min(next, Clock.milliseconds + BackendThread.usersPause)
@@ -118,10 +119,18 @@ final class BackendThread: Sendable {
                         leftovers.remove(at: index)
                     }
                     giveBackIfDue()
+                    scrubIfDue()
                 } catch {
                     return thread.failed(error)
                 }
             }
+        }
+
+        private func scrubIfDue() {
+            let now = Clock.milliseconds
+            guard now >= work.scrub?.nextStep ?? .max, let step = work.scrub?.step(at: now) else { return }
+            thread.metrics.disk.scrubbedBytes.add(step.bytes)
+            if step.completesPass { thread.metrics.disk.scrubPasses.add(1) }
         }
 
         private mutating func giveBackIfDue() {

@@ -53,6 +53,9 @@ final class MemberThreads {
         let work = BackendWork(
             disk: disk, walDirectory: opened.paths.wal,
             snapshots: opened.snapshots, kept: BackendWork.Kept(configuration))
+        work.scrub = Scrub(
+            opened.core.applier.backend.scrubTarget, interval: configuration.scrubMilliseconds, now: Clock.milliseconds,
+            unixMilliseconds: Clock.unixMilliseconds)
         var options = WatchOptions(clusterID: opened.clusterID, memberID: opened.memberID)
         options.fragmentBytes = fragmentBytes
         others = [

@@ -1,0 +1,142 @@
+import EtcdChecksum
+import EtcdDisk
+
+/// Where a database's checksums came from when it was opened.
+package enum ChecksumOrigin: Sendable {
+    /// Their file is for this state of the database.
+    case stored
+    /// There was no file.
+    case missing
+    /// The file is for another state: a program that keeps no checksums has written or replaced the database.
+    case outdated
+    /// The file fails its own checksums before it reaches this state.
+    case corrupt
+}
+
+/// The checksums of an open database, and what keeps their file up to date. Owned by the writer.
+///
+/// A commit writes only pages that are free in the state before it. So their checksums are made durable ahead of the meta
+/// page, and whichever of the two states a crash leaves, the file is right for it.
+final class DatabaseChecksums {
+    /// After a failure, this many commits pass before the file is written again: all of it, on a disk that may be full.
+    private static let commitsBetweenAttempts = 100
+    /// The database is read in chunks of this size when its checksums are made.
+    private static let chunkSize = 1 << 20
+
+    let origin: ChecksumOrigin
+    private(set) var table: ChecksumTable
+    private(set) var place: ChecksumFile
+    /// Nil while there is no file, and for a database that is only read.
+    private var journal: ChecksumJournal?
+    /// The sectors that were written since the last commit.
+    private var changed: [Range<Int>] = []
+    private var commitsUntilAttempt = 0
+
+    /// The checksums of the state `meta` of `database`. Unless it is only read, they are made if `place` lacks them.
+    init(_ place: ChecksumFile, of database: any DiskFile, _ meta: Meta, readOnly: Bool) throws(DiskError) {
+        let length = Int(meta.pageCount) * meta.pageSize
+        let sectors = length / SectorChecksum.size
+        var contents = place.read(sectors: sectors)
+        var isNext = false
+        if contents?.states.contains(meta) != true, let next = place.next.read(sectors: sectors),
+            next.states.contains(meta)
+        {
+            (contents, isNext) = (next, true)
+        }
+        self.place = place
+        if let contents, contents.states.contains(meta) {
+            (origin, table) = (.stored, contents.table)
+        } else {
+            (origin, table) = (contents.map { $0.isBroken ? .corrupt : .outdated } ?? .missing, ChecksumTable())
+        }
+        table.extend(to: origin == .stored ? sectors : 0)
+        guard !readOnly else { return }
+        if isNext { try place.disk.rename(place.next.path, to: place.path) }
+        for path in [place.next.path, place.unfinished] where place.disk.exists(path) { try place.disk.remove(path) }
+        if origin == .stored, let contents {
+            // The previous process may have ended before the file's name was durable.
+            try place.synchronizeName()
+            journal = (try? place.disk.open(place.path, .write)).map {
+                ChecksumJournal($0, piece: place.sizes.piece, end: contents.end, chain: contents.chain)
+            }
+            return
+        }
+        table.reserve(sectors)
+        for offset in stride(from: 0, to: length, by: Self.chunkSize) {
+            let chunk = try database.read(at: offset, count: min(Self.chunkSize, length - offset))
+            chunk.withUnsafeBytes { _ = table.note($0, at: offset) }
+        }
+        table.extend(to: sectors)
+        try store(meta, after: meta, synchronizes: true)
+    }
+
+    /// Notes pages on their way into the database.
+    func note(_ pages: UnsafeRawBufferPointer, at offset: Int) { changed.append(table.note(pages, at: offset)) }
+
+    /// Stores the checksums of `state`, whose meta page is written next.
+    func store(_ state: Meta, after before: Meta, synchronizes: Bool) throws(DiskError) {
+        defer { changed.removeAll(keepingCapacity: true) }
+        table.extend(to: Int(state.pageCount) * state.pageSize / SectorChecksum.size)
+        guard commitsUntilAttempt == 0 else { return commitsUntilAttempt -= 1 }
+        try attempt { () throws(DiskError) in
+            guard let end = journal?.end, end <= 2 * 4 * table.count + place.sizes.slack else {
+                return try rewrite(state, after: before)
+            }
+            try journal?.append(changed, of: table, state: state, before: before)
+            if synchronizes { try journal?.file.synchronize() }
+        }
+    }
+
+    func synchronize() throws(DiskError) { try attempt { () throws(DiskError) in try journal?.file.synchronize() } }
+
+    private func rewrite(_ state: Meta, after before: Meta) throws(DiskError) {
+        let file = try place.disk.open(place.unfinished, .create)
+        try file.truncate(to: 0)
+        var fresh = ChecksumJournal(file, piece: place.sizes.piece)
+        try fresh.append([0..<table.count], of: table, state: state, before: before)
+        try file.synchronize()
+        try place.disk.rename(place.unfinished, to: place.path)
+        try place.synchronizeName()
+        journal?.file.close()
+        journal = fresh
+    }
+
+    /// A member whose disk is full can still commit into free pages, and must, to get its space back. So if the file
+    /// cannot be written it is removed, and the checksums in memory go on alone.
+    private func attempt(_ body: () throws(DiskError) -> Void) throws(DiskError) {
+        do {
+            try body()
+        } catch {
+            commitsUntilAttempt = Self.commitsBetweenAttempts
+            try discard()
+        }
+    }
+
+    /// Removes the file.
+    func discard() throws(DiskError) {
+        close()
+        for path in [place.path, place.unfinished] where place.disk.exists(path) { try place.disk.remove(path) }
+        try place.synchronizeName()
+    }
+
+    /// Gives the file the name of `other`, whose database this one has replaced.
+    func replace(_ other: DatabaseChecksums) throws(DiskError) {
+        other.close()
+        if journal != nil { try place.disk.rename(place.path, to: other.place.path) }
+        place = other.place
+        try place.synchronizeName()
+    }
+
+    func close() {
+        journal?.file.close()
+        journal = nil
+    }
+}
+
+extension Database {
+    /// Nil if the database was opened without a ``ChecksumFile``.
+    package var checksumOrigin: ChecksumOrigin? { file.checksums?.origin }
+
+    /// Whether the checksums were made from the file as it was found, so that they vouch for nothing before that.
+    package var hasNewChecksums: Bool { !options.readOnly && checksumOrigin ?? .stored != .stored }
+}
