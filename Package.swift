@@ -137,7 +137,7 @@ let storageTargets = group(
                 "TestSupport",
             ]),
         tests("BoltTests", ["EtcdBolt", "EtcdDisk", "GenuineEtcd", "TestSupport"]),
-        tests("BackendTests", ["EtcdBackend", "EtcdBolt", "EtcdDisk", "TestSupport"]),
+        tests("BackendTests", ["EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdDisk", "TestSupport"]),
         tests(
             "MVCCTests",
             [

@@ -16,11 +16,12 @@ VALUE, OTHER = b"what-was-written", b"what-is-not-true"
 
 
 def damage(member) -> None:
-    """Changes a value in the member's database, which is stopped; Bolt's pages have no checksums."""
+    """Changes a value in the member's database, which is stopped, in a way that only the others' hashes show."""
     path = member.data_dir / "member" / "snap" / "db"
     content = path.read_bytes()
     assert VALUE in content
     path.write_bytes(content.replace(VALUE, OTHER))
+    (member.data_dir / "member" / "checksums").unlink(missing_ok=True)
 
 
 def alarms(member) -> list[tuple[int, int]]:

@@ -129,6 +129,8 @@ package final class ChunkedRange: @unchecked Sendable {
     /// false when there are no more. Call it only after ``prepare()`` has returned true.
     package func write(to chunk: inout WireWriter, until limit: Int) throws(EtcdError) -> Bool {
         if let candidates {
+            // A place remembers what it has verified, and the client may have taken long over the last chunk.
+            place = RevisionPlace()
             while nextCandidate < candidates.count {
                 let candidate = candidates[nextCandidate]
                 guard chunk.bytes.isEmpty || chunk.bytes.count + candidate.size <= limit else { return true }

@@ -42,10 +42,13 @@ extension Applier {
     /// the former cluster's members in it, and early patches of 3.5 did not store promotions. Only for a new entry, when
     /// ``cluster`` is as far as the backend.
     func correctStoredMembers() {
-        guard !cluster.members.isEmpty, let records = try? backend.all(.members) else { return }
+        guard !cluster.members.isEmpty else { return }
+        guard let records = try? backend.all(.members), let removed = try? backend.all(.membersRemoved) else {
+            return stop("the stored members cannot be read: \(backend.damage.first ?? "")")
+        }
         var unlisted = Dictionary(
             uniqueKeysWithValues: cluster.sortedMembers.map { (Array(Identity.text($0.id).utf8), $0) })
-        for (key, _) in (try? backend.all(.membersRemoved)) ?? [] where unlisted[key] != nil {
+        for (key, _) in removed where unlisted[key] != nil {
             backend.delete(.membersRemoved, key)
         }
         for (key, value) in records {

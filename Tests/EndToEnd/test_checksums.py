@@ -1,0 +1,149 @@
+"""The checksums beside the database: what they find, who else may use the directory, and what `etcdutl` saves."""
+
+import os
+import re
+import subprocess
+import urllib.request
+
+import pytest
+
+from harness import settings
+from harness.api import Client, Failure
+from harness.waiting import wait_until
+
+pytestmark = pytest.mark.ours_only
+
+MADE = "made new checksums"
+
+
+def ask(member, method, **fields):
+    client = Client(member.endpoint)
+    try:
+        return client.call(method, **fields)
+    finally:
+        client.close()
+
+
+def write(member, *pairs):
+    for key, value in pairs:
+        answer = ask(member, "KV.Put", key=key, value=value) if value else ask(member, "KV.DeleteRange", key=key)
+        assert not isinstance(answer, Failure), answer
+    ask(member, "Maintenance.Hash")  # brings it into the file
+
+
+def contents(member):
+    return {pair.key: pair.value for pair in ask(member, "KV.Range", key=b"\0", range_end=b"\0").kvs}
+
+
+def database(member):
+    return member.data_dir / "member/snap/db"
+
+
+def overwrite(member, old, new, skip=0):
+    """Writes `new` over each copy of `old`, from its byte `skip` on, in place."""
+    content = database(member).read_bytes()
+    assert old in content
+    with open(database(member), "r+b") as file:
+        place = -1
+        while (place := content.find(old, place + 1)) >= 0:
+            os.pwrite(file.fileno(), new, place + skip)
+
+
+def etcdutl(*arguments):
+    return subprocess.run(
+        [settings.ETCDUTL_UNDER_TEST, *map(str, arguments)], capture_output=True, text=True, timeout=60, check=False)
+
+
+def restored(member_with, snapshot):
+    member = member_with(None)
+    result = etcdutl("snapshot", "restore", snapshot, "--data-dir", member.data_dir)
+    assert result.returncode == 0, result.stderr
+    return contents(member.start())
+
+
+@pytest.mark.parametrize("injury", ["byte", "truncate", "remove"])
+def test_the_scrub_finds_what_happens_to_the_file_of_a_running_member(member_with, injury):
+    member = member_with(None, "--scrub-interval", "200ms").start()
+    write(member, (b"balance", b"amount=1000"))
+    assert contents(member) == {b"balance": b"amount=1000"}
+    if injury == "byte":
+        overwrite(member, b"amount=1000", b"9", skip=7)
+    elif injury == "truncate":
+        os.truncate(database(member), 0)
+    else:
+        database(member).unlink()
+    answer = ask(member, "KV.Range", key=b"balance", serializable=True)
+    assert isinstance(answer, Failure) or answer.kvs[0].value == b"amount=1000"
+    wait_until(lambda: "damaged" in member.log() or "corrupt" in member.log(), "the member to report it")
+    assert (member.process.poll() or 0) >= 0, "it dies of no signal"
+    member.kill()
+
+
+def passes(member):
+    with urllib.request.urlopen(f"http://{member.endpoint}/metrics", timeout=10) as answer:
+        return float(re.search(rb"^swift_etcd_disk_backend_scrub_passes_total (\S+)", answer.read(), re.MULTILINE)[1])
+
+
+def test_the_scrub_finds_nothing_in_a_file_that_is_written_and_replaced(member_with):
+    member = member_with(None, "--scrub-interval", "50ms").start()
+    write(member, *((b"%d" % number, b"v" * 3000) for number in range(20)))
+    ask(member, "Maintenance.Defragment")
+    before = passes(member)
+    wait_until(lambda: passes(member) >= before + 2, "two more passes")
+    assert member.is_healthy()
+
+
+def test_etcd_uses_the_directory_in_between(member_with):
+    member = member_with(settings.GENUINE).start()
+    expected = {}
+    for turn, binary in enumerate([settings.UNDER_TEST, settings.GENUINE, settings.UNDER_TEST, settings.UNDER_TEST]):
+        expected[b"turn %d" % turn] = b"value %d" % turn
+        write(member, *expected.items())
+        member.stop()
+        was_genuine, member.binary = member.is_genuine, binary
+        member.start()
+        assert contents(member) == expected
+        assert (MADE in member.log()) == (was_genuine and not member.is_genuine)
+
+
+def test_a_changed_byte_is_named_and_corrected(member_with, directory):
+    member = member_with(None).start()
+    write(member, (b"balance", b"amount=1000"), (b"other", b"1"))
+    member.stop()
+    overwrite(member, b"amount=1000", b"9", skip=7)
+    assert member.launch().process.wait(60) != 0
+    member.process = None
+    assert "checksum mismatch" in member.log() and "affected keys" in member.log() and "balance" in member.log()
+    check = etcdutl("check", member.data_dir)
+    assert check.returncode == 1 and 'affected keys: "balance";' in check.stdout
+    copy = etcdutl("snapshot", "restore", database(member), "--skip-hash-check", "--data-dir", directory / "copy")
+    assert "checksum mismatch" in copy.stderr
+    salvage = etcdutl("salvage", member.data_dir, directory / "saved")
+    assert (salvage.returncode, salvage.stdout) == (0, 'corrected "balance"\n')
+    assert restored(member_with, directory / "saved") == {b"balance": b"amount=1000", b"other": b"1"}
+    (directory / "saved").replace(database(member))
+    assert contents(member.start()) == {b"balance": b"amount=1000", b"other": b"1"}
+
+
+def test_salvage_brings_back_no_older_value(member_with, directory):
+    member = member_with(None).start()
+    padding = b"." * 1500
+    write(member, (b"gone", b"1"), (b"hit", b"old"), (b"gone", None), (b"hit", padding + b"new" + padding), (b"kept", b"2"))
+    member.stop()
+    overwrite(member, b".new.", b"wrong")
+    salvage = etcdutl("salvage", member.data_dir, directory / "saved")
+    assert (salvage.returncode, salvage.stdout) == (0, 'lost "hit"\n')
+    assert restored(member_with, directory / "saved") == {b"kept": b"2"}
+
+
+def test_salvage_asks_before_it_saves_a_key_that_may_be_deleted(member_with, directory):
+    member = member_with(None).start()
+    padding = b"." * 1500
+    write(member, (b"gone", b"1" + padding), (b"gone", None), (b"between", padding), (b"kept", padding))
+    member.stop()
+    overwrite(member, b"t\n\x04gone", b"wrong")  # the tombstone
+    refused = etcdutl("salvage", member.data_dir, directory / "saved")
+    assert refused.returncode == 1 and not (directory / "saved").exists()
+    assert 'uncertain "gone"' in refused.stdout or 'lost "gone"' in refused.stdout
+    assert etcdutl("salvage", member.data_dir, directory / "saved", "--accept-uncertain").returncode == 0
+    assert restored(member_with, directory / "saved")[b"kept"] == padding

@@ -1,0 +1,155 @@
+import EtcdBackend
+import EtcdBolt
+import EtcdChecksum
+import EtcdDisk
+import TestSupport
+import Testing
+
+/// What the damage sweep does not reach: files that change while they are open, and a disk that refuses the checksums.
+@Suite("A backend with checksums")
+struct BackendChecksumTests {
+    private let disk = MemoryDisk()
+
+    private func open() throws -> Backend {
+        try Backend(disk: disk, path: "db", options: BackendOptions(checksums: ChecksumFile(disk: disk, path: "sums")))
+    }
+
+    private func value(_ revision: Int64) -> [UInt8] {
+        Array(String(repeating: "<\(revision)>", count: 10 + Int(revision) % 7 * 30).utf8)
+    }
+
+    private func filled() throws -> Backend {
+        let backend = try open()
+        for main in Int64(2)...60 { backend.appendKeyValue(RevisionKey(main: main, sub: 0), value(main)) }
+        try backend.commitNow()
+        return backend
+    }
+
+    private func flip(_ offset: Int, by bits: UInt8 = 1, in path: String = "db") throws {
+        let file = try disk.open(path, .write)
+        try file.write([try file.read(at: offset, count: 1)[0] ^ bits], at: offset)
+    }
+
+    private func offset(of revision: Int64) throws -> Int {
+        let file = try disk.open("db", .read)
+        return try #require(try file.read(at: 0, count: file.size()).firstRange(of: value(revision))).lowerBound
+    }
+
+    @Test("returns what was written or fails, whichever byte changes after it was read")
+    func changedWhileOpen() throws {
+        let backend = try filled()
+        let view = backend.view()
+        var random = SplitMix64(seed: 1)
+        var failures = 0
+        // Every byte of the first elements of each page, and some of the rest.
+        for offset in 8_192..<backend.fileSize where offset % 4_096 < 48 || offset % 211 == 0 {
+            let bits = UInt8.random(in: 1...255, using: &random)
+            try flip(offset, by: bits)
+            var place = RevisionPlace()
+            for main in Int64(2)...60 {
+                var found: [UInt8]?
+                do {
+                    _ = try view.withValue(main: main, sub: 0, near: &place) { found = Array($0) }
+                    #expect(found == value(main), "byte \(offset), revision \(main)")
+                } catch {
+                    failures += 1
+                }
+            }
+            try flip(offset, by: bits)
+        }
+        #expect(failures > 0 && backend.damage.first != nil)
+    }
+
+    enum Reader: CaseIterable { case commit, defragmentation, hash, snapshot, history, scrub }
+
+    @Test("gives no changed value a new checksum, and hands none out", arguments: Reader.allCases)
+    func noLaundering(reader: Reader) throws {
+        let backend = try filled()
+        try flip(try offset(of: 60))
+        switch reader {
+        case .commit:
+            backend.appendKeyValue(RevisionKey(main: 61, sub: 0), value(61))
+            #expect(throws: BackendError.self) { try backend.commitNow() }
+        case .defragmentation: #expect(throws: BackendError.self) { try backend.defragment() }
+        case .hash: #expect(throws: BackendError.self) { try backend.snapshot().hash() }
+        case .snapshot: #expect(throws: BackendError.self) { try backend.snapshot().write { _ in } }
+        case .history: #expect(throws: BackendError.self) { try backend.view().forEach(fromMain: 50) { _, _ in true } }
+        case .scrub: #expect(backend.scrubTarget.verify(from: 0, bytes: backend.fileSize) == nil)
+        }
+        #expect(backend.damage.first?.hasSuffix("checksum mismatch") == true)
+        disk.endProcess()
+        #expect(throws: BackendError.self) { try open() }
+    }
+
+    @Test("notices a byte that changes while a snapshot is on its way, or a transaction is open")
+    func changedMeanwhile() throws {
+        let backend = try filled()
+        let place = try offset(of: 60)
+        var chunks = 0
+        #expect(throws: BackendError.self) {
+            try backend.snapshot().write { _ in
+                chunks += 1
+                try flip(place)
+            }
+        }
+        #expect(chunks == 1, "the meta pages alone")
+        try flip(place)
+        let transaction = try backend.database.beginWrite()
+        try transaction.bucket(BackendBucket.key.name)?.put(RevisionKey(main: 61, sub: 0).bytes, value(61))
+        try flip(place)
+        #expect(throws: BoltError.self) { try transaction.commit() }
+    }
+
+    @Test("tells why it makes new checksums")
+    func origins() throws {
+        func reopened() throws -> ChecksumOrigin? {
+            disk.endProcess()
+            return try open().database.checksumOrigin
+        }
+        #expect(try filled().database.checksumOrigin == .missing)
+        #expect(try reopened() == .stored)
+        disk.endProcess()
+        let other = try Backend(disk: disk, path: "db")
+        other.appendKeyValue(RevisionKey(main: 61, sub: 0), value(61))
+        try other.commitNow()
+        #expect(try reopened() == .outdated)
+        try flip(100, in: "sums")
+        #expect(try reopened() == .corrupt)
+        #expect(try reopened() == .stored)
+    }
+
+    @Test("commits into free pages of a full disk, and stores its checksums again later")
+    func fullDisk() throws {
+        let backend = try filled()
+        func commit(_ index: UInt64) throws {
+            backend.setConsistentIndex(index, term: 1)
+            try backend.commitNow()
+        }
+        for index in UInt64(1)...5 { try commit(index) }
+        disk.faults.spaceLimit = disk.bytesUsed
+        var index: UInt64 = 5
+        while disk.exists("sums"), index < 1_000 {
+            index += 1
+            try commit(index)
+        }
+        #expect(!disk.exists("sums"))
+        disk.faults.spaceLimit = nil
+        for later in index + 1...index + 101 { try commit(later) }
+        disk.endProcess()
+        #expect(try open().database.checksumOrigin == .stored)
+    }
+
+    @Test("has the CRC-32C of each sector, which tells a changed byte")
+    func sectors() {
+        var random = SplitMix64(seed: 2)
+        for offset in 0..<SectorChecksum.size {
+            var bytes = (0..<SectorChecksum.size).map { _ in UInt8.random(in: 0...255, using: &random) }
+            let sum = SectorChecksum.of(bytes)
+            #expect(sum == CRC32C.update(0, bytes))
+            let bits = UInt8.random(in: 1...255, using: &random)
+            bytes[offset] ^= bits
+            let change = SectorChecksum.changedByte(in: bytes, expected: sum)
+            #expect(change?.offset == offset && change?.bits == bits)
+        }
+    }
+}
