@@ -99,6 +99,9 @@ def test_etcd_uses_the_directory_in_between(member_with):
     for turn, binary in enumerate([settings.UNDER_TEST, settings.GENUINE, settings.UNDER_TEST, settings.UNDER_TEST]):
         expected[b"turn %d" % turn] = b"value %d" % turn
         write(member, *expected.items())
+        if binary == settings.GENUINE:
+            ask(member, "Maintenance.Downgrade", action=1, version="3.4")
+            wait_until(lambda: "The server is ready to downgrade" in member.log(), "the directory to be ready for 3.4")
         member.stop()
         was_genuine, member.binary = member.is_genuine, binary
         member.start()
