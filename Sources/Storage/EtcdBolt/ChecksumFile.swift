@@ -150,7 +150,7 @@ struct ChecksumJournal {
                     try file.synchronize()
                 }
                 let sums = table.bytes(of: first..<min(first + piece / 4, run.upperBound))
-                add(.checksums, withUnsafeBytes(of: UInt64(first).littleEndian) { [UInt8]($0) } + sums)
+                add(.checksums, withUnsafeBytes(of: UInt64(first).littleEndian) { [UInt8]($0) } + [UInt8](sums))
             }
         }
         add(.states, [state, before].flatMap { $0.page(slot: 0).prefix(Meta.storedSize) })
@@ -168,7 +168,7 @@ struct ChecksumJournal {
     private mutating func flush() throws(DiskError) {
         let count = gathered.count
         defer { gathered = [] }
-        if end + count > length { gathered += repeatElement(0, count: min(Self.zerosAhead, piece)) }
+        if end + count > length { gathered += [UInt8](repeating: 0, count: min(Self.zerosAhead, piece)) }
         try file.write(gathered, at: end)
         length = max(length, end + gathered.count)
         end += count

@@ -71,7 +71,9 @@ package struct DamagedFile {
         guard pages.lost.first != 0, header == id, overflow < meta.pageCount - id else {
             return try visit(bucket, .gap)
         }
-        read(PageRun(start: id + 1, count: overflow), into: &pages)
+        // Of a truncated file, one page beyond the end is enough to mark the rest as lost.
+        let present = UInt64(clamping: ((try? file.size()) ?? 0) / meta.pageSize - Int(id))
+        read(PageRun(start: id + 1, count: min(overflow, present)), into: &pages)
         try walk(pages, pages.bytes.indices, in: bucket, depth: depth, visit)
     }
 
@@ -131,7 +133,7 @@ package struct DamagedFile {
         let (start, count) = (Int(run.start) * meta.pageSize, Int(run.count) * meta.pageSize)
         var bytes = (try? file.read(at: start, count: count)) ?? []
         let present = bytes.count
-        bytes += repeatElement(0, count: count - present)
+        bytes += [UInt8](repeating: 0, count: count - present)
         for offset in stride(from: 0, to: count, by: SectorChecksum.size) {
             let sector = (start + offset) / SectorChecksum.size
             guard offset + SectorChecksum.size <= present, sector < table?.count ?? .max else {
