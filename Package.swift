@@ -186,6 +186,7 @@ let memberTargets = group(
             "EtcdMemberCore",
             [
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDataDirectory",
+                "EtcdChecksum",
                 "EtcdDisk", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdRaft",
                 "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog", protobuf,
             ]),

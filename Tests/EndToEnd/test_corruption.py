@@ -1,4 +1,4 @@
-"""A member whose data is damaged is found, and the cluster takes no more writes."""
+"""With etcd's flags for it, a member whose data is damaged is found, and the cluster takes no more writes."""
 
 import pytest
 
@@ -16,11 +16,12 @@ VALUE, OTHER = b"what-was-written", b"what-is-not-true"
 
 
 def damage(member) -> None:
-    """Changes a value in the member's database, which is stopped; Bolt's pages have no checksums."""
+    """Changes a value in the member's database, which is stopped, so that only hashes can show it."""
     path = member.data_dir / "member" / "snap" / "db"
     content = path.read_bytes()
     assert VALUE in content
     path.write_bytes(content.replace(VALUE, OTHER))
+    (member.data_dir / "member" / "checksums").unlink(missing_ok=True)
 
 
 def alarms(member) -> list[tuple[int, int]]:

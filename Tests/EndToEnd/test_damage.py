@@ -10,7 +10,7 @@ from harness.waiting import wait_until
 
 pytestmark = pytest.mark.ours_only
 
-TOLD = "the database is damaged; this member is unhealthy"
+TOLD = "the database is damaged; this member stops serving"
 MARK = b"in-the-damaged-leaf"
 
 
@@ -32,30 +32,24 @@ def damage(member):
         file.write(struct.pack("<Q", page ^ 1))
 
 
-def backup_fails(member):
-    answer = member.call("Maintenance.Snapshot")
-    return isinstance(answer, Failure) and "the database is damaged" in str(answer)
-
-
 MEETINGS = {
-    "read": lambda member: isinstance(member.call("KV.Range", key=b"k20"), Failure),
-    "hash": lambda member: isinstance(member.call("Maintenance.Hash"), Failure),
-    "hash of the history": lambda member: isinstance(member.call("Maintenance.HashKV"), Failure),
-    "defragmentation": lambda member: isinstance(member.call("Maintenance.Defragment"), Failure),
-    "backup": backup_fails,
+    "read": ("KV.Range", {"key": b"k20"}),
+    "hash": ("Maintenance.Hash", {}),
+    "hash of the history": ("Maintenance.HashKV", {}),
+    "defragmentation": ("Maintenance.Defragment", {}),
+    "backup": ("Maintenance.Snapshot", {}),
 }
 
 
-@pytest.mark.parametrize("meets", MEETINGS.values(), ids=MEETINGS.keys())
-def test_damage_is_told_once_and_fails_health_and_backups(cluster_with, meets):
+@pytest.mark.parametrize("method, fields", MEETINGS.values(), ids=MEETINGS.keys())
+def test_a_lone_member_stops_at_damage(cluster_with, method, fields):
     (member,) = cluster_with(OURS).members
     fill(member)
     damage(member)
-    assert meets(member) and meets(member)
-    wait_until(lambda: TOLD in member.log() and not member.is_healthy(), "the damage to be told")
-    assert backup_fails(member)
-    assert member.get("k59") == "v" * 400
-    assert member.log().count(TOLD) == 1 and "restore a backup" in member.log()
+    assert isinstance(member.call(method, **fields), Failure)
+    assert member.process.wait(30) == 1
+    member.process = None
+    assert member.log().count(TOLD) == 1 and "no other voting member" in member.log_end()
 
 
 def test_a_damaged_leader_lets_another_serve_a_new_member(cluster_with):
@@ -65,4 +59,5 @@ def test_a_damaged_leader_lets_another_serve_a_new_member(cluster_with):
     damage(first)
     new = cluster.add(OURS, learner=True)
     assert new.get("k20", serializable=True).startswith(MARK.decode())
-    assert TOLD in first.log() and cluster.leader() is not first
+    assert TOLD in first.log()
+    wait_until(lambda: "repaired this member" in first.log(), "the repair")

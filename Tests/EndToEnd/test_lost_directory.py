@@ -33,8 +33,13 @@ def test_a_member_without_its_log_ends_with_the_reason(cluster_with, kinds, copy
     wait_until(lambda: member.process.poll() is not None, "the member to end")
     assert member.process.returncode == 1, member.log_end()
     last = member.log_end()
-    assert "Was the raft log corrupted, truncated, or lost?" in last
-    assert "etcdctl member remove" in last
+    assert ("Was the raft log corrupted, truncated, or lost?" if copy else "has already been bootstrapped") in last
+    assert "etcdctl member replace" in last
+    # The next leader does not know what the member had acknowledged, and it stays out all the same.
+    cluster.members[0].ask("Maintenance.MoveLeader", targetID=cluster.members[1].id)
+    member.process = None
+    member.launch()
+    assert member.process.wait(30) == 1 and "etcdctl member replace" in member.log_end()
     # What it says helps.
     member.process = None
     cluster.replace(member, OURS)

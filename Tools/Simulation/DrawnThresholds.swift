@@ -23,6 +23,7 @@ struct DrawnThresholds {
         // Far more often than the server, so that a short run removes files.
         pace.purge = random.pick([500, 3_000])
         pace.autoCompactionCheck = random.pick([300, 2_000])
+        draw(&pace.comparisonPause, [300, 800])
         segmentSize = random.pick([4, 16, 16, 64]) * 1024
     }
 

@@ -64,6 +64,14 @@ final class Faults {
         case removal
         /// A member moves to another address.
         case update
+        /// A bit flips in the database of a running member.
+        case damage
+        /// The database of a stopped member is changed, cut or removed.
+        case offlineDamage
+        /// A member applies an entry wrongly.
+        case misapplication
+
+        fileprivate static let injuries: [Kind] = [.damage, .offlineDamage, .misapplication]
     }
 
     private unowned let world: World
@@ -85,6 +93,7 @@ final class Faults {
         if world.workloads.contains(.changingMembers) {
             kinds += [.addition, .removal, .update, .kill, .powerLoss, .addition, .removal, .update]
         }
+        if world.workloads.contains(.injuries) { kinds += Kind.injuries + Kind.injuries }
         interval = random.pick([150_000, 400_000, 1_000_000])
     }
 
@@ -131,6 +140,9 @@ final class Faults {
         case .addition: world.membership.add()
         case .removal: world.membership.remove()
         case .update: world.membership.update()
+        case .damage: world.injuries.damageRunning(machine)
+        case .offlineDamage: world.injuries.damageStopped(machine)
+        case .misapplication: world.injuries.misapply(on: machine)
         }
     }
 
@@ -265,6 +277,7 @@ final class Faults {
     /// Everything works from now on, and every member that is down is started.
     func end() {
         isOver = true
+        world.isHealed = true
         world.recorder.note(.healed, 0)
         forEachLink { from, to in world.network[from, to].isBlocked = false }
         setNetwork(latency: usualLatency, lossOneIn: 0)

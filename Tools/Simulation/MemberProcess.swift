@@ -332,7 +332,7 @@ final class MemberProcess {
 
     /// The loop says that the process must end; only a disk may be the reason.
     private func stop(_ reason: EndReason) {
-        if !machine.diskIsFaulty && !machine.powerIsLost {
+        if !machine.diskIsFaulty && !machine.powerIsLost && !(reason.error is DatabaseDamage) {
             world.recorder.violate("m\(machine.number) cannot go on: \(reason.what): \(reason.error)")
         }
         machine.fail(reason.what, reason.error)

@@ -172,28 +172,30 @@ extension MemberProcess {
             workOnBackend()
         }
     }
+}
 
+extension SimulatedMachine {
     /// Keeps the database that came with a leader's snapshot; says whether it is safely there.
-    func receive(_ message: Message, _ database: BackendSnapshot) -> Bool {
+    func receive(_ message: Message, _ database: BackendSnapshot, in snapshots: SnapshotDirectory) -> Bool {
         guard let index = message.snapshot?.metadata.index else { return false }
-        let path = opened.snapshots.databasePath(index: index)
+        let path = snapshots.databasePath(index: index)
         do {
-            if machine.disk.exists(path) { return true }
-            let file = try machine.disk.open(path + ".tmp", .create)
+            if disk.exists(path) { return true }
+            let file = try disk.open(path + ".tmp", .create)
             try file.truncate(to: 0)
             var offset = 0
             try database.write { bytes in
                 try file.write(bytes, at: offset)
                 offset += bytes.count
             }
-            if !makes(.trustsSnapshotFile) { try file.synchronize() }
+            if world.settings.mistake != .trustsSnapshotFile { try file.synchronize() }
             file.close()
-            try SentDatabase.check(path + ".tmp", index: index, on: machine.disk)
-            try machine.disk.rename(path + ".tmp", to: path)
-            try machine.disk.synchronizeDirectory(opened.snapshots.path)
+            try SentDatabase.check(path + ".tmp", index: index, on: disk)
+            try disk.rename(path + ".tmp", to: path)
+            try disk.synchronizeDirectory(snapshots.path)
             return true
         } catch {
-            if machine.powerIsLost { machine.fail("snapshot", error) }
+            if powerIsLost { fail("snapshot", error) }
             return false
         }
     }

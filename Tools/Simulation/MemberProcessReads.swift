@@ -76,8 +76,13 @@ extension MemberProcess {
             if try answer.prepare(pairs: 1 + random.below(30)) { return write(answer, after: [], reply) }
             afterStep { [self] in prepare(answer, reply) }
         } catch {
-            world.recorder.violate("m\(machine.number) cannot measure a response: \(error)")
+            fail(error, reply)
         }
+    }
+
+    private func fail(_ error: EtcdError, _ reply: (Reply) -> Void) {
+        world.recorder.check(core.isDamaged, "m\(machine.number) cannot finish a response: \(error)")
+        reply(.failure(error))
     }
 
     private func write(_ answer: ReadAnswer, after written: [UInt8], _ reply: @escaping (Reply) -> Void) {
@@ -87,7 +92,7 @@ extension MemberProcess {
             world.recorder.note(.readInChunks, machine.number, UInt64(written.count))
             reply(.success(written))
         } catch {
-            world.recorder.violate("m\(machine.number) cannot finish a response: \(error)")
+            fail(error, reply)
         }
     }
 }

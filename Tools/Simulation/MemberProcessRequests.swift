@@ -30,6 +30,9 @@ extension MemberProcess {
     /// Carries out what `orders` say about requests.
     func followRequests(_ orders: MemberLoop.Orders) {
         for case .hashCheck(let note) in orders.notes { judge(note) }
+        for case .comparedHistory(.agreed, _, _) in orders.notes {
+            world.recorder.note(.historyCompared, machine.number)
+        }
         for case .startsAutoCompaction(let revision) in orders.notes { judgeAutoCompaction(at: revision) }
         for (view, revision) in orders.applied.compactedViews where world.workloads.contains(.hashChecks) {
             hashLater { [self] in
@@ -45,7 +48,7 @@ extension MemberProcess {
         }
     }
 
-    /// No member's data is damaged here, so no comparison may find a difference.
+    /// No member applies wrongly where these flags are set, so no comparison may find a difference.
     private func judge(_ note: HashCheckNote) {
         switch note {
         case .finished(let peers) where peers > 0: world.recorder.note(.hashesCompared, machine.number, UInt64(peers))
@@ -79,6 +82,9 @@ extension MemberProcess {
         case .ask(let member, let question, let timeout): ask(member, question, timeout: timeout * 1_000, done)
         case .hashStore: hash(at: 0) { done($0.map { .ownHash($0) } ?? .failed) }
         case .listCompactionHashes: done(.compactionHashes(hashes.kept.newestFirst))
+        case .digest(let span):
+            let view = core.applier.store.publisher.latest()
+            hashLater { done(HistoryDigest(of: span, in: view).map { .digest($0) } ?? .failed) }
         }
     }
 
@@ -104,6 +110,7 @@ extension MemberProcess {
     private func ask(
         _ member: Member, _ question: Errand.Question, timeout: Int64, _ done: @escaping (Errand.Outcome) -> Void
     ) {
+        if let outcome = invented(question) { return done(outcome) }
         var isOver = false
         let end: (Errand.Outcome) -> Void = { outcome in
             guard !isOver else { return }
@@ -113,6 +120,7 @@ extension MemberProcess {
         later(timeout) { end(.failed) }
         guard let target = world.machines.first(where: { $0.memberID == member.id }) else { return }
         let answer: (Errand.Outcome) -> Void = { [self] outcome in
+            if case .peerHash = outcome { world.injuries.gaveHash(target, to: machine) }
             travel(from: target, to: machine) { [self] in later(0) { end(outcome) } }
         }
         travel(from: machine, to: target) {
@@ -128,11 +136,7 @@ extension MemberProcess {
     }
 
     private func travel(from: SimulatedMachine, to: SimulatedMachine, _ arrived: @escaping () -> Void) {
-        let way = world.network[from.number, to.number]
-        if way.lossOneIn > 0 && random.one(in: way.lossOneIn) { return }
-        world.simulator.after(random.delay(around: way.latency)) { [self] in
-            if !world.network[from.number, to.number].isBlocked { arrived() }
-        }
+        world.travel(from: from, to: to, &random, arrived)
     }
 
     private func serve(_ question: Errand.Question, _ answer: @escaping (Errand.Outcome) -> Void) {
@@ -160,6 +164,7 @@ extension MemberProcess {
                             memberID: machine.memberID, hash: hash.hash, compactRevision: hash.compactRevision,
                             currentRevision: hash.currentRevision)))
             }
+        case .history(let span): ask({ .reportHistory(span, $0) }) { answer($0.map { .history($0) } ?? .failed) }
         case .readsStoreV2: answer(.readsStoreV2(true))
         }
     }

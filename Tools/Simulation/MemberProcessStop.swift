@@ -61,7 +61,8 @@ extension MemberProcess {
             checkStore(when: "stop")
         } catch {
             world.recorder.check(
-                machine.diskIsFaulty || machine.powerIsLost, "m\(machine.number) cannot stop in good order: \(error)")
+                machine.diskIsFaulty || machine.powerIsLost || machine.isInjured,
+                "m\(machine.number) cannot stop in good order: \(error)")
         }
         store.backend.close()
         machine.exit()
@@ -69,6 +70,7 @@ extension MemberProcess {
 
     /// The check of a whole store. It is none of the member's work, so no fault of the disk is spent on it.
     func checkStore(when: String) {
+        if machine.isInjured { return }
         let findings = machine.withoutFaults { core.applier.findings(appliedIndex: core.appliedIndex) }
         world.recorder.note(.storeChecked, machine.number)
         world.recorder.check(findings.isEmpty, "m\(machine.number)'s store is not whole at its \(when): \(findings)")

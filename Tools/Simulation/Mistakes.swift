@@ -45,6 +45,12 @@ package enum Mistake: String, CaseIterable, Sendable {
     case savesIndexInCompaction
     /// Where no key exists, hashes records that a compaction has dropped and no commit has removed yet.
     case hashesDroppedRecords
+    /// Takes every other member's history for the same as its own.
+    case trustsOwnHistory
+    /// Gives its store to a damaged member without asking the others for their hashes.
+    case repairsWithoutMajority
+    /// Deletes the file that a repair has set aside.
+    case deletesDamagedFile
 
     /// Without this workload the mistake shows late or never.
     package var workload: Workload? {
@@ -54,6 +60,7 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
         case .trustsSnapshotFile: .filling
         case .hashesDroppedRecords: .sparse
+        case .trustsOwnHistory, .repairsWithoutMajority, .deletesDamagedFile: .injuries
         default: nil
         }
     }
@@ -118,6 +125,22 @@ extension MemberProcess {
     /// Does what the mistake of this run adds to an orderly stop.
     func errAtStop() {
         if makes(.savesIndexInCompaction) { try? core.stateMachine.saved.index.write(core.applier.store) }
+    }
+
+    /// The answer to `question` that this member makes up in place of asking.
+    func invented(_ question: Errand.Question) -> Errand.Outcome? {
+        let view = { self.core.applier.store.publisher.latest() }
+        switch question {
+        case .history(let span) where makes(.trustsOwnHistory):
+            return .history(HistoryReport(index: .max, revision: .max, digest: HistoryDigest(of: span, in: view())))
+        case .hash(let revision) where makes(.repairsWithoutMajority):
+            guard let own = try? view().hashByRevision(revision) else { return nil }
+            return .peerHash(
+                MemberHash(
+                    memberID: 0, hash: own.hash, compactRevision: own.compactRevision,
+                    currentRevision: own.currentRevision))
+        default: return nil
+        }
     }
 
     /// The hash that this member reports.

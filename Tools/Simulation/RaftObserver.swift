@@ -119,6 +119,12 @@ final class RaftObserver {
     /// The revision that a member's database had at its last start.
     func startedAt(_ machine: SimulatedMachine) -> Int64 { logs[machine.number]?.revision ?? 1 }
 
+    /// A repair is about to install a store. Another entry at its index shows that those behind it can never be committed.
+    func repairs(_ machine: SimulatedMachine, from place: SnapshotMetadata) {
+        guard let term = logs[machine.number]?.durable[place.index], term != place.term else { return }
+        logs[machine.number]?.durable = [:]
+    }
+
     func ended(_ machine: SimulatedMachine) {
         logs[machine.number]?.wasLeader = false
     }

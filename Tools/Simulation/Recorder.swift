@@ -17,6 +17,7 @@ final class Recorder {
         case alarmRaised, alarmDisarmed, permissionsChanged, denied
         case defragmentationStep, defragmented, databaseChecked
         case listed, readInChunks, watchRevoked, autoCompacted
+        case injured, historyCompared, repairBegan, repaired
         case clientLog, lockTaken
     }
 

@@ -23,6 +23,7 @@ struct RecoveryDrill {
     func restoreBackup(of process: MemberProcess) {
         let floor = process.core.applier.store.currentRevision
         process.ask({ .database($0) }) { [self] copy in
+            if process.machine.isInjured { return }
             var backup: [UInt8] = []
             do {
                 try process.machine.withoutFaults { try copy.snapshot.get().write { backup += $0 } }
@@ -45,7 +46,7 @@ struct RecoveryDrill {
     /// The directory is as a kill would leave it, or the member is down already. Operators take one of the first members: a later one
     /// may be a learner, or have an empty log.
     mutating func forceNewCluster(from machine: SimulatedMachine) {
-        guard machine.number < world.settings.members, !machine.powerIsLost,
+        guard machine.number < world.settings.members, !machine.powerIsLost, !machine.isInjured,
             let image = try? machine.withoutFaults({ try DirectoryImage(machine.disk) }),
             !image.segments.isEmpty
         else { return }

@@ -30,6 +30,10 @@ final class SimulatedMachine {
     private(set) var process: MemberProcess?
     /// A process that serves nobody any more, and finishes its work on the disk.
     private var stopping: MemberProcess?
+    /// What runs in place of a process while the member is repaired.
+    private(set) var repair: RepairProcess?
+    /// What happens to the files before the next start.
+    var beforeStart: (() -> Void)?
     /// Whether the operator defragments the database before the next start.
     var defragmentsOffline = false
     private(set) var runs: UInt64 = 0
@@ -72,17 +76,18 @@ final class SimulatedMachine {
     /// Starts the member from what its disk holds.
     func start() {
         startsAt = nil
-        guard process == nil, retired == nil else { return }
+        guard process == nil, repair == nil, retired == nil else { return }
         guard stopping == nil else { return start(after: 20_000) }
         runs += 1
         // The power may have gone as the process ended, after which nobody asked the disk for anything.
         if powerIsLost { cutPower() }
-        if defragmentsOffline {
+        beforeStart.take()?()
+        if defragmentsOffline && !isInjured {
             defragmentsOffline = false
             defragmentOffline()
             if powerIsLost { cutPower() }
         }
-        if endedInDefragmentation || random.one(in: 3) { checkOffline() }
+        if !isInjured, endedInDefragmentation || random.one(in: 3) { checkOffline() }
         do {
             let process = try MemberProcess(self, world: world, random: random.fork())
             self.process = process
@@ -97,6 +102,8 @@ final class SimulatedMachine {
             world.observer.started(process)
             process.checkStore(when: "start")
             process.begin()
+        } catch let error as StartError where error.isDatabaseCorrupt && !powerIsLost {
+            beginRepair(error.description)
         } catch {
             world.recorder.note(.startFailed, number, runs, 0, 0, "\(error)")
             // A member that joins needs another that tells it of the cluster.
@@ -106,6 +113,22 @@ final class SimulatedMachine {
             }
             if powerIsLost { cutPower() }
             start(after: 500_000)
+        }
+    }
+
+    /// Whether the database is damaged or may be.
+    var isInjured: Bool {
+        world.injuries.has(self) || disk.exists(DirectoryMark.repair.path(MemberPaths(configuration)))
+    }
+
+    private func beginRepair(_ cause: String) {
+        kill()
+        world.injuries.repairBegins(on: self, cause)
+        do {
+            repair = try RepairProcess(self, cause: cause, random: random.fork())
+            repair?.ask()
+        } catch {
+            fail("repair", error)
         }
     }
 
@@ -129,7 +152,7 @@ final class SimulatedMachine {
 
     /// The process is killed. What it had written is on its way to the disk and is not lost.
     func kill() {
-        guard process != nil || stopping != nil else { return }
+        guard hasProcess else { return }
         world.recorder.note(.stopped, number)
         endProcess()
         disk.endProcess()
@@ -153,7 +176,7 @@ final class SimulatedMachine {
     }
 
     /// Whether a process is there, also one that stops.
-    var hasProcess: Bool { process != nil || stopping != nil }
+    var hasProcess: Bool { process != nil || stopping != nil || repair != nil }
 
     /// Ends a pause of the process.
     func resume() { (process ?? stopping)?.resume() }
@@ -169,7 +192,7 @@ final class SimulatedMachine {
     /// The end of the world: the process is let go, without a note.
     func discard() {
         (process ?? stopping)?.end()
-        (process, stopping) = (nil, nil)
+        (process, stopping, repair) = (nil, nil, nil)
     }
 
     /// The power goes: what was not synchronised is lost in part.
@@ -189,6 +212,7 @@ final class SimulatedMachine {
     }
 
     private func endProcess() {
+        repair = nil
         withdraw()
         guard let process = stopping else { return }
         endedInDefragmentation = endedInDefragmentation || process.backendWork.work.defragmentation != nil
@@ -198,6 +222,7 @@ final class SimulatedMachine {
 
     /// The process met an error of its disk that it cannot go on after.
     func fail(_ what: String, _ error: any Error) {
+        if !powerIsLost, let damage = DatabaseDamage(error) { return beginRepair(damage.description) }
         world.recorder.note(.diskFailed, number, 0, 0, 0, "\(what): \(error)")
         if powerIsLost {
             losePower()

@@ -39,6 +39,7 @@ package struct Simulation {
         let election = heal()
         settle()
         if world.recorder.violation == nil { compareMembers() }
+        world.injuries.checkDamagedFiles()
         let needsLog =
             world.recorder.violation == nil
             && world.history.check(by: world.observer.model, at: world.simulator.now, world.recorder)
@@ -89,7 +90,7 @@ package struct Simulation {
         let isQuiet = runUntil(SimulationSettings.longestSettling) {
             guard last.allSatisfy({ $0.isDone || $0.machine.retired != nil }) else { return false }
             guard membersAgree, world.members.allSatisfy({ $0.process?.stopStage == .running }) else { return false }
-            guard clients.allSatisfy(\.isAtRest) else { return false }
+            guard clients.allSatisfy(\.isAtRest), world.injuries.areHealed else { return false }
             let applied = Set(world.members.map { $0.process?.core.appliedIndex ?? 0 })
             guard applied == [UInt64(world.observer.committed.count)] else { return false }
             let revision = world.observer.model.revision
@@ -113,7 +114,7 @@ package struct Simulation {
         return
             "members \(members) on \(world.members.map { "m\($0.number) \($0.memberID)" }), applied \(applied) of \(world.observer.committed.count), last writes \(writes), "
             + "leases \(world.observer.model.leases.keys.sorted()), alarms \(world.observer.model.alarms.sorted()), "
-            + "revision \(world.observer.model.revision)"
+            + "revision \(world.observer.model.revision), injured \(world.machines.filter(\.isInjured).map(\.number))"
     }
 
     // MARK: The members at the end

@@ -22,6 +22,8 @@ package enum Workload: String, CaseIterable, Sendable {
     case lists
     /// The leader compacts by itself, by time or by revisions.
     case autoCompaction
+    /// Databases that are damaged, and members that apply wrongly.
+    case injuries
 }
 
 extension World {

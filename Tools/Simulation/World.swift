@@ -25,6 +25,9 @@ final class World {
     /// What members apply in a turn, in keys: little, so that most large requests take several.
     let workPerTurn: Int
     private(set) lazy var membership = MembershipChanger(world: self)
+    private(set) lazy var injuries = Injuries(world: self)
+    /// Whether the trouble is over.
+    var isHealed = false
     private(set) var machines: [SimulatedMachine] = []
     private var numbers: [UInt64: Int] = [:]
     /// The newest revision that any client was told of: whoever asks from now on must be told no older one.
@@ -99,6 +102,21 @@ final class World {
         "http://127.0.0.1:\((isMoved ? 3380 : 2380) + number)"
     }
 
+    func machine(at urls: [String]) -> SimulatedMachine? {
+        machines.first { urls.contains(Self.url($0.number)) || urls.contains(Self.url($0.number, isMoved: true)) }
+    }
+
+    /// Carries a request or its response between peer ports, or loses it.
+    func travel(
+        from: SimulatedMachine, to: SimulatedMachine, _ random: inout SimulationRandom, _ arrived: @escaping () -> Void
+    ) {
+        let way = network[from.number, to.number]
+        if way.lossOneIn > 0 && random.one(in: way.lossOneIn) { return }
+        simulator.after(random.delay(around: way.latency)) { [unowned self] in
+            if !network[from.number, to.number].isBlocked { arrived() }
+        }
+    }
+
     /// The machines whose members are in the cluster, as far as anyone knows.
     var members: [SimulatedMachine] { machines.filter { $0.memberID != 0 && $0.retired == nil } }
 
@@ -155,11 +173,19 @@ final class World {
         guard let to = numbers[message.to] else { return }
         recorder.note(.snapshotSent, process.machine.number, UInt64(to), message.snapshot?.metadata.index ?? 0)
         let target = machines[to]
+        if let repair = target.repair, repair.repair.accepts(message) {
+            injuries.donates(process, forRepairFrom: repair.startedAt)
+        }
+        // Raft's snapshots are not compared first, so one of these would make two wrong members of one.
+        let isWrong = message.context.isEmpty && injuries.hasMisapplied(process)
         network.transfer(from: process.machine.number, to: to) { [unowned self] isWhole in
             var succeeded = false
-            if isWhole, let receiver = target.process, !receiver.isPaused {
-                succeeded = receiver.receive(message, database)
+            if isWhole, !isWrong, let receiver = target.process, !receiver.isPaused {
+                succeeded = target.receive(message, database, in: receiver.opened.snapshots)
                 if succeeded { receiver.send(.loop(.messages([message]))) }
+            } else if isWhole, let receiver = target.repair {
+                succeeded = target.receive(message, database, in: receiver.repair.directory.snapshots)
+                if succeeded { receiver.take(message) }
             }
             simulator.after(1_000) {
                 if process.isAlive { process.send(.loop(.snapshotReported(to: message.to, succeeded: succeeded))) }

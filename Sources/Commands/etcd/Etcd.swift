@@ -40,10 +40,11 @@ struct Etcd {
         say(configuration.notes, to: logger)
         // The main thread waits for signals, so nothing of the member may run on it.
         Task.detached {
-            let member: RunningMember
+            var events = MemberSupervisor.Events(removed: { signals.interrupt() })
+            events.willServe = { signals.arm() }
+            let member: MemberSupervisor
             do {
-                member = try await RunningMember.start(
-                    configuration, logger: logger, willServe: { signals.arm() }, removed: { signals.interrupt() })
+                member = try await MemberSupervisor(starting: configuration, logger: logger, events: events)
             } catch {
                 fail("\(error)", configuration.logging, logger, writer)
             }

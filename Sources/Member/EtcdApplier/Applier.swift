@@ -216,6 +216,7 @@ package final class Applier {
 
     /// Stops at `error` if it is local to this member, such as a damaged page: the others apply the entry.
     func noteOwn(_ error: StoreError) {
+        if error.isDamage { backend.damage.note(error) }
         switch error {
         case .compacted, .futureRevision: break
         case .corrupt, .backend: stop("the store cannot be read: \(error)")

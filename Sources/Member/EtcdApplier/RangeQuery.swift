@@ -191,7 +191,8 @@ extension EtcdError {
         switch error {
         case .compacted: self = .compacted
         case .futureRevision: self = .futureRevision
-        default: self = EtcdError(.unknown, "\(error)")
+        // On this code clients try another member.
+        default: self = EtcdError(error.isDamage ? .unavailable : .unknown, "\(error)")
         }
     }
 }

@@ -142,7 +142,7 @@ package struct RestoredLog {
             throw StartError(
                 "failed to find database snapshot file (snap: snapshot file doesn't exist): the database \(backend.path)"
                     + " (consistent index \(backend.consistentIndex)) is older than the snapshot (index \(index)), so it"
-                    + " does not belong to this log")
+                    + " does not belong to this log", isDatabaseCorrupt: true)
         }
         backend.close()
         backend = try explaining("cannot recover from the snapshot at index \(index)") {

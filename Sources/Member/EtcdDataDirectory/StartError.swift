@@ -5,10 +5,13 @@ import EtcdMembership
 /// Why a member cannot start, in one line for the person who starts it.
 package struct StartError: Error, CustomStringConvertible {
     package var description: String
+    /// Whether the database is corrupt, missing or too old for the log, so that another member's would help.
+    package var isDatabaseCorrupt: Bool
 
     /// An error that reads `description`.
-    package init(_ description: String) {
+    package init(_ description: String, isDatabaseCorrupt: Bool = false) {
         self.description = description
+        self.isDatabaseCorrupt = isDatabaseCorrupt
     }
 
     /// The error for a cluster whose version is above this server's; nil if it is not.
@@ -28,6 +31,8 @@ package func explaining<Value>(_ what: String, _ body: () throws -> Value) throw
     } catch {
         let isDamage = (error as? BackendError)?.isDamage ?? (error as? StoreError)?.isDamage ?? false
         let reason = isDamage ? "\(error); \(RestoredLog.replacement)" : "\(error)"
-        throw StartError(what.isEmpty ? reason : "\(what): \(reason)")
+        throw StartError(
+            what.isEmpty ? reason : "\(what): \(reason)",
+            isDatabaseCorrupt: isDamage || (error as? StartError)?.isDatabaseCorrupt == true)
     }
 }

@@ -119,6 +119,8 @@ package final class MemberCore {
     package var answersOthers = false {
         didSet { prepareApplier() }
     }
+    /// Changes entries on their way to the state machine: the simulator's member that applies wrongly.
+    package var misreading: ((Entry) -> Entry)?
     /// Receives how long each entry takes to apply.
     package var applyObserver: (any ApplyObserver)? {
         didSet { prepareApplier() }
@@ -360,7 +362,7 @@ package final class MemberCore {
             takeReady(now: now)
             applyCommitted(now: now, &budget)
         } while raft.hasReady
-        if let damage = raft.damage { output.refusal = StartError(damage) }
+        if let damage = raft.damage { output.refusal = StartError("\(LostLog(damage))") }
         _ = applier.lessor.plan(limit: max(0, budget))
         applier.raftTerm = term
         if applier.isOutOfSpace { quota.raised() }
@@ -474,7 +476,7 @@ package final class MemberCore {
     private func applyCommitted(now: Int64, _ budget: inout Int) {
         guard budget > 0, committed.first != nil, applier.obstacle == nil else { return }
         applier.beginObserving()
-        while budget > 0, let entry = committed.first, apply(entry, now: now, &budget) {
+        while budget > 0, let entry = committed.first, apply(misreading?(entry) ?? entry, now: now, &budget) {
             let responses = committed.removeFirst()
             if !responses.isEmpty { route(responses) }
         }

@@ -6,13 +6,15 @@ import EtcdRaft
 import EtcdRaftMessages
 import EtcdWriteAheadLog
 
-extension StartError {
-    /// The error that stops a member when messages from others show that its log is damaged.
-    init(_ damage: LogDamage) {
-        self.init(
-            "\(damage) A member whose directory was lost, or is an older copy, cannot go on as the member that it was: remove"
-                + " it from the cluster (etcdctl member remove), clear its data directory, and add it again.")
-    }
+/// A member's log lacks what the member has acknowledged. It has forgotten its promises, and must never vote again under its id.
+package struct LostLog: Error, CustomStringConvertible {
+    package static let remedy =
+        "A member whose log was lost, or is an older copy, cannot go on as the member that it was: clear its data directory "
+        + "and run `etcdctl member replace`, which gives it a new id."
+
+    package let description: String
+
+    init(_ damage: LogDamage) { description = "\(damage) \(Self.remedy)" }
 }
 
 /// A member opened from its data directory, ready to run.
@@ -31,6 +33,7 @@ package struct OpenedMember {
         _ configuration: MemberConfiguration, _ surroundings: MemberSurroundings,
         joining joined: (cluster: RunningCluster, own: Member)? = nil, comparison: URLComparison = URLComparison()
     ) throws(StartError) -> OpenedMember {
+        try refuseMarked(configuration, on: surroundings.disk)
         var needs = DataDirectory.Surroundings(
             disk: surroundings.disk, waitingForLock: surroundings.waitingForLock)
         needs.logOptions = surroundings.logOptions
@@ -40,6 +43,20 @@ package struct OpenedMember {
         // Raft has the entries now, and frees them when it can.
         directory.restored.entries = []
         return OpenedMember(core: core, directory: directory)
+    }
+
+    private static func refuseMarked(_ configuration: MemberConfiguration, on disk: any Disk) throws(StartError) {
+        guard DataDirectory.exists(configuration, on: disk) else { return }
+        let paths = MemberPaths(configuration)
+        // The next leader would not know what this member had acknowledged.
+        if let reason = DirectoryMark.logLost.reason(paths, on: disk) {
+            throw StartError(
+                "\(reason) If its own log is back, or to force a new cluster from it, remove \(DirectoryMark.logLost.path(paths))."
+            )
+        }
+        if let reason = DirectoryMark.repair.reason(paths, on: disk) {
+            throw StartError(reason, isDatabaseCorrupt: true)
+        }
     }
 }
 

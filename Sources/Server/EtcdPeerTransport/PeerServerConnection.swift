@@ -107,6 +107,9 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
 
     /// Decides by the head whether the body is wanted.
     private func begin() {
+        if core.settings.takesOnlySnapshots, path != "/raft/snapshot" {
+            return refuse(PeerResponse(status: 503, text: "this member is being repaired\n"))
+        }
         switch path {
         case "/raft":
             if let refusal = refusalOfPost() { return refuse(refusal) }

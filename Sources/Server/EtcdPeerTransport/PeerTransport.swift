@@ -52,6 +52,8 @@ package final class PeerTransport: Sendable {
         /// How many received bytes of one source, such as a stream, may wait for the owner. Beyond that, the source is
         /// not read.
         package var backlogBytes = PeerBacklog.byteLimit
+        /// Whether all of Raft's other traffic is refused, so that peers take this member for down: it is being repaired.
+        package var takesOnlySnapshots = false
 
         package typealias DatabaseCheck = @Sendable (_ path: String, _ index: UInt64) throws -> Void
         /// Throws unless a received database may be kept. Without it, only the pages of one that has no hash are checked.

@@ -34,6 +34,7 @@ import Testing
                 ["memberAdded", "memberUpdated", "memberPromoted", "promotionForwarded", "memberRemoved"]
             ),
             (.hashChecks, ["hashesCompared", "compactionsCompared"]),
+            (.injuries, ["historyCompared", "repairBegan", "repaired"]),
             (.downgrades, ["downgraded"]),
             (.storeV2, ["storeV2Answered", "storeV2Changed", "storeV2Expired"]),
         ] as [(Workload, [String])])
@@ -88,7 +89,7 @@ import Testing
         arguments: [
             .acknowledgesBeforeSynchronizing, .forgetsCompactions, .forgetsHardState, .forgetsPromotions,
             .keepsRemovedMembers, .losesWatchEvents, .readsLocally, .renewsNothing, .reordersWatchEvents,
-            .revokesAsFormerLeader,
+            .revokesAsFormerLeader, .repairsWithoutMajority, .deletesDamagedFile,
         ] as [Mistake])
     func whatMembersDoWrongIsFound(_ mistake: Mistake) throws {
         let settings = SimulationSettings().making(mistake)

@@ -188,7 +188,7 @@ final class SweepMember {
     }
 
     private func carryOut(_ orders: MemberLoop.Orders, _ process: Process) throws {
-        for case .damagedDatabase in orders.notes { damageNotes += 1 }
+        for case .givesUp in orders.notes { damageNotes += 1 }
         for answer in orders.answers.byOrigin.joined() { reply = answer.reply }
         for body in orders.callbacks { body() }
         for order in orders.backendWork { try carryOut(order, process.work) }

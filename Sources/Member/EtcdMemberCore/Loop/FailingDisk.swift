@@ -14,9 +14,9 @@ extension MemberLoop {
         asksForTurn()
     }
 
-    /// Exits the process with `reason` once this member no longer leads, within an election timeout.
+    /// Ends the loop with `reason` once this member no longer leads, within an election timeout.
     func endAfterHandover(_ reason: EndReason) {
-        guard afterHandover == nil else { return }
+        guard afterHandover == nil, !core.diskHasFailed else { return }
         note(.givesUp(reason))
         afterHandover = .end(reason)
         core.diskFailed(now: now)

@@ -6,7 +6,7 @@ import EtcdMVCC
 import EtcdMembership
 import EtcdRaftMessages
 
-/// Why a member's process must exit.
+/// Why a member's loop ends. So does its process, unless the error is ``DatabaseDamage``.
 package struct EndReason {
     /// What has failed.
     package var what: String
@@ -115,8 +115,10 @@ package enum MemberNote {
     case finishedDefragmentation(DefragmentationReport, DefragmentationSizes)
     case failedDefragmentation(DefragmentationError)
     case defragmentationOvertaken
-    /// Damage was found in the database for the first time.
-    case damagedDatabase(String)
+    /// This member has compared its history up to `revision`; the members `differing` have another.
+    case comparedHistory(HistoryVerdict, revision: Int64, differing: [UInt64])
+    /// This leader sends its store to a member that repairs itself.
+    case donatesStore(to: UInt64)
     case clusterVersion(ClusterVersion, before: ClusterVersion?)
     /// A downgrade to this version has begun, or has ended.
     case downgrade(to: ClusterVersion?)

@@ -61,6 +61,8 @@ package final class MemberLoop {
         package var defragmentationPiece = Defragmentation.usualPiece
         /// The bytes that the backend may have to commit before requests for the log wait for it.
         package var uncommittedBytes = 256 << 20
+        /// The pause between two comparisons of hashes, in milliseconds.
+        package var comparisonPause = HashComparisons.usualPause
         /// Whether the loop acts on its own. Tests of single steps tick, campaign and set the cluster's version
         /// themselves.
         package var actsUnasked = true
@@ -102,7 +104,8 @@ package final class MemberLoop {
     private(set) var hasFinished = false
     var membership = MembershipCalls()
     var defragmentations = DefragmentationCalls()
-    var damageResponse = DamageResponse()
+    var comparisons = HashComparisons()
+    var donations = Donations()
     /// What waits until this member, whose disk has failed, no longer leads.
     var afterHandover: AfterHandover?
     private var runningCompaction: (target: Int64, startedAt: Int64)?
@@ -219,13 +222,18 @@ package final class MemberLoop {
         dispatch.messages = output.messages
         output.messages = []
         dispatch.snapshots = snapshots(for: output.snapshotsToSend)
-        if let refusal = output.refusal { end = end ?? EndReason("the member cannot follow its cluster", refusal) }
+        if let refusal = output.refusal { end = end ?? reason(for: refusal) }
         dispatch.end = end
         dispatch.appends = appends(for: output.appends)
         dispatch.recorded = snapshotsToRecord
         snapshotsToRecord = []
         swap(&applied, &output)
         return dispatch
+    }
+
+    private func reason(for refusal: StartError) -> EndReason {
+        if let lost = core.raft.damage { return EndReason("the member cannot follow its cluster", LostLog(lost)) }
+        return core.damage.map(EndReason.init) ?? EndReason("the member cannot follow its cluster", refusal)
     }
 
     private func appends(for orders: [Message]) -> [Message] {
@@ -249,8 +257,8 @@ package final class MemberLoop {
         finishRenewals(output)
         finishLogged(output)
         followStoreV2(output)
-        noteDisk(output.diskNotices)
         attendToDamage()
+        noteDisk(output.diskNotices)
         if output.wantsCommit { schedule.want() }
         if versions.note(core, &pending.notes) { wantsTurn = true }
         pending.becomesReady = publication.becomesReady(core, after: output)

@@ -173,8 +173,8 @@ package final class WatchLoop {
         do {
             try hub.catchUpStep(history: history(view), byteBudget: historyBytes)
         } catch {
-            // The store's history is damaged: no watcher can be served any more.
-            let reason = EtcdError(.dataLoss, "etcdserver: \(error)")
+            // The store's history is damaged: no watcher can be served any more. On this code clients resume at another member.
+            let reason = EtcdError(.unavailable, "etcdserver: \(error)")
             for id in streams.sorted(by: Self.isBefore) { end(id, reason) }
         }
     }

@@ -11,6 +11,8 @@ package struct Errand: Sendable {
         case hashStore
         /// Look up this member's ``CompactionHashes``.
         case listCompactionHashes
+        /// Hash a part of the published view's history.
+        case digest(HistorySpan)
     }
 
     package enum Question: Sendable {
@@ -20,6 +22,8 @@ package struct Errand: Sendable {
         case hash(revision: Int64)
         /// Whether its server can apply an entry with a write of the v2 API.
         case readsStoreV2
+        /// Only members of this project answer this.
+        case history(HistorySpan)
     }
 
     package enum Outcome: Sendable {
@@ -32,6 +36,8 @@ package struct Errand: Sendable {
         case peerHash(MemberHash)
         case readsStoreV2(Bool)
         case ownHash(RevisionHash)
+        case digest(HistoryDigest)
+        case history(HistoryReport)
         /// The newest first.
         case compactionHashes([RevisionHash])
     }

@@ -58,6 +58,8 @@ struct HashChecks {
 extension MemberLoop {
     func startHashChecks() {
         let settings = hashChecks.settings
+        // Whoever sets these flags wants the alarm, which a member that repairs itself would forestall.
+        if settings.periodMilliseconds <= 0 && !settings.compactions { startComparisons() }
         if settings.periodMilliseconds > 0 { repeatCheck(every: settings.periodMilliseconds) { $0.compareStores($1) } }
         if settings.compactions { repeatCheck(every: settings.compactionsMilliseconds) { $0.compareCompactions($1) } }
     }

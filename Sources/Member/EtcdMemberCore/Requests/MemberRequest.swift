@@ -41,6 +41,11 @@ package enum MemberRequest: Sendable {
     case timeToLiveForPeer(lease: Int64, keys: Bool, Reply<Result<LeaseReport?, LeaseQuestionFailure>>)
     case promoteForPeer(UInt64, Reply<Result<[Member], MembershipChangeError>>)
 
+    /// Another member compares its history with this one's. The reply is nil if this one is damaged.
+    case reportHistory(HistorySpan, Reply<HistoryReport?>)
+    /// A damaged member asks for a store.
+    case offerStore(StoreRequest, Reply<StoreOffer>)
+
     /// Reads this member's v2 store.
     case readStoreV2(StoreV2Request, Reply<StoreV2Outcome>)
     /// Sends a v2 request, whose id is new, through the log.
@@ -107,6 +112,8 @@ extension MemberLoop {
         case .renewForPeer(let lease, let reply): renew(lease, reply)
         case .timeToLiveForPeer(let lease, let keys, let reply): reportHere(lease, keys: keys, answering(reply))
         case .promoteForPeer(let id, let reply): promoteHere(id, answering(reply))
+        case .reportHistory(let span, let reply): report(span, answering(reply))
+        case .offerStore(let request, let reply): answer(reply, offerStore(for: request))
         case .readStoreV2(let request, let reply): readStoreV2(request, reply)
         case .proposeStoreV2(let request, let reply): proposeStoreV2(request, reply)
         case .watchStoreV2(let request, let reply): watchStoreV2(request, reply)

@@ -55,6 +55,7 @@ final class ProtocolSniffer: ChannelInboundHandler, RemovableChannelHandler {
         let length = min(received.readableBytes, Self.preface.count)
         let isHTTP2 = received.readableBytesView.prefix(length).elementsEqual(Self.preface.prefix(length))
         if isHTTP2, length < Self.preface.count { return }
+        if isHTTP2, !endpoint.servesHTTP2 { return context.close(promise: nil) }
         do {
             let operations = context.pipeline.syncOperations
             if isHTTP2 {

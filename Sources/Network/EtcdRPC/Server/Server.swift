@@ -101,6 +101,8 @@ public final class Server: Sendable {
         public var servesGRPC: Bool
         /// The handlers for requests that are not gRPC; nil if none are served.
         public var http: HTTPHandlers?
+        /// Without it, a connection that begins as HTTP/2 is closed.
+        package var servesHTTP2 = true
 
         /// An endpoint for these uses.
         public init(servesGRPC: Bool = true, http: HTTPHandlers?) {

@@ -161,17 +161,17 @@ public final class EtcdMember: Sendable {
     public func run() async throws {
         guard !hasBegun.exchange(true, ordering: .sequentiallyConsistent) else { throw Failure.hasRun }
         let end = EndSignal()
-        let member: RunningMember
+        var events = MemberSupervisor.Events(removed: { end.signal(.removed) })
+        events.ended = { end.signal(.lost($0)) }
+        events.serves = { [listener] in if let server = $0 { listener.open(server) } else { listener.interrupt() } }
+        let member: MemberSupervisor
         do {
-            member = try await RunningMember.start(
-                configuration, logger: logger, group: group, isKnownToBeNew: isEphemeral,
-                removed: { end.signal(.removed) },
-                ended: { end.signal(.lost($0)) })
+            member = try await MemberSupervisor(
+                starting: configuration, logger: logger, group: group, isKnownToBeNew: isEphemeral, events: events)
         } catch {
             await takeDown()
             throw Failure.start("\(error)")
         }
-        listener.open(member.clients)
         let reason = await withTaskCancellationHandler {
             #if Lifecycle
                 await withGracefulShutdownHandler {
@@ -187,7 +187,7 @@ public final class EtcdMember: Sendable {
         }
         listener.close()
         let isLost = if case .lost = reason { true } else { false }
-        if isLost || isEphemeral { await member.abandon() } else { await member.stop() }
+        await member.stop(abandoning: isLost || isEphemeral)
         await takeDown()
         if let reason { throw reason }
     }
@@ -237,7 +237,7 @@ private final class InProcessListener: Sendable {
 
     func open(_ server: Server) {
         let waiting = state.withLock { state in
-            state.server = server
+            if !state.isClosed { state.server = server }
             defer { state.waiting = [] }
             return state.waiting
         }
@@ -245,10 +245,17 @@ private final class InProcessListener: Sendable {
     }
 
     func close() {
-        let inside = state.withLock { state in
-            state.server = nil
+        state.withLock { state in
             state.isClosed = true
             state.waiting = []
+        }
+        interrupt()
+    }
+
+    /// Ends all connections. New ones wait until the member serves again.
+    func interrupt() {
+        let inside = state.withLock { state in
+            state.server = nil
             defer { state.inside = [] }
             return state.inside
         }

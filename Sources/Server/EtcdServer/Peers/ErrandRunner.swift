@@ -19,6 +19,7 @@ struct ErrandRunner: Sendable {
             await ask(member, question, timeout: .milliseconds(timeout)) ?? .failed
         case .hashStore: (try? await hashes.hash(at: 0).get()).map { .ownHash($0) } ?? .failed
         case .listCompactionHashes: .compactionHashes(hashes.compactions)
+        case .digest(let span): await hashes.digest(of: span).map { .digest($0) } ?? .failed
         }
     }
 
@@ -46,6 +47,11 @@ struct ErrandRunner: Sendable {
             let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
             return response.flatMap(Promotion.result).map { .promotion($0) }
         case .hash(let revision): return await hash(of: member, at: revision, timeout: timeout).map { .peerHash($0) }
+        case .history(let span):
+            let report: HistoryReport? = await RepairProtocol.ask(
+                span, at: RepairProtocol.historyPath, of: member.peerURLs, cluster: status.clusterID, through: peers,
+                timeout: timeout)
+            return report.map { .history($0) }
         case .readsStoreV2:
             let versions = await PeerQueries(peers, logger: logger).version(of: member, timeout: timeout)
             return versions.map { .readsStoreV2($0.readsStoreV2) }

@@ -22,21 +22,27 @@ final class HashStore: Sendable {
 
     private struct State {
         var kept = CompactionHashes()
+        /// The work in the background, and how much of it is digests.
         var waiting = 0
+        var digests = 0
         /// The requested hashes that wait for the thread.
         var requested = 0
         var isStopped = false
     }
 
     private let hashers: NIOThreadPool
+    private let readers: NIOThreadPool
     private let publisher: StorePublisher
     private let logger: Logger
     private let durations: Histogram
     private let state = Mutex(State())
 
-    init(hashers: NIOThreadPool, publisher: StorePublisher, logger: Logger, metrics: StoreMetrics) {
+    init(
+        hashers: NIOThreadPool, readers: NIOThreadPool, publisher: StorePublisher, logger: Logger, metrics: StoreMetrics
+    ) {
         durations = metrics.hashesByRevision
         self.hashers = hashers
+        self.readers = readers
         self.publisher = publisher
         self.logger = logger
     }
@@ -47,7 +53,7 @@ final class HashStore: Sendable {
     /// Hashes the store as `view` has it, before a compaction at `revision`.
     func noteCompaction(_ view: StoreView, at revision: Int64) {
         let mayWait = state.withLock { state in
-            guard state.waiting < Self.waitingLimit else { return false }
+            guard state.waiting - state.digests < Self.waitingLimit else { return false }
             state.waiting += 1
             return true
         }
@@ -68,13 +74,27 @@ final class HashStore: Sendable {
 
     /// Pauses now and then unless other work waits for the thread; nil if the member stops meanwhile.
     private func hashThrottled(_ view: StoreView, at revision: Int64) throws(StoreError) -> RevisionHash? {
+        try view.hashByRevision(revision, while: throttle())
+    }
+
+    /// To be called between two chunks of work that `waiting` counts. It returns whether to go on.
+    private func throttle() -> () -> Bool {
         var pace = HashPace(startingAt: Clock.nanoseconds)
-        return try view.hashByRevision(revision) {
+        return { [self] in
             let (isStopped, isAlone) = state.withLock { ($0.isStopped, $0.waiting + $0.requested == 1) }
             let rest = pace.rest(at: Clock.nanoseconds)
             if isAlone && rest > 0 { usleep(UInt32(rest / 1_000)) }
             return !isStopped
         }
+    }
+
+    /// The digest of `span` in the published view. That of new revisions is a short read, and must not wait for one of the whole store.
+    func digest(of span: HistorySpan) async -> HistoryDigest? {
+        let view = publisher.latest()
+        guard span.after == nil else { return try? await readers.runIfActive { HistoryDigest(of: span, in: view) } }
+        state.withLock { ($0.waiting, $0.digests) = ($0.waiting + 1, $0.digests + 1) }
+        defer { state.withLock { ($0.waiting, $0.digests) = ($0.waiting - 1, $0.digests - 1) } }
+        return try? await hashers.runIfActive { [self] in HistoryDigest(of: span, in: view, while: throttle()) }
     }
 
     /// Abandons the hashes of compactions, which would not outlive the process.

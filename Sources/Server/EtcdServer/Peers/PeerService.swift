@@ -28,6 +28,8 @@ final class PeerService: Sendable {
         case "/version": version(call)
         case "/members": members(call)
         case HashStore.path: hashKV(call)
+        case RepairProtocol.historyPath: reportHistory(call)
+        case RepairProtocol.storePath: offerStore(call)
         case LeaseInternal.renewalPath: renewLease(call)
         case LeaseInternal.questionPath: leaseTimeToLive(call)
         case let path where path.hasPrefix(Promotion.path): promote(call)

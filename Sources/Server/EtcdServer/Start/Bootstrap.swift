@@ -94,7 +94,11 @@ struct Bootstrap {
         let members = try configuration.initialCluster().members(token: configuration.initialClusterToken)
         let own = members.first { $0.name == configuration.name }
         guard let known = cluster.members.first(where: { $0.id == own?.id }), !known.clientURLs.isEmpty else { return }
-        throw StartError("member \(Identity.text(known.id)) has already been bootstrapped")
+        throw alreadyBootstrapped(known)
+    }
+
+    private static func alreadyBootstrapped(_ member: Member) -> StartError {
+        StartError("member \(Identity.text(member.id)) has already been bootstrapped. \(LostLog.remedy)")
     }
 
     /// Identifies this member in the cluster whose members listen at `others`.
@@ -114,6 +118,8 @@ struct Bootstrap {
         let names = cluster.namesToResolve(for: initial)
         comparison.addresses = await HostResolver.addresses(of: names, logger: logger)
         let own = try cluster.member(configuration.name, of: initial, by: comparison)
+        // Only a member that has had a log can have published its client URLs.
+        guard own.clientURLs.isEmpty else { throw Self.alreadyBootstrapped(own) }
         let versions = await queries.versions(of: cluster.members.filter { $0.id != own.id }).compactMap { $0?.cluster }
         let isDowngrading = await queries.isDowngrading(cluster.members.filter { $0.id != own.id })
         guard RunningCluster.isCompatible(versions, isDowngrading: isDowngrading) else {

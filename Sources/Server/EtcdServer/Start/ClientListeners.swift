@@ -78,6 +78,18 @@ struct ClientListeners {
         }
     }
 
+    /// Lets `server` answer with `handlers` on every socket. HTTP/2 is refused: gRPC clients then send their calls to other
+    /// members, while they would go on sending them to one that only fails them.
+    func serveProbes(_ server: Server, _ handlers: HTTPHandlers, _ tls: MemberTLS) async throws {
+        var endpoint = Server.Endpoint(servesGRPC: false, http: handlers)
+        endpoint.servesHTTP2 = false
+        for shared in clients + http + monitoring {
+            try await server.accept(
+                from: shared.socket.take(), tls: try tls.forClients(shared.socket.url), for: endpoint,
+                plain: shared.plain == nil ? nil : endpoint)
+        }
+    }
+
     private func accept(
         _ shared: Shared, _ server: Server, _ tls: MemberTLS, _ traffic: String, _ logger: Logger,
         _ endpoint: (_ isSecure: Bool) -> Server.Endpoint

@@ -16,7 +16,7 @@ struct MemberTLS: Sendable {
     let dialler: TLSDialler
 
     /// Reads the files that the flags name, and makes certificates where the flags ask for that.
-    init(_ configuration: MemberConfiguration, logger: Logger) throws(StartError) {
+    init(_ configuration: MemberConfiguration, logger: Logger, offersHTTP2: Bool = true) throws(StartError) {
         let policy = configuration.tlsPolicy
         do throws(TLSError) {
             var client = try Self.settings(configuration.clientTLS, policy, logger)
@@ -37,7 +37,8 @@ struct MemberTLS: Sendable {
                 peer.serverName = configuration.discovery.srvDomain
             }
             peer.checksAddress = !configuration.peerTLS.skipsClientSANVerification
-            clients = try Self.listener(client, protocols: ["h2", "http/1.1"], "client", logger)
+            clients = try Self.listener(
+                client, protocols: offersHTTP2 ? ["h2", "http/1.1"] : ["http/1.1"], "client", logger)
             peers = try Self.listener(peer, protocols: ["http/1.1"], "peer", logger)
             let isToldTwice = peers != nil
             dialler = try TLSDialler(peer) { complaint in

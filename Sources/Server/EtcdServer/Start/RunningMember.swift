@@ -17,13 +17,12 @@ import Glibc
 import Logging
 import NIOCore
 import NIOPosix
-import Synchronization
 
 /// A running member: its threads, its listeners, and the order in which they start and stop.
 ///
 /// This folder contains what happens once: finding the cluster (``Bootstrap``), opening ports, reading certificates, and the
-/// lines that a start logs. Begin with ``start(_:logger:removed:)``.
-package final class RunningMember: @unchecked Sendable {
+/// lines that a start logs. Begin with ``start(_:logger:group:isKnownToBeNew:run:repairs:events:)``.
+final class RunningMember: @unchecked Sendable {
     /// The grace period for calls in flight when the member stops.
     private static let shutdownLimit = TimeAmount.seconds(3)
     /// One core is left to the member's own thread, which every write passes through.
@@ -53,20 +52,14 @@ package final class RunningMember: @unchecked Sendable {
     private let certificates: CertificateMonitor
     private let notice: ServingNotice
     private let audit: AuditTrail?
+    let run: MemberRun
 
-    /// Starts a member, and returns when it serves clients.
-    /// - Parameters:
-    ///   - group: the event loops, if the member shares them with the program that embeds it.
-    ///   - isKnownToBeNew: whether no other member needs to be asked if this one was there before.
-    ///   - willServe: called before the first client is answered.
-    ///   - removed: called when the member was removed from its cluster and is to be stopped; then it may have never served.
-    ///   - ended: called when the member cannot go on, with the reason. Unless it ends the process, ``abandon()`` is next.
-    package static func start(
-        _ configuration: MemberConfiguration, logger: Logger, group: MultiThreadedEventLoopGroup? = nil,
-        isKnownToBeNew: Bool = false, willServe: @Sendable () -> Void = {}, removed: @escaping @Sendable () -> Void,
-        ended: (@Sendable (_ reason: String) -> Void)? = nil
+    /// Starts a member, and returns when it serves clients or `run` says that it will not. ``MemberSupervisor`` explains the
+    /// parameters.
+    static func start(
+        _ configuration: MemberConfiguration, logger: Logger, group: MultiThreadedEventLoopGroup?, isKnownToBeNew: Bool,
+        run: MemberRun, repairs: RepairMetrics, events: MemberSupervisor.Events
     ) async throws -> RunningMember {
-        let configuration = DefaultHost.advertise(in: configuration, logger: logger)
         if configuration.locksMemory { try MemoryLock.take(logger) }
         // The ports come first: without them nothing is created on disk.
         let sockets = configuration.sockets
@@ -85,16 +78,13 @@ package final class RunningMember: @unchecked Sendable {
         let opened = try open(bootstrap.configuration, bootstrap, on: disk, logger: logger)
         StartLines.write(configuration, opened, to: logger)
         for note in opened.directory.notes { logger.warning("\(note)") }
-        let ready = ReadySignal()
-        let isRemoved = Atomic(false)
+        repairs.show(in: observation.metrics.registry)
         let member = RunningMember(
             configuration, opened, disk, tls, tokens, observation, audit: audit, logger: logger, group: group,
-            end: MemberEnd(logger, ended: ended ?? MemberEnd.ofProcess),
-            ready: { ready.signal() },
+            end: MemberEnd(logger, opened.paths, run: run, ended: events.ended), run: run, repairs: repairs,
             removed: {
-                isRemoved.store(true, ordering: .releasing)
-                removed()
-                ready.signal()
+                events.removed()
+                run.giveUpStart()
             })
         member.exporter = try observation.exporter(configuration.tracing, group: member.group, logger: logger)
         member.exporter?.start()
@@ -102,16 +92,21 @@ package final class RunningMember: @unchecked Sendable {
         let others = opened.core.applier.storedMembers.filter { $0.id != opened.memberID }
         if configuration.corruptionChecks.initial {
             let timeout = opened.core.settings.requestTimeout
-            try await member.parts.errands.checkBeforeServing(others: others, timeout: timeout)
+            do {
+                try await member.parts.errands.checkBeforeServing(others: others, timeout: timeout)
+            } catch {
+                // Damage that the hash has met ends the loop in its first turn.
+                guard opened.core.isDamaged else { throw error }
+            }
         }
         for socket in peerSockets {
             try await member.peers.accept(from: socket.take(), tls: tls.forPeers(socket.url))
         }
-        member.run(opened)
+        member.startThreads(opened)
         try await listeners.serveMonitoring(member.clients, member.http, tls, logger: logger)
-        await ready.wait()
-        if isRemoved.load(ordering: .acquiring) { return member }
-        willServe()
+        await run.ready.wait()
+        guard run.servesClients else { return member }
+        events.willServe()
         logger.info("ready to serve client requests")
         try await listeners.serve(member.clients, member.http, tls, logger: logger)
         return member
@@ -144,8 +139,9 @@ package final class RunningMember: @unchecked Sendable {
         _ configuration: MemberConfiguration, _ opened: OpenedMember, _ disk: GradualRemoval, _ tls: MemberTLS,
         _ tokens: TokenProviders,
         _ observation: Observation, audit: AuditTrail?, logger: Logger, group shared: MultiThreadedEventLoopGroup?,
-        end: MemberEnd, ready: @escaping @Sendable () -> Void, removed: @escaping @Sendable () -> Void
+        end: MemberEnd, run: MemberRun, repairs: RepairMetrics, removed: @escaping @Sendable () -> Void
     ) {
+        self.run = run
         self.configuration = configuration
         self.logger = logger
         group = shared ?? MultiThreadedEventLoopGroup(numberOfThreads: Self.eventLoops)
@@ -164,7 +160,8 @@ package final class RunningMember: @unchecked Sendable {
         metrics.show(status, publisher, quota: configuration.quotaBackendBytes)
         QuotaNote.write(configuration.quotaBackendBytes, logger)
         threads = MemberThreads(
-            configuration, opened, disk, status: status, metrics: metrics, logger: logger, ready: ready,
+            configuration, opened, disk, status: status, metrics: metrics, logger: logger,
+            ready: { run.ready.signal() },
             removed: removed,
             end: end)
         let (member, watch) = (threads.member, threads.watch)
@@ -196,7 +193,7 @@ package final class RunningMember: @unchecked Sendable {
             },
             audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup, logger: logger)
         let hashes = HashStore(
-            hashers: hashers, publisher: publisher, logger: logger, metrics: metrics.store)
+            hashers: hashers, readers: readers, publisher: publisher, logger: logger, metrics: metrics.store)
         self.hashes = hashes
         let peerService = PeerService(
             member: member, batchers: batchers, status: status, hashes: hashes, logger: logger)
@@ -238,11 +235,11 @@ package final class RunningMember: @unchecked Sendable {
             hashes: hashes, metrics: metrics, slow: observation.slow,
             askVersions: { [peers] in await PeerQueries(peers, logger: logger).versions(of: $0).map { $0?.server } },
             releases: releases,
-            storeV2: storeV2,
+            storeV2: storeV2, repairs: repairs,
             logger: logger)
     }
 
-    private func run(_ opened: OpenedMember) {
+    private func startThreads(_ opened: OpenedMember) {
         auditThread = audit?.start()
         // Nothing here uses them again before that thread has ended.
         nonisolated(unsafe) let parts = parts
@@ -251,16 +248,15 @@ package final class RunningMember: @unchecked Sendable {
     }
 
     /// Transfers leadership, stops serving, finishes the calls in flight, and closes the files.
-    package func stop() async {
+    func stop() async {
         notice.memberStops()
-        await withCheckedContinuation { continuation in
-            threads.member.ask(.prepareToStop { continuation.resume(returning: $0) })
-        }
-        await close(within: Self.shutdownLimit, isLost: false)
+        threads.member.ask(.prepareToStop { [run] in run.handedOver.signal() })
+        await run.handedOver.wait()
+        await close(within: Self.shutdownLimit, isLost: run.damage != nil)
     }
 
     /// Takes down what is left of a member that cannot go on. What it has not committed stays in the log.
-    package func abandon() async {
+    func abandon() async {
         notice.memberStops()
         await close(within: .zero, isLost: true)
     }

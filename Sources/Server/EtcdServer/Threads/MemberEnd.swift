@@ -1,3 +1,6 @@
+import EtcdDataDirectory
+import EtcdDisk
+import EtcdMemberCore
 import Glibc
 import Logging
 import Synchronization
@@ -6,17 +9,31 @@ import Synchronization
 /// on disk.
 final class MemberEnd: Sendable {
     private let logger: Logger
+    private let paths: MemberPaths
+    private let run: MemberRun
     private let ended: @Sendable (_ reason: String) -> Void
     private let isReported = Atomic(false)
 
-    /// - Parameter ended: gets the reason, on the thread that met it. That thread does nothing for the member afterwards.
-    init(_ logger: Logger, ended: @escaping @Sendable (_ reason: String) -> Void) {
+    /// - Parameters:
+    ///   - run: gets damage in the database, which a repair may mend.
+    ///   - ended: gets any other reason, on the thread that met it. That thread does nothing for the member afterwards.
+    init(_ logger: Logger, _ paths: MemberPaths, run: MemberRun, ended: @escaping @Sendable (_ reason: String) -> Void)
+    {
         self.logger = logger
+        self.paths = paths
+        self.run = run
         self.ended = ended
     }
 
     func report(_ what: String, _ error: any Error) {
         guard !isReported.exchange(true, ordering: .sequentiallyConsistent) else { return }
+        if let damage = DatabaseDamage(error) {
+            logger.error(
+                "the database is damaged; this member stops serving",
+                metadata: ["path": .string(paths.database), "error": .string("\(damage)")])
+            return run.end(with: damage)
+        }
+        if error is LostLog { try? DirectoryMark.logLost.set("\(error)", paths, on: POSIXDisk()) }
         logger.critical("\(what)", metadata: ["error": .string("\(error)")])
         ended("\(what): \(error)")
     }

@@ -1,4 +1,3 @@
-import EtcdDataDirectory
 import EtcdMemberCore
 import EtcdMembership
 import Logging
@@ -55,13 +54,21 @@ extension MemberThread {
             HashCheckLog(logger: logger, memberID: running.status.memberID, timeout: core.settings.requestTimeout)
                 .write(note)
         case .disk(let notice, let hasFailed): log(notice, hasFailed: hasFailed)
-        case .damagedDatabase(let damage):
-            logger.error(
-                "the database is damaged; this member is unhealthy and refuses backups",
-                metadata: [
-                    "path": .string(core.applier.backend.path), "error": .string(damage),
-                    "remedy": .string(RestoredLog.replacement),
+        case .comparedHistory(let verdict, let revision, let differing):
+            running.repairs.count(verdict)
+            guard verdict == .undecided, !differing.isEmpty else { return }
+            running.peers.warn(
+                "this member's keys differ from those of other members, and no majority shows which are right",
+                about: "",
+                [
+                    "revision": .stringConvertible(revision),
+                    "remote-peer-ids": .array(differing.map { .string(Identity.text($0)) }),
+                    "advice": "bring back the members that are down; `etcdctl endpoint hashkv --cluster` compares all",
                 ])
+        case .donatesStore(let member):
+            logger.info(
+                "sending the store to a damaged member, since a majority has the same",
+                metadata: ["remote-peer-id": .string(Identity.text(member))])
         case .givesUp(let reason):
             logger.error(
                 "\(reason.what); giving up leadership before stopping", metadata: ["error": .string("\(reason.error)")])

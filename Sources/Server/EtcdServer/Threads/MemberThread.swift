@@ -47,6 +47,7 @@ final class MemberThread: @unchecked Sendable {
         var askVersions: @Sendable ([Member]) async -> [ClusterVersion?]
         var releases: PeerReleases
         var storeV2: StoreV2Observation?
+        var repairs: RepairMetrics
         var logger: Logger
     }
 
@@ -166,6 +167,8 @@ final class MemberThread: @unchecked Sendable {
             waitForCommit()
         }
         finish()
+        // They refer to this object. The process may go on, and must not keep the store.
+        parts = nil
     }
 
     private func handle(_ event: Event) -> Bool {

@@ -1,0 +1,176 @@
+import EtcdConfiguration
+import EtcdDisk
+import EtcdMembership
+import EtcdRaftMessages
+import EtcdStoreV2
+import EtcdWriteAheadLog
+
+/// A small file in `member` that keeps a member from starting as usual. It contains the reason.
+package enum DirectoryMark: String {
+    /// The database is damaged. It may look whole, as one does that a majority has outvoted.
+    case repair
+    /// A leader has shown that the log lacks entries which this member had acknowledged.
+    case logLost = "log-lost"
+
+    private static let longestReason = 4_096
+
+    package func path(_ paths: MemberPaths) -> String { "\(paths.member)/\(rawValue)" }
+
+    /// Nil if the mark is not set.
+    package func reason(_ paths: MemberPaths, on disk: any Disk) -> String? {
+        guard disk.exists(path(paths)) else { return nil }
+        let file = try? disk.open(path(paths), .read)
+        defer { file?.close() }
+        let bytes = (try? file?.read(at: 0, count: Self.longestReason)) ?? []
+        return bytes.isEmpty ? "an earlier run has left \(path(paths))" : String(decoding: bytes, as: UTF8.self)
+    }
+
+    package func set(_ reason: String, _ paths: MemberPaths, on disk: any Disk) throws(DiskError) {
+        if !disk.exists(path(paths)) {
+            let file = try disk.open(path(paths), .create)
+            defer { file.close() }
+            // The name is what counts, and a full disk may have room for no more.
+            try? file.write(Array(reason.utf8.prefix(Self.longestReason)), at: 0)
+            try file.synchronize()
+        }
+        try disk.synchronizeDirectory(paths.member)
+    }
+}
+
+/// The data directory of a member whose log is whole and whose database is not. No other process can use it while this is open,
+/// because the log is locked.
+package struct DamagedDirectory {
+    /// With this many files set aside, the disk or the machine is at fault, and repairs stop.
+    private static let damagedFileLimit = 1_000
+    private static let damagedPrefix = "db.damaged."
+
+    package let paths: MemberPaths
+    package let snapshots: SnapshotDirectory
+    package let cause: String
+    /// The peer URLs of the other members, as far as the log and the flags know them. There is at least one.
+    package let peers: [[String]]
+    /// The databases that earlier repairs have set aside.
+    package let damagedFiles: Int
+    private var restored: RestoredLog
+    private let stateMachine: StateMachineFiles
+    /// The bytes that stay free for the log: two segments.
+    private let reserve: Int
+
+    package var memberID: UInt64 { restored.memberID }
+    package var clusterID: UInt64 { restored.clusterID }
+
+    /// Opens the log and marks the directory, so that the repair continues after a crash. Throws if no repair is possible;
+    /// with `namesKeys` the error then says which keys are affected, as that of a failed start does by itself.
+    package init(
+        _ configuration: MemberConfiguration, cause: String, namesKeys: Bool, disk: any Disk,
+        logOptions: WriteAheadLog.Options
+    ) throws(StartError) {
+        let paths = MemberPaths(configuration)
+        let snapshots = SnapshotDirectory(disk: disk, path: paths.snapshots)
+        guard DataDirectory.exists(configuration, on: disk) else { throw StartError(cause) }
+        restored = try .open(paths, disk: disk, options: logOptions, applied: 0)
+        try restored.checkLog()
+        peers = Self.peers(restored, configuration)
+        let mark = DirectoryMark.repair
+        guard !configuration.forcesNewCluster else {
+            let anyway = disk.exists(mark.path(paths)) ? ", or remove \(mark.path(paths)) to use it as it is" : ""
+            throw StartError("\(cause); force the new cluster from a member whose database is whole\(anyway)")
+        }
+        guard restored.members.voters != [restored.memberID], !peers.isEmpty else {
+            throw StartError("\(cause); there is no other voting member to repair this one from")
+        }
+        damagedFiles = Self.damagedNumbers(paths, on: disk).count
+        guard damagedFiles < Self.damagedFileLimit else {
+            throw StartError(
+                "\(cause); this member was repaired \(damagedFiles) times: check its disk and memory, and move "
+                    + "\(paths.snapshots)/\(Self.damagedPrefix)* elsewhere")
+        }
+        try explaining("cannot begin the repair of \(paths.database)") {
+            try mark.set(cause, paths, on: disk)
+            // Stores of an interrupted repair take the room. The next one is newer than any of them.
+            try snapshots.removeUnfinished()
+            try snapshots.removeDatabases(below: .max)
+        }
+        (self.paths, self.snapshots, self.cause) = (paths, snapshots, cause)
+        reserve = 2 * logOptions.segmentSize
+        stateMachine = StateMachineFiles(
+            configuration, disk: disk, snapshots: snapshots, database: paths.database, memberID: restored.memberID,
+            clusterID: restored.clusterID)
+    }
+
+    /// Every address that another member is known to have had. One that is out of date costs a request.
+    private static func peers(_ log: RestoredLog, _ configuration: MemberConfiguration) -> [[String]] {
+        var members = (try? Cluster(id: log.clusterID, in: KeyTree(decoding: log.snapshot.data)))?.sortedMembers ?? []
+        for entry in log.entries where entry.type == .configurationChange {
+            guard let change = try? ConfigurationChange(decoding: entry.data) else { continue }
+            if let member = MemberJSON.member(change.context) { members.append(member) }
+        }
+        // Flags that do not name this member are defaults, or those of another cluster.
+        let initial = (try? configuration.ownInitialPeerURLs()) == nil ? nil : try? configuration.initialCluster()
+        let flagged = initial?.peerURLs(except: configuration.name) ?? []
+        var peers: [[String]] = []
+        for urls in members.filter({ $0.id != log.memberID }).map(\.peerURLs) + flagged.map({ [$0] })
+        where !urls.isEmpty && !peers.contains(urls) {
+            peers.append(urls)
+        }
+        return peers
+    }
+
+    /// The numbers of the databases that repairs have set aside.
+    package static func damagedNumbers(_ paths: MemberPaths, on disk: any Disk) -> [Int] {
+        ((try? disk.list(paths.snapshots)) ?? []).filter { $0.hasPrefix(damagedPrefix) }
+            .compactMap { UInt32($0.dropFirst(damagedPrefix.count)).map(Int.init) }
+    }
+
+    /// The bytes that a store may take.
+    package var room: Int { max(0, ((try? snapshots.disk.freeBytes(paths.snapshots)) ?? .max) - reserve) }
+
+    /// Makes the database that came with `snapshot` this member's, and returns where the damaged one is now, if there was one.
+    ///
+    /// The mark is removed last, so after a crash at any step the repair begins again.
+    package mutating func install(_ snapshot: Snapshot) throws(StartError) -> String? {
+        let (place, disk) = (snapshot.metadata, snapshots.disk)
+        let committed = max(restored.hardState.commit, restored.snapshot.metadata.index)
+        guard place.index >= committed, place.confState.isWhole,
+            place.index > committed || restored.term(at: place.index) == place.term
+        else {
+            throw StartError(
+                "the leader's store at index \(place.index) of term \(place.term) does not continue this member's log, which has "
+                    + "committed index \(committed); \(RestoredLog.replacement)")
+        }
+        return try explaining("cannot finish the repair of \(paths.database)") {
+            let aside = try setDatabaseAside()
+            try record(snapshot)
+            try stateMachine.takeSentDatabase(index: place.index).close()
+            try disk.remove(DirectoryMark.repair.path(paths))
+            try disk.synchronizeDirectory(paths.member)
+            return aside
+        }
+    }
+
+    private func setDatabaseAside() throws -> String? {
+        let disk = snapshots.disk
+        guard disk.exists(paths.database) else { return nil }
+        var number = (Self.damagedNumbers(paths, on: disk).max() ?? 0) + 1
+        while disk.exists("\(paths.snapshots)/\(Self.damagedPrefix)\(number)") { number += 1 }
+        let aside = "\(paths.snapshots)/\(Self.damagedPrefix)\(number)"
+        try disk.rename(paths.database, to: aside)
+        //SUMS1
+        try disk.synchronizeDirectory(paths.snapshots)
+        return aside
+    }
+
+    /// Lets the log begin at `snapshot`. The entries after it stay, unless the log has another entry at its index: then they
+    /// can never be committed. The vote stays for as long as its term does.
+    private mutating func record(_ snapshot: Snapshot) throws {
+        let place = snapshot.metadata
+        guard place.index > restored.snapshot.metadata.index else { return }
+        try snapshots.save(snapshot)
+        try restored.log.saveSnapshot(WALSnapshot(index: place.index, term: place.term, confState: place.confState))
+        if place.term > restored.hardState.term { (restored.hardState.term, restored.hardState.vote) = (place.term, 0) }
+        restored.hardState.commit = place.index
+        try restored.append([])
+    }
+
+    package func close() { try? restored.log.close() }
+}

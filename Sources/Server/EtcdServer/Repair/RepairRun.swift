@@ -1,0 +1,196 @@
+import EtcdConfiguration
+import EtcdDataDirectory
+import EtcdDisk
+import EtcdMemberCore
+import EtcdMembership
+import EtcdMetrics
+import EtcdPeerTransport
+import EtcdRPC
+import EtcdRaftMessages
+import EtcdWriteAheadLog
+import Logging
+import NIOCore
+import NIOPosix
+import Synchronization
+
+/// Carries out a ``StoreRepair``. Meanwhile the peer port takes nothing but a snapshot, and the other ports answer probes and scrapes.
+struct RepairRun {
+    enum Outcome {
+        case repaired, stopped, removed
+    }
+
+    /// How often a lasting obstacle is logged, and how often a pause looks up, in milliseconds.
+    private static let reminderPause: Int64 = 30_000
+    private static let pauseStep: Int64 = 20
+
+    let configuration: MemberConfiguration
+    let metrics: RepairMetrics
+    let logger: Logger
+
+    /// The last snapshot that has arrived with its database.
+    private final class Arrival: Sendable {
+        let message = Mutex<Message?>(nil)
+    }
+
+    func run(cause: String, wasRunning: Bool, until isStopped: () -> Bool) async throws -> Outcome {
+        let start = Clock.milliseconds
+        let disk = POSIXDisk(synchronizes: !configuration.unsafeNoFsync)
+        let directory = try DamagedDirectory(
+            configuration, cause: cause, namesKeys: wasRunning, disk: disk, logOptions: WriteAheadLog.Options())
+        defer { directory.close() }
+        var repair = StoreRepair(directory, number: .random(in: 1...UInt64(Int64.max)))
+        logger.error(
+            "repairing this member from its cluster",
+            metadata: [
+                "local-member-id": .string(Identity.text(directory.memberID)), "cause": .string(directory.cause),
+                "next": "it serves again when a healthy majority has given it a store; the damaged file is kept",
+            ])
+        metrics.isInProgress.store(true, ordering: .relaxed)
+        defer { metrics.isInProgress.store(false, ordering: .relaxed) }
+        let snapshot: Snapshot
+        switch try await fetch(&repair, until: isStopped) {
+        case .store(let sent): snapshot = sent
+        case .none(let outcome): return outcome
+        }
+        let aside = try repair.directory.install(snapshot)
+        metrics.finished.add(1, ordering: .relaxed)
+        logger.warning(
+            "repaired this member",
+            metadata: [
+                "snapshot-index": .stringConvertible(snapshot.metadata.index), "damaged-file": .string(aside ?? ""),
+                "took": .string("\(Clock.milliseconds - start)ms"),
+                "advice":
+                    "check this machine's disk and memory, and delete the damaged file when you no longer need it",
+            ])
+        return .repaired
+    }
+
+    private enum Fetched {
+        case store(Snapshot)
+        case none(Outcome)
+    }
+
+    /// The ports are closed again when this returns, so nothing is written to the directory any more.
+    private func fetch(_ repair: inout StoreRepair, until isStopped: () -> Bool) async throws -> Fetched {
+        let peerSockets = try configuration.listenPeerURLs.map { try ListeningSocket($0, configuration.sockets) }
+        let listeners = try ClientListeners(configuration)
+        let tls = try MemberTLS(configuration, logger: logger, offersHTTP2: false)
+        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+        tls.followRevocations(on: group.next())
+        let arrival = Arrival()
+        let peers = transport(for: repair.directory, group, tls, arrival)
+        let probes = Server(group: group, configuration: Server.Configuration(configuration), methods: [:])
+        let result: Result<Fetched, any Error>
+        do {
+            for socket in peerSockets { try await peers.accept(from: socket.take(), tls: tls.forPeers(socket.url)) }
+            try await listeners.serveProbes(probes, probeHandlers(), tls)
+            result = .success(await ask(&repair, through: peers, arrival, until: isStopped))
+        } catch {
+            result = .failure(error)
+        }
+        await peers.stop()
+        try? await probes.shutdown()
+        ListeningSocket.removeFiles(of: configuration)
+        try? await group.shutdownGracefully()
+        return try result.get()
+    }
+
+    private func transport(
+        for directory: DamagedDirectory, _ group: any EventLoopGroup, _ tls: MemberTLS, _ arrival: Arrival
+    ) -> PeerTransport {
+        var settings = PeerTransport.Settings(
+            memberID: directory.memberID, clusterID: directory.clusterID, serverVersion: EtcdVersion.server,
+            advertisedPeerURLs: configuration.initialAdvertisePeerURLs,
+            electionMilliseconds: Int64(configuration.electionMilliseconds), snapshots: directory.snapshots,
+            logger: logger, dialler: tls.dialler
+        ).following(configuration)
+        settings.takesOnlySnapshots = true
+        let events = PeerEvents(
+            received: { received in
+                arrival.message.withLock { $0 = received.messages.last }
+                received.taken()
+            }, unreachable: { _ in }, snapshotReported: { _, _ in }, removed: {},
+            request: { $0.respond(RepairProtocol.underRepair) })
+        return PeerTransport(group: group, settings: settings, events: events)
+    }
+
+    private func ask(
+        _ repair: inout StoreRepair, through peers: PeerTransport, _ arrival: Arrival, until isStopped: () -> Bool
+    ) async -> Fetched {
+        var reminders: [String: Int64] = [:]
+        while true {
+            let step = repair.next()
+            let due = Clock.milliseconds + step.pause
+            while true {
+                if let message = arrival.message.withLock({ $0.take() }), repair.accepts(message),
+                    let snapshot = message.snapshot
+                {
+                    return .store(snapshot)
+                }
+                if isStopped() { return .none(.stopped) }
+                if Clock.milliseconds >= due { break }
+                try? await Task.sleep(for: .milliseconds(Self.pauseStep))
+            }
+            let offer: StoreOffer? = await RepairProtocol.ask(
+                step.request, at: RepairProtocol.storePath, of: step.urls, cluster: repair.directory.clusterID,
+                through: peers, timeout: .milliseconds(StoreRepair.timeout))
+            guard let obstacle = repair.take(offer) else { continue }
+            let (reason, advice) = obstacle.explanation
+            if Clock.milliseconds >= reminders[advice] ?? .min {
+                reminders[advice] = Clock.milliseconds + Self.reminderPause
+                logger.warning(
+                    "the repair is waiting", metadata: ["reason": .string(reason), "advice": .string(advice)])
+            }
+            if obstacle == .removed { return .none(.removed) }
+        }
+    }
+
+    /// The member is alive, so that no liveness probe ends the repair, and neither ready nor healthy.
+    private func probeHandlers() -> HTTPHandlers {
+        let registry = Registry()
+        metrics.show(in: registry)
+        return HTTPHandlers { call in
+            let isLiveness = HTTPQuery(call.request.query).first("serializable") == "true"
+            switch call.request.path {
+            case "/metrics":
+                let headers = [("Content-Type", Registry.contentType)]
+                call.respond(HTTPResponse(status: 200, headers: headers, body: Array(registry.text().utf8)))
+            case "/livez", "/livez/serializable_read": call.respond(.plain(status: 200, "ok\n"))
+            // What kubeadm probed before there was `/livez`.
+            case "/health" where isLiveness:
+                call.respond(HTTPResponse(status: 200, text: "{\"health\":\"true\",\"reason\":\"\"}"))
+            case "/health":
+                call.respond(.plain(status: 503, "{\"health\":\"false\",\"reason\":\"DATABASE DAMAGED\"}\n"))
+            default: call.respond(.plain(status: 503, "[-]data_corruption failed: the database is damaged\n"))
+            }
+        }
+    }
+}
+
+extension StoreRepair.Obstacle {
+    fileprivate var explanation: (reason: String, advice: String) {
+        switch self {
+        case .noLeader:
+            (
+                "no leader that runs this release of swift-etcd or a later one has answered",
+                "bring back a majority of the other members; if the leader is another kind of etcd, move the leadership or "
+                    + "run `etcdctl member replace`"
+            )
+        case .noMajority:
+            (
+                "no majority of the voters has confirmed the leader's store",
+                "bring back the members that are down, and compare them with `etcdctl endpoint hashkv --cluster`"
+            )
+        case .noRoom(let needed, let free):
+            (
+                "the store takes \(needed) bytes, and the disk has \(free) beside the reserve of the write-ahead log",
+                "make room, for example by moving the files member/snap/db.damaged.* to another disk"
+            )
+        case .transferFailed:
+            ("the store has not arrived", "none if the next attempt works; the leader's log has the cause")
+        case .notAMember:
+            ("the leader does not know this member", "check that the data directory belongs to this cluster")
+        case .removed: ("this member was removed from its cluster", "none; it stops")
+        }
+    }
+}

@@ -1,0 +1,167 @@
+"""A member with a damaged database gets another from its cluster, in the same process and under the same id."""
+
+import signal
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from harness import metrics
+from harness.api import Failure
+from harness.cluster import GO, OURS
+from harness.load import Load
+from harness.waiting import wait_until
+from test_damage import MARK, damage, fill
+
+pytestmark = pytest.mark.ours_only
+
+REPAIRED = "repaired this member"
+
+
+def database(member) -> Path:
+    return member.data_dir / "member/snap/db"
+
+
+def set_aside(member) -> list[Path]:
+    return sorted(database(member).parent.glob("db.damaged.?"))
+
+
+def status_of(member, path: str) -> int:
+    try:
+        with urllib.request.urlopen(f"http://{member.endpoint}{path}", timeout=5) as response:
+            return response.status
+    except urllib.error.HTTPError as error:
+        return error.code
+
+
+def value_of(member, name: str, **labels: str) -> float:
+    return metrics.scrape(f"http://{member.endpoint}")[name].value(**labels)
+
+
+def filled(cluster_with, *kinds):
+    cluster = cluster_with(*kinds, snapshot_count=20)
+    fill(cluster.leader())
+    cluster.wait_applied(cluster.revision())
+    return cluster
+
+
+def injure(member) -> None:
+    """Damages the file of the running member, and lets a client meet that."""
+    member.ask("KV.Range", key=b"k00")
+    member.ask("Maintenance.Defragment")
+    damage(member)
+    answer = member.call("KV.Range", key=b"k20", serializable=True)
+    assert isinstance(answer, Failure) and answer.code == "UNAVAILABLE", answer
+
+
+def assert_repaired(cluster, member, times: int = 1) -> None:
+    wait_until(lambda: member.log().count(REPAIRED) == times, f"{member} to be repaired")
+    member.wait_healthy()
+    wait_until(lambda: not isinstance(member.call("Maintenance.Status"), Failure), "the client to connect again")
+    assert member.get("k20", serializable=True).startswith(MARK.decode())
+    assert value_of(member, "swift_etcd_repairs_total") == times
+    assert len(set_aside(member)) == times == value_of(member, "swift_etcd_damaged_files")
+    assert member.ask("Maintenance.Status").header.member_id in [found.ID for found in cluster.listed()]
+
+
+def test_a_leader_is_repaired_twice_while_the_cluster_writes(cluster_with):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    member = cluster.leader()
+    process = Path(f"/proc/{member.process.pid}")
+    with Load(cluster, clients=2) as load:
+        for times in (1, 2):
+            load.wait_progress(10)
+            injure(member)
+            assert_repaired(cluster, member, times)
+        load.wait_progress(10)
+    load.check_everywhere()
+    cluster.assert_equal_hashes()
+    assert member.starts == 1 and MARK in set_aside(member)[0].read_bytes()
+    wait_until(lambda: "db.damaged" not in (process / "maps").read_text(), "the damaged stores to be freed")
+    assert member.stop() == -signal.SIGTERM
+
+
+def other_value(path: Path) -> None:
+    """A file that is whole, as after a member has applied an entry wrongly."""
+    path.write_bytes(path.read_bytes().replace(MARK, MARK.upper()))
+    (path.parent.parent / "checksums").unlink(missing_ok=True)
+
+
+def test_a_stopped_member_is_repaired_whatever_became_of_its_file(cluster_with):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    member = cluster.followers()[0]
+    older = database(member).read_bytes()
+    injuries = {
+        "differ from those of a majority": other_value,
+        "cannot open the database": lambda path: path.write_bytes(path.read_bytes()[:9000]),
+        "older than the snapshot": lambda path: path.write_bytes(older),
+        "consistent index 0": Path.unlink,
+    }
+    for number, (cause, injury) in enumerate(injuries.items(), 1):
+        member.stop()
+        injury(database(member))
+        cluster.leader().put(f"meanwhile{number}", "1")
+        member.launch()
+        wait_until(lambda: REPAIRED in member.log(), f"a repair after {cause}")
+        member.wait_healthy()
+        assert cause in member.log() or number > 1
+        wait_until(lambda: not isinstance(member.call("Maintenance.Status"), Failure), "the client to connect again")
+        assert member.get(f"meanwhile{number}", serializable=True) == "1"
+        assert member.get("k20", serializable=True).startswith(MARK.decode())
+    assert MARK.upper() in set_aside(member)[0].read_bytes()
+    cluster.assert_equal_hashes()
+
+
+def test_without_a_majority_it_waits_alive_and_goes_on_after_a_kill(cluster_with):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    member, other = cluster.followers()
+    other.stop()
+    injure(member)
+    wait_until(lambda: "the repair is waiting" in member.log(), "the member to say why it waits")
+    assert [status_of(member, path) for path in ("/livez", "/readyz", "/health")] == [200, 503, 503]
+    assert value_of(member, "swift_etcd_repair_in_progress") == 1
+    assert member.call("KV.Range", key=b"k59", serializable=True).code == "UNAVAILABLE"
+    assert set_aside(member) == []
+    assert member.stop() == -signal.SIGTERM
+    member.launch()
+    wait_until(lambda: "repairing this member" in member.log(), "the repair to go on")
+    other.launch()
+    assert_repaired(cluster, member)
+
+
+def test_a_learner_is_repaired_by_the_only_voter(cluster_with):
+    cluster = filled(cluster_with, OURS)
+    learner = cluster.add(OURS, learner=True)
+    wait_until(lambda: MARK in database(learner).read_bytes(), "the learner to commit the keys")
+    learner.stop()
+    database(learner).unlink()
+    learner.launch()
+    assert_repaired(cluster, learner)
+
+
+def test_a_member_of_etcd_counts_for_the_majority(cluster_with):
+    cluster = filled(cluster_with, OURS, OURS, GO)
+    leader, member, _ = cluster.members
+    cluster.move_leader(leader)
+    injure(member)
+    assert_repaired(cluster, member)
+    cluster.assert_equal_hashes()
+
+
+def test_among_members_of_etcd_it_stops_serving_and_harms_nobody(cluster_with):
+    cluster = filled(cluster_with, GO, GO, OURS)
+    first, second, member = cluster.members
+    cluster.move_leader(member)
+    injure(member)
+    wait_until(lambda: "etcdctl member replace" in member.log(), "the member to say what to do")
+    wait_until(lambda: not isinstance(first.call("KV.Put", key=b"after", value=b"1"), Failure), "a write")
+    assert second.get("after") == "1" and not member.is_healthy()
+
+
+def test_members_that_agree_say_so(cluster_with):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    for member in cluster.members:
+        count = lambda result: value_of(member, "swift_etcd_hash_comparisons_total", result=result)
+        wait_until(lambda: count("agreed") >= 2, "the new revisions and the whole store to be compared")
+        assert count("outvoted") == 0

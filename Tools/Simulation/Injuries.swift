@@ -1,0 +1,184 @@
+import EtcdDataDirectory
+import EtcdMemberCore
+import EtcdRaftMessages
+
+/// Damages the databases of a minority of the members, and judges their repairs.
+final class Injuries {
+    enum Kind {
+        /// Bytes of the file have changed. No client may get a wrong answer.
+        case bytes
+        /// An entry was applied wrongly, to a key that no client reads: until the next comparison nobody can know.
+        case misapplied
+    }
+
+    private static let (rightValue, wrongValue) = ("as-it-was-put", "as-it-was-not")
+    /// The meta pages. A running member does not read them again, and `simulate --damage` covers them.
+    private static let metaBytes = 8_192
+
+    private unowned let world: World
+    private var random: SimulationRandom
+    /// The members that are not healed yet, by machine.
+    private var open: [Int: (kind: Kind, number: Int)] = [:]
+    private var count = 0
+    /// The machines that were ever injured; no other may be repaired.
+    private var injured: Set<Int> = []
+    /// The files that repairs have set aside.
+    private var setAside: [(machine: SimulatedMachine, path: String)] = []
+    /// When each machine last gave its hash to each other one.
+    private var hashesGiven: [Int: [Int: Int64]] = [:]
+
+    init(world: World) {
+        self.world = world
+        random = world.simulator.makeRandom()
+    }
+
+    func has(_ machine: SimulatedMachine) -> Bool { open[machine.number] != nil }
+
+    var areHealed: Bool { open.isEmpty && world.machines.allSatisfy { $0.repair == nil } }
+
+    // MARK: Injuries
+
+    /// Whether `machine` is injured now. A repair needs a healthy majority, and a member that knows its cluster.
+    private func begin(_ kind: Kind, on machine: SimulatedMachine) -> Bool {
+        let affected = world.machines.count { has($0) || $0.repair != nil }
+        guard affected < (world.settings.members - 1) / 2, !has(machine), let process = machine.process,
+            process.core.applier.cluster.members[machine.memberID]?.clientURLs.isEmpty == false,
+            let cluster = world.newestCluster, cluster.members.values.allSatisfy({ !$0.clientURLs.isEmpty })
+        else { return false }
+        count += 1
+        open[machine.number] = (kind, count)
+        injured.insert(machine.number)
+        world.recorder.note(.injured, machine.number, 0, 0, 0, "\(kind)")
+        scrub(machine, count)
+        return true
+    }
+
+    func damageRunning(_ machine: SimulatedMachine) {
+        if begin(.bytes, on: machine) { flipBit(on: machine) }
+    }
+
+    func damageStopped(_ machine: SimulatedMachine) {
+        guard begin(.bytes, on: machine) else { return }
+        machine.beforeStart = { [self] in
+            let path = MemberPaths(machine.configuration).database
+            machine.withoutFaults {
+                switch random.below(4) {
+                case 0: try? machine.disk.remove(path)
+                case 1:
+                    if let bytes = read(path, on: machine) { cut(path, to: random.below(bytes.count + 1), on: machine) }
+                default: flipBit(on: machine)
+                }
+            }
+        }
+        if random.one(in: 2) { return machine.process?.terminate() ?? () }
+        machine.kill()
+        machine.start(after: random.delay(around: 200_000))
+    }
+
+    func misapply(on machine: SimulatedMachine) {
+        // With the flags of this workload the leader raises the alarm instead.
+        guard !world.workloads.contains(.hashChecks), begin(.misapplied, on: machine), let process = machine.process
+        else { return }
+        let (right, wrong) = (Array(Self.rightValue.utf8), Array(Self.wrongValue.utf8))
+        process.core.misreading = { entry in
+            guard entry.data.count < 100, let place = entry.data.firstRange(of: right) else { return entry }
+            var entry = entry
+            entry.data.replaceSubrange(place, with: wrong)
+            return entry
+        }
+        process.propose(.put, Requests.put("~~\(count)", Self.rightValue)) { _ in }
+    }
+
+    private func read(_ path: String, on machine: SimulatedMachine) -> [UInt8]? {
+        machine.withoutFaults {
+            guard let file = try? machine.disk.open(path, .read) else { return nil }
+            defer { file.close() }
+            return try? file.read(at: 0, count: file.size())
+        }
+    }
+
+    private func cut(_ path: String, to length: Int, on machine: SimulatedMachine) {
+        let file = try? machine.disk.open(path, .write)
+        try? file?.truncate(to: length)
+        file?.close()
+    }
+
+    /// Most of a small file is zeros that nobody reads, so the bit is in another byte.
+    private func flipBit(on machine: SimulatedMachine) {
+        let (path, start) = (MemberPaths(machine.configuration).database, Self.metaBytes)
+        guard let bytes = read(path, on: machine), bytes.count > start else { return }
+        let offset = (0..<200).lazy.map { _ in start + self.random.below(bytes.count - start) }.first { bytes[$0] != 0 }
+        guard let offset else { return }
+        machine.withoutFaults {
+            let file = try? machine.disk.open(path, .write)
+            try? file?.write([bytes[offset] ^ 1 << UInt8(random.below(8))], at: offset)
+            file?.close()
+        }
+    }
+
+    /// Has the member read its whole file now and then, until it is repaired or the injury has turned out harmless.
+    private func scrub(_ machine: SimulatedMachine, _ number: Int) {
+        world.simulator.after(random.within(300_000...2_000_000)) { [self] in
+            guard let (kind, current) = open[machine.number], current == number else { return }
+            if machine.retired != nil { return open[machine.number] = nil }
+            scrub(machine, number)
+            guard let process = machine.process, machine.beforeStart == nil else { return }
+            process.core.misreading = nil
+            process.ask({ .database($0) }) { [self] copy in
+                let isWhole = (try? machine.withoutFaults { try copy.snapshot.get().check() }) != nil
+                guard isWhole, kind == .bytes || !hasMisapplied(process), open[machine.number]?.number == number else {
+                    return
+                }
+                open[machine.number] = nil
+            }
+        }
+    }
+
+    func hasMisapplied(_ process: MemberProcess) -> Bool {
+        guard open[process.machine.number]?.kind == .misapplied else { return false }
+        var isFound = false
+        try? process.core.applier.backend.view().forEach(fromMain: 0) { _, value in
+            isFound = value.count < 100 && value.firstRange(of: Self.wrongValue.utf8) != nil
+            return !isFound
+        }
+        return isFound
+    }
+
+    // MARK: Repairs
+
+    func gaveHash(_ machine: SimulatedMachine, to asker: SimulatedMachine) {
+        hashesGiven[asker.number, default: [:]][machine.number] = world.simulator.now
+    }
+
+    func repairBegins(on machine: SimulatedMachine, _ cause: String) {
+        world.recorder.note(.repairBegan, machine.number, 0, 0, 0, cause)
+        world.recorder.check(
+            injured.contains(machine.number), "m\(machine.number) is healthy, and is repaired: \(cause)")
+    }
+
+    /// `donor` is about to send its store for a repair that began at `start`.
+    func donates(_ donor: MemberProcess, forRepairFrom start: Int64) {
+        let witnesses = hashesGiven[donor.machine.number, default: [:]].values.count { $0 >= start }
+        // A voter may have been added since the hashes were asked for.
+        let voters = min(donor.core.confState.voters.count, world.settings.members)
+        world.recorder.check(
+            2 * (witnesses + 1) > voters, "m\(donor.machine.number) gives its store for a repair without a majority")
+    }
+
+    /// Runs `install`, which returns where the damaged file has gone.
+    func install(on machine: SimulatedMachine, _ install: () throws -> String?) rethrows {
+        let hasFile = machine.disk.exists(MemberPaths(machine.configuration).database)
+        let path = try install()
+        if hasFile { setAside.append((machine, path ?? "nowhere")) }
+        if world.settings.mistake == .deletesDamagedFile, let path { try? machine.disk.remove(path) }
+        world.recorder.note(.repaired, machine.number)
+        if machine.beforeStart == nil { open[machine.number] = nil }
+    }
+
+    func checkDamagedFiles() {
+        for (machine, path) in setAside {
+            world.recorder.check(
+                machine.disk.exists(path), "m\(machine.number) has not kept its damaged file at \(path)")
+        }
+    }
+}

@@ -1,0 +1,67 @@
+import EtcdDataDirectory
+import EtcdMemberCore
+import EtcdRaftMessages
+import EtcdWriteAheadLog
+
+/// A member that is being repaired: its ``StoreRepair``, the one that the server runs, and the requests that it makes.
+final class RepairProcess {
+    private(set) var repair: StoreRepair
+    /// In microseconds of the simulator.
+    let startedAt: Int64
+    private let machine: SimulatedMachine
+    private var world: World { machine.world }
+    private var random: SimulationRandom
+
+    init(_ machine: SimulatedMachine, cause: String, random: SimulationRandom) throws {
+        self.machine = machine
+        self.random = random
+        startedAt = machine.world.simulator.now
+        var options = WriteAheadLog.Options()
+        options.segmentSize = 4_096
+        let directory = try DamagedDirectory(
+            machine.configuration, cause: cause, namesKeys: false, disk: machine.disk, logOptions: options)
+        repair = StoreRepair(directory, number: self.random.next())
+    }
+
+    private func later(_ delay: Int64, _ body: @escaping () -> Void) {
+        world.simulator.after(delay) { [self] in if machine.repair === self { body() } }
+    }
+
+    func ask() {
+        let step = repair.next()
+        var isOver = false
+        let end = { [self] (offer: StoreOffer?) in
+            guard !isOver else { return }
+            isOver = true
+            if repair.take(offer) == .removed { machine.retire() } else { ask() }
+        }
+        later(step.pause * 1_000) { [self] in
+            later(StoreRepair.timeout * 1_000) { end(nil) }
+            guard let target = world.machine(at: step.urls) else { return end(nil) }
+            world.travel(from: machine, to: target, &random) { [self] in
+                let answer = { [self] (offer: StoreOffer?) in
+                    world.travel(from: target, to: machine, &random) { [self] in later(0) { end(offer) } }
+                }
+                guard let process = target.process else { return answer(nil) }
+                process.ask({ .offerStore(step.request, $0) }, answer)
+            }
+        }
+    }
+
+    /// `message` has arrived, and its database is on the disk.
+    func take(_ message: Message) {
+        guard repair.accepts(message), let snapshot = message.snapshot else { return }
+        later(machine.synchronizationTime()) { [self] in
+            world.observer.repairs(machine, from: snapshot.metadata)
+            // The few calls of an installation are seldom hit by chance.
+            if !world.isHealed, random.one(in: 3) { machine.disk.faults.powerLoss = 1 + random.below(25) }
+            do {
+                try world.injuries.install(on: machine) { try repair.directory.install(snapshot) }
+                machine.kill()
+                machine.start(after: 0)
+            } catch {
+                machine.fail("repair", error)
+            }
+        }
+    }
+}
