@@ -144,6 +144,22 @@ final class Injuries {
         return isFound
     }
 
+    /// A member has logged that no majority shows who is right. If that is still so long after the trouble has ended, because the
+    /// third needs a snapshot, the operator has the wrong one repaired.
+    func disputed(by witness: SimulatedMachine) {
+        world.recorder.check(!injured.isEmpty, "m\(witness.number) finds that healthy members differ")
+        world.simulator.after(3_000_000) { [self] in
+            guard world.isHealed else { return disputed(by: witness) }
+            let wrong = world.machines.first { $0.process.map(hasMisapplied) ?? false }
+            let applied = world.members.compactMap { $0.process?.core.appliedIndex }
+            guard let wrong, let first = world.leader?.core.log.firstIndex, applied.contains(where: { $0 + 1 < first })
+            else { return }
+            wrong.kill()
+            try? DirectoryMark.repair.set("the operator says so", MemberPaths(wrong.configuration), on: wrong.disk)
+            wrong.start(after: 0)
+        }
+    }
+
     // MARK: Repairs
 
     func gaveHash(_ machine: SimulatedMachine, to asker: SimulatedMachine) {

@@ -33,6 +33,9 @@ extension MemberProcess {
         for case .comparedHistory(.agreed, _, _) in orders.notes {
             world.recorder.note(.historyCompared, machine.number)
         }
+        for case .comparedHistory(.undecided, _, let differing) in orders.notes where !differing.isEmpty {
+            world.injuries.disputed(by: machine)
+        }
         for case .startsAutoCompaction(let revision) in orders.notes { judgeAutoCompaction(at: revision) }
         for (view, revision) in orders.applied.compactedViews where world.workloads.contains(.hashChecks) {
             hashLater { [self] in

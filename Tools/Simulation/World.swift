@@ -176,7 +176,7 @@ final class World {
         if let repair = target.repair, repair.repair.accepts(message) {
             injuries.donates(process, forRepairFrom: repair.startedAt)
         }
-        // Raft's snapshots are not compared first, so one of these would make two wrong members of one.
+        // Before the next comparison nobody can know that this would make two wrong members of one.
         let isWrong = message.context.isEmpty && injuries.hasMisapplied(process)
         network.transfer(from: process.machine.number, to: to) { [unowned self] isWhole in
             var succeeded = false

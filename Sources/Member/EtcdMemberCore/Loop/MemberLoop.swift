@@ -412,7 +412,7 @@ package final class MemberLoop {
     private func snapshots(for messages: [Message]) -> [(Message, BackendSnapshot)] {
         var found: [(Message, BackendSnapshot)] = []
         for message in messages {
-            guard !core.isDamaged else {
+            guard !core.isDamaged, !isDisputed else {
                 core.reportSnapshot(to: message.to, succeeded: false)
                 continue
             }

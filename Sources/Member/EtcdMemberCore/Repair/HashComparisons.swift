@@ -30,6 +30,8 @@ struct HashComparisons {
     fileprivate var wholeFailures: Int64 = 0
     /// The voters that agreed last. They are asked first, so that one which is down delays a single comparison.
     fileprivate var witnesses: Set<UInt64> = []
+    /// The voters that had another history when no majority showed which is right, and since when each was connected then.
+    fileprivate var disputes: [UInt64: Int64] = [:]
 }
 
 /// The answers of one comparison so far.
@@ -69,6 +71,10 @@ extension MemberLoop {
             index: max(core.appliedIndex, core.applier.backend.consistentIndex),
             revision: core.applier.store.currentRevision)
     }
+
+    /// Whether a voter contradicts this member, and no majority has decided. A copy of this store would decide, by chance. The
+    /// operator ends a dispute by stopping the member that is wrong.
+    var isDisputed: Bool { comparisons.disputes.contains { core.peerActiveSince($0.key) == $0.value } }
 
     var otherVoters: [Member] { otherMembers.filter { !$0.isLearner } }
 
@@ -179,6 +185,11 @@ extension MemberLoop {
         let differing = testimonies.filter { $1 != nil && $1 != .same }.map(\.0).sorted()
         comparisons.witnesses = Set(testimonies.filter { $1 == .same }.map(\.0))
         note(.comparedHistory(verdict, revision: comparison.span.through, differing: differing))
+        if verdict == .agreed && comparison.span.after == nil { comparisons.disputes = [:] }
+        if verdict == .undecided && !differing.isEmpty {
+            for member in differing { comparisons.disputes[member] = core.peerActiveSince(member) }
+            comparisons.wholeIsDue = .min
+        }
         guard verdict == .outvoted else { return }
         core.applier.backend.damage.note(
             DatabaseDamage(

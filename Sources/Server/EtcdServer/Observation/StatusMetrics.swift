@@ -61,10 +61,7 @@ extension MemberMetrics {
         registry.observed(name + "quota_backend_bytes", "Current backend storage quota size in bytes.") {
             Double(quota)
         }
-        registry.observed(
-            name + "id", "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
-            labels: ["server_id"]
-        ) { [([Identity.text(status.memberID)], 1)] }
+        registry.showServerID(status.memberID)
         registry.observed(
             name + "version", "Which version is running. 1 for 'server_version' label with current version.",
             labels: ["server_version"]
@@ -95,5 +92,14 @@ extension MemberMetrics {
         registry.observed(
             "etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store."
         ) { Double(publisher.latest().compactedRevision) }
+    }
+}
+
+extension Registry {
+    func showServerID(_ id: UInt64) {
+        observed(
+            "etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
+            labels: ["server_id"]
+        ) { [([Identity.text(id)], 1)] }
     }
 }

@@ -83,7 +83,7 @@ struct RepairRun {
         let result: Result<Fetched, any Error>
         do {
             for socket in peerSockets { try await peers.accept(from: socket.take(), tls: tls.forPeers(socket.url)) }
-            try await listeners.serveProbes(probes, probeHandlers(), tls)
+            try await listeners.serveProbes(probes, probeHandlers(repair.directory.memberID), tls)
             result = .success(await ask(&repair, through: peers, arrival, until: isStopped))
         } catch {
             result = .failure(error)
@@ -146,9 +146,10 @@ struct RepairRun {
     }
 
     /// The member is alive, so that no liveness probe ends the repair, and neither ready nor healthy.
-    private func probeHandlers() -> HTTPHandlers {
+    private func probeHandlers(_ memberID: UInt64) -> HTTPHandlers {
         let registry = Registry()
         metrics.show(in: registry)
+        registry.showServerID(memberID)
         return HTTPHandlers { call in
             let isLiveness = HTTPQuery(call.request.query).first("serializable") == "true"
             switch call.request.path {
