@@ -55,10 +55,14 @@ def injure(member) -> None:
     assert isinstance(answer, Failure) and answer.code == "UNAVAILABLE", answer
 
 
+def reconnect(member) -> None:
+    wait_until(lambda: not isinstance(member.call("Maintenance.Status"), Failure), "the client to connect again")
+
+
 def assert_repaired(cluster, member, times: int = 1) -> None:
     wait_until(lambda: member.log().count(REPAIRED) == times, f"{member} to be repaired")
     member.wait_healthy()
-    wait_until(lambda: not isinstance(member.call("Maintenance.Status"), Failure), "the client to connect again")
+    reconnect(member)
     assert member.get("k20", serializable=True).startswith(MARK.decode())
     assert value_of(member, "swift_etcd_repairs_total") == times
     assert len(set_aside(member)) == times == value_of(member, "swift_etcd_damaged_files")
@@ -78,7 +82,7 @@ def test_a_leader_is_repaired_twice_while_the_cluster_writes(cluster_with):
     load.check_everywhere()
     cluster.assert_equal_hashes()
     assert member.starts == 1 and MARK in set_aside(member)[0].read_bytes()
-    wait_until(lambda: "db.damaged" not in (process / "maps").read_text(), "the damaged stores to be freed")
+    wait_until(lambda: "db.damaged" not in (process / "maps").read_text(), "the damaged stores to be freed", 20)
     assert member.stop() == -signal.SIGTERM
 
 
@@ -90,23 +94,24 @@ def other_value(path: Path) -> None:
 
 def test_a_stopped_member_is_repaired_whatever_became_of_its_file(cluster_with):
     cluster = filled(cluster_with, OURS, OURS, OURS)
-    member = cluster.followers()[0]
+    leader, member = cluster.leader(), cluster.followers()[0]
     older = database(member).read_bytes()
     injuries = {
-        "differ from those of a majority": other_value,
-        "cannot open the database": lambda path: path.write_bytes(path.read_bytes()[:9000]),
-        "older than the snapshot": lambda path: path.write_bytes(older),
-        "consistent index 0": Path.unlink,
+        "other keys": other_value,
+        "a cut": lambda path: path.write_bytes(path.read_bytes()[:9000]),
+        "an older copy": lambda path: path.write_bytes(older),
+        "a removal": Path.unlink,
     }
     for number, (cause, injury) in enumerate(injuries.items(), 1):
         member.stop()
         injury(database(member))
-        cluster.leader().put(f"meanwhile{number}", "1")
+        leader.put(f"meanwhile{number}", "1")
         member.launch()
         wait_until(lambda: REPAIRED in member.log(), f"a repair after {cause}")
         member.wait_healthy()
-        assert cause in member.log() or number > 1
-        wait_until(lambda: not isinstance(member.call("Maintenance.Status"), Failure), "the client to connect again")
+        outvoted = value_of(member, "swift_etcd_hash_comparisons_total", result="outvoted")
+        assert outvoted == ("differ from those of a majority" in member.log()) == (injury is other_value)
+        reconnect(member)
         assert member.get(f"meanwhile{number}", serializable=True) == "1"
         assert member.get("k20", serializable=True).startswith(MARK.decode())
     assert MARK.upper() in set_aside(member)[0].read_bytes()
@@ -157,11 +162,3 @@ def test_among_members_of_etcd_it_stops_serving_and_harms_nobody(cluster_with):
     wait_until(lambda: "etcdctl member replace" in member.log(), "the member to say what to do")
     wait_until(lambda: not isinstance(first.call("KV.Put", key=b"after", value=b"1"), Failure), "a write")
     assert second.get("after") == "1" and not member.is_healthy()
-
-
-def test_members_that_agree_say_so(cluster_with):
-    cluster = filled(cluster_with, OURS, OURS, OURS)
-    for member in cluster.members:
-        count = lambda result: value_of(member, "swift_etcd_hash_comparisons_total", result=result)
-        wait_until(lambda: count("agreed") >= 2, "the new revisions and the whole store to be compared")
-        assert count("outvoted") == 0

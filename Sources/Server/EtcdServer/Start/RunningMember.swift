@@ -165,9 +165,10 @@ final class RunningMember: @unchecked Sendable {
             removed: removed,
             end: end)
         let (member, watch) = (threads.member, threads.watch)
+        // Weak, since the watchers' metrics refer to the permissions: a repaired member must not keep its old store.
         let authority = Authority(
             provider: tokens.provider, trustsCertificates: configuration.clientTLS.requiresClientCertificate,
-            status: status, log: AuthLog(logger) { watch.send(.access($0)) })
+            status: status, log: AuthLog(logger) { [weak watch] in watch?.send(.access($0)) })
         opened.core.applier.auth.publish(through: authority.publisher)
         metrics.show(authority.publisher)
         passwords = PasswordPool(cost: configuration.auth.bcryptCost)
