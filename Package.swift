@@ -137,7 +137,7 @@ let storageTargets = group(
                 "TestSupport",
             ]),
         tests("BoltTests", ["EtcdBolt", "EtcdDisk", "GenuineEtcd", "TestSupport"]),
-        tests("BackendTests", ["EtcdBackend", "EtcdBolt", "EtcdDisk", "TestSupport"]),
+        tests("BackendTests", ["EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdDisk", "TestSupport"]),
         tests(
             "MVCCTests",
             [
@@ -178,7 +178,7 @@ let memberTargets = group(
         library(
             "EtcdDataDirectory",
             [
-                "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdConfiguration", "EtcdDisk", "EtcdLease",
+                "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdConfiguration", "EtcdDisk", "EtcdGoText", "EtcdLease",
                 "EtcdMembership", "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat",
                 "EtcdWriteAheadLog", crypto,
             ]),

@@ -1,4 +1,4 @@
-"""With etcd's flags for it, a member whose data is damaged is found, and the cluster takes no more writes."""
+"""A member whose data is damaged is found, and the cluster takes no more writes."""
 
 import pytest
 
@@ -16,7 +16,7 @@ VALUE, OTHER = b"what-was-written", b"what-is-not-true"
 
 
 def damage(member) -> None:
-    """Changes a value in the member's database, which is stopped, so that only hashes can show it."""
+    """Changes a value in the member's database, which is stopped, in a way that only the others' hashes show."""
     path = member.data_dir / "member" / "snap" / "db"
     content = path.read_bytes()
     assert VALUE in content

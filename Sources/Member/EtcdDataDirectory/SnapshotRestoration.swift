@@ -133,7 +133,9 @@ package struct SnapshotRestoration {
     /// Refuses a file that is not an etcd database. Without a checksum, only its pages can show that a copy is
     /// truncated or damaged.
     private func checkDatabase(_ path: String, _ disk: any Disk) throws {
-        let database = try Database(disk: disk, path: path, options: DatabaseOptions(readOnly: true))
+        // A member's own database has checksums beside it, which fit the copy, too.
+        let options = BackendOptions(checksums: ChecksumFile(beside: snapshot, on: disk), readOnly: true)
+        let database = try Database(disk: disk, path: path, options: options.database)
         defer { database.close() }
         let transaction = try database.beginRead()
         defer { transaction.close() }
@@ -150,7 +152,8 @@ package struct SnapshotRestoration {
     private func rewrite(
         _ path: String, _ members: [Member], _ place: SnapshotMetadata, _ disk: any Disk
     ) throws {
-        let backend = try Backend(disk: disk, path: path)
+        let checksums = SavedState(beside: parentDirectory(of: path), on: disk).checksums
+        let backend = try Backend(disk: disk, path: path, options: BackendOptions(checksums: checksums))
         defer { backend.close() }
         for bucket in [BackendBucket.members, .membersRemoved] {
             for (key, _) in try backend.all(bucket) { backend.delete(bucket, key) }
@@ -160,7 +163,7 @@ package struct SnapshotRestoration {
         }
         Applier.save(place.confState, in: backend)
         if revisionBump > 0 {
-            let newest = try Self.newestRevision(backend)
+            let newest = try backend.newestStoredRevision()
             guard newest <= Self.highestRevision - revisionBump else {
                 throw StartError(
                     "--bump-revision is too large: the revision \(newest) may be raised to \(Self.highestRevision) at most"
@@ -175,13 +178,5 @@ package struct SnapshotRestoration {
         // A matching checksum says only that the file is as it was saved. No member starts from a history with gaps,
         // unless a raised revision has just made it count as compacted.
         try Store.checkHistory(in: backend)
-    }
-
-    private static func newestRevision(_ backend: Backend) throws -> Int64 {
-        let transaction = try backend.database.beginRead()
-        defer { transaction.close() }
-        guard var cursor = try transaction.bucket(BackendBucket.key.name)?.cursor(), let last = try cursor.last()
-        else { return 1 }
-        return RevisionKey(last.key)?.main ?? 1
     }
 }

@@ -16,6 +16,12 @@ public struct BackendOptions: Sendable {
     public init(database: DatabaseOptions = .init()) {
         self.database = database
     }
+
+    /// The default options, with the file's checksums in `checksums`.
+    package init(checksums: ChecksumFile?, readOnly: Bool = false) {
+        database = DatabaseOptions(readOnly: readOnly)
+        database.checksums = checksums
+    }
 }
 
 /// One state of a database's file.
@@ -265,6 +271,12 @@ public final class Backend {
             for (key, value) in overlay { contents[key] = value }
         }
         return contents.sorted { $0.key.lexicographicallyPrecedes($1.key) }.map { ($0.key, $0.value) }
+    }
+
+    /// The revision of the last change in the file; 1 when there is none.
+    package func newestStoredRevision() throws(BackendError) -> Int64 {
+        var cursor = file.keyBucket.cursor()
+        return try onFile { () throws(BoltError) in try cursor.last() }.flatMap { RevisionKey($0.key) }?.main ?? 1
     }
 
     /// The `key` bucket as it is now.

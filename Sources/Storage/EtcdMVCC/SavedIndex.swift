@@ -237,12 +237,16 @@ public struct SavedIndex {
         defer {
             for path in [unfinished, path] where !backend.isReadOnly && disk.exists(path) { try? disk.remove(path) }
         }
+        // New checksums would vouch for any damage, so the file is read.
+        guard !backend.database.hasNewChecksums else { return nil }
         guard disk.exists(path), let state = try? backend.state(), let file = try? disk.open(path, .read) else {
             return nil
         }
         defer { file.close() }
         guard let head = try? Head(file.read(at: 0, count: Head.size)), head.format == .current, head.state == state,
-            head.marks == (try? Self.marks(in: backend))
+            head.marks == (try? Self.marks(in: backend)),
+            // A lost write can put an earlier leaf in the place of the root, where lookups would take it for the whole tree.
+            (try? max(backend.newestStoredRevision(), head.compactedRevision)) == head.currentRevision
         else { return nil }
         return try? read(file, after: head)
     }
