@@ -50,6 +50,7 @@ def test_a_lone_member_stops_at_damage(cluster_with, method, fields):
     assert member.process.wait(30) == 1
     member.process = None
     assert member.log().count(TOLD) == 1 and "no other voting member" in member.log_end()
+    assert "etcdutl salvage" in member.log_end()
 
 
 def test_a_damaged_leader_lets_another_serve_a_new_member(cluster_with):

@@ -77,8 +77,14 @@ package struct DamagedDirectory {
             throw StartError("\(cause); force the new cluster from a member whose database is whole\(anyway)")
         }
         guard restored.members.voters != [restored.memberID], !peers.isEmpty else {
-            throw StartError("\(cause); there is no other voting member to repair this one from")
+            let keys =
+                namesKeys
+                ? " (\(DamagedKeys.summary(ofDatabaseAt: paths.database, checksums: paths.checksums, on: disk)))" : ""
+            throw StartError("\(cause)\(keys); there is no other voting member to repair this one from")
         }
+        // A failed start gives advice for a member that is not repaired.
+        let cause = String(
+            cause[..<(cause.firstRange(of: "; \(RestoredLog.replacement)")?.lowerBound ?? cause.endIndex)])
         damagedFiles = Self.damagedNumbers(paths, on: disk).count
         guard damagedFiles < Self.damagedFileLimit else {
             throw StartError(
@@ -155,7 +161,8 @@ package struct DamagedDirectory {
         while disk.exists("\(paths.snapshots)/\(Self.damagedPrefix)\(number)") { number += 1 }
         let aside = "\(paths.snapshots)/\(Self.damagedPrefix)\(number)"
         try disk.rename(paths.database, to: aside)
-        //SUMS1
+        // `etcdutl salvage` looks for them there.
+        if disk.exists(paths.checksums) { try disk.rename(paths.checksums, to: aside + ".checksums") }
         try disk.synchronizeDirectory(paths.snapshots)
         return aside
     }

@@ -63,7 +63,8 @@ extension MemberThread {
                 [
                     "revision": .stringConvertible(revision),
                     "remote-peer-ids": .array(differing.map { .string(Identity.text($0)) }),
-                    "advice": "bring back the members that are down, or stop the one whose keys are wrong; until then this one sends no snapshots",
+                    "advice":
+                        "bring back the members that are down, or stop the one whose keys are wrong; until then this one sends no snapshots",
                 ])
         case .donatesStore(let member):
             logger.info(
