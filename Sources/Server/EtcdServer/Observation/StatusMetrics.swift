@@ -86,12 +86,13 @@ extension MemberMetrics {
             "etcd_mvcc_db_total_size_in_use_in_bytes",
             "Total size of the underlying database logically in use in bytes."
         ) { Double(status.databaseBytesInUse.load(ordering: .relaxed)) }
+        // Weak, so that metrics which outlive a repaired member do not keep its old store.
         registry.observed("etcd_debugging_mvcc_current_revision", "The current revision of store.") {
-            Double(publisher.latest().currentRevision)
+            [weak publisher] in publisher.map { Double($0.latest().currentRevision) }
         }
         registry.observed(
             "etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store."
-        ) { Double(publisher.latest().compactedRevision) }
+        ) { [weak publisher] in publisher.map { Double($0.latest().compactedRevision) } }
     }
 }
 

@@ -48,6 +48,9 @@ final class RequestBatcher: @unchecked Sendable {
         self.needs = needs
     }
 
+    /// Drops the calls that a stopped member has left unanswered.
+    fileprivate func forgetCalls() { (calls, readers, renewing, reads) = (Tickets(), Tickets(), Tickets(), []) }
+
     // MARK: Requests
 
     /// Sends `entry`, the request of `call`, to the log under `id`.
@@ -234,6 +237,11 @@ final class RequestBatchers: Sendable {
             invariantFailure("a call came on an event loop that the server does not have")
         }
         return batcher
+    }
+
+    /// The member has stopped. Calls refer to their server, which would keep it and its store.
+    func forgetCalls() async {
+        for batcher in batchers { try? await batcher.eventLoop.submit { batcher.forgetCalls() }.get() }
     }
 
     /// The batcher that a response goes back to.

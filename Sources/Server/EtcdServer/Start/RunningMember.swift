@@ -277,7 +277,10 @@ final class RunningMember: @unchecked Sendable {
         try? await hashers.shutdownGracefully()
         await passwords.shutDown()
         await exporter?.stop()
+        await parts.batchers.forgetCalls()
         if ownsGroup { try? await group.shutdownGracefully() }
+        threads.member.discardEvents()
+        threads.watch.discardEvents()
     }
 
     private func leaveForNextStart() {

@@ -58,6 +58,14 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
         if wake { pthread_cond_signal(condition) }
     }
 
+    /// Drops what has arrived after the owner's end. It may refer back to the owner, which would then never be freed.
+    func discard() {
+        var dropped: [Element] = []
+        pthread_mutex_lock(mutex)
+        swap(&dropped, &elements)
+        pthread_mutex_unlock(mutex)
+    }
+
     /// Whether the caller may now do the owner's work, because the owner sleeps and nothing waits for it. The caller then calls
     /// ``leave(dueAt:)``.
     func visit() -> Bool {

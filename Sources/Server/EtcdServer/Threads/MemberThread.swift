@@ -85,6 +85,8 @@ final class MemberThread: @unchecked Sendable {
 
     func send(_ event: Event) { mailbox.send(event) }
 
+    func discardEvents() { mailbox.discard() }
+
     /// Hands `event` over. If the thread sleeps, the caller does the turn itself: waking another thread takes longer than most
     /// turns, and on a busy machine it waits for a core.
     func visit(with event: Event) {

@@ -50,6 +50,8 @@ final class WatchThread: Sendable {
 
     func send(_ event: Event) { mailbox.send(event) }
 
+    func discardEvents() { mailbox.discard() }
+
     func send(_ event: WatchLoop.Event) { mailbox.send(.loop(event)) }
 
     /// Tells the watchers of commits. Called by the member's thread, in order; `view` holds them.
