@@ -61,10 +61,7 @@ extension MemberMetrics {
         registry.observed(name + "quota_backend_bytes", "Current backend storage quota size in bytes.") {
             Double(quota)
         }
-        registry.observed(
-            name + "id", "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
-            labels: ["server_id"]
-        ) { [([Identity.text(status.memberID)], 1)] }
+        registry.showServerID(status.memberID)
         registry.observed(
             name + "version", "Which version is running. 1 for 'server_version' label with current version.",
             labels: ["server_version"]
@@ -89,11 +86,21 @@ extension MemberMetrics {
             "etcd_mvcc_db_total_size_in_use_in_bytes",
             "Total size of the underlying database logically in use in bytes."
         ) { Double(status.databaseBytesInUse.load(ordering: .relaxed)) }
+        // Weak, so that metrics which outlive a repaired member do not keep its old store.
         registry.observed("etcd_debugging_mvcc_current_revision", "The current revision of store.") {
-            Double(publisher.latest().currentRevision)
+            [weak publisher] in publisher.map { Double($0.latest().currentRevision) }
         }
         registry.observed(
             "etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store."
-        ) { Double(publisher.latest().compactedRevision) }
+        ) { [weak publisher] in publisher.map { Double($0.latest().compactedRevision) } }
+    }
+}
+
+extension Registry {
+    func showServerID(_ id: UInt64) {
+        observed(
+            "etcd_server_id", "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
+            labels: ["server_id"]
+        ) { [([Identity.text(id)], 1)] }
     }
 }

@@ -47,6 +47,7 @@ final class MemberThread: @unchecked Sendable {
         var askVersions: @Sendable ([Member]) async -> [ClusterVersion?]
         var releases: PeerReleases
         var storeV2: StoreV2Observation?
+        var repairs: RepairMetrics
         var logger: Logger
     }
 
@@ -83,6 +84,8 @@ final class MemberThread: @unchecked Sendable {
     }
 
     func send(_ event: Event) { mailbox.send(event) }
+
+    func discardEvents() { mailbox.discard() }
 
     /// Hands `event` over. If the thread sleeps, the caller does the turn itself: waking another thread takes longer than most
     /// turns, and on a busy machine it waits for a core.
@@ -166,6 +169,8 @@ final class MemberThread: @unchecked Sendable {
             waitForCommit()
         }
         finish()
+        // They refer to this object. The process may go on, and must not keep the store.
+        parts = nil
     }
 
     private func handle(_ event: Event) -> Bool {
