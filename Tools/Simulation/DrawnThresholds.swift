@@ -23,6 +23,8 @@ struct DrawnThresholds {
         // Far more often than the server, so that a short run removes files.
         pace.purge = random.pick([500, 3_000])
         pace.autoCompactionCheck = random.pick([300, 2_000])
+        pace.autopilot = AutopilotPace(&random)
+        pace.failoverGrace = random.pick([0, 100, pace.failoverGrace])
         segmentSize = random.pick([4, 16, 16, 64]) * 1024
     }
 

@@ -53,6 +53,7 @@ final class MemberProcess {
     var watch: WatchWork
     var hashes = HashWork()
     var mistakes = MistakeMemory()
+    var autopilot = AutopilotMemory()
     /// The calls of clients that are told when this process ends.
     private var openCalls: [UInt64: () -> Void] = [:]
     private var lastCall: UInt64 = 0
@@ -222,6 +223,7 @@ final class MemberProcess {
 
     func begin() {
         core.answersOthers = true
+        if makes(.outwaitsFailover) { loop.pace.failoverGrace = core.settings.requestTimeout }
         beginWatching()
         core.workPerTurn = world.workPerTurn
         core.admissionLimits = world.admissionLimits
@@ -273,6 +275,7 @@ final class MemberProcess {
 
     private func carryOut(_ dispatch: MemberLoop.Dispatch) {
         world.observer.turned(self, dispatch.appends)
+        noteHanded(dispatch)
         for message in dispatch.messages { world.send(message, from: machine) }
         for (message, database) in dispatch.snapshots { world.send(message, with: database, from: self) }
         if let end = dispatch.end { return stop(end) }
@@ -291,6 +294,7 @@ final class MemberProcess {
             guard let call = calls.removeValue(forKey: answer.ticket) else { continue }
             let waited = now - (call.takenAt ?? now)
             world.answers.answered(call.id, answer.reply, by: self, after: waited)
+            judgeWait(of: call.id, answer.reply)
             call.reply(answer.reply)
         }
         if orders.hasTicked { checkWaiting() }

@@ -29,6 +29,7 @@ extension MemberProcess {
 
     /// Carries out what `orders` say about requests.
     func followRequests(_ orders: MemberLoop.Orders) {
+        followAutopilot(orders)
         for case .hashCheck(let note) in orders.notes { judge(note) }
         for case .startsAutoCompaction(let revision) in orders.notes { judgeAutoCompaction(at: revision) }
         for (view, revision) in orders.applied.compactedViews where world.workloads.contains(.hashChecks) {
@@ -146,6 +147,8 @@ extension MemberProcess {
             ask({ .timeToLiveForPeer(lease: lease, keys: keys, $0) }) { result in
                 if case .success(let report) = result { answer(.timeToLive(report)) } else { answer(.failed) }
             }
+        case .condition(let ticket):
+            ask({ .condition(defragmenting: ticket, $0) }) { [self] in answer(.condition(told($0))) }
         case .promotion(let id, _):
             ask({ .promoteForPeer(id, $0) }) { [self] result in
                 if case .success = result { world.recorder.note(.promotionForwarded, machine.number, id) }

@@ -96,6 +96,7 @@ final class MembershipChanger {
 
     private func promote(_ cluster: Cluster) {
         guard let learner = cluster.sortedMembers.first(where: \.isLearner), random.one(in: 4) else { return }
+        if world.leavesToAutopilot(learner.id) { return }
         ask(.promote(learner.id)) { [unowned self] members in
             let machine = world.machines.first { $0.memberID == learner.id }
             world.recorder.note(.memberPromoted, machine?.number ?? 0, learner.id)

@@ -45,6 +45,18 @@ package enum Mistake: String, CaseIterable, Sendable {
     case savesIndexInCompaction
     /// Where no key exists, hashes records that a compaction has dropped and no commit has removed yet.
     case hashesDroppedRecords
+    /// Leaves a request that was with a lost leader to its timeout.
+    case outwaitsFailover
+    /// Does not tell the leader's autopilot that it is defragmenting.
+    case hidesDefragmentation
+    /// The autopilot overlooks that followers need a defragmentation.
+    case defragmentsLeaderFirst
+    /// The autopilot compacts what it should keep.
+    case ignoresRetention
+    /// The autopilot promotes learners that did not ask for it.
+    case promotesEveryLearner
+    /// The autopilot disarms NOSPACE by the leader's size alone.
+    case disarmsWithoutRoom
 
     /// Without this workload the mistake shows late or never.
     package var workload: Workload? {
@@ -54,6 +66,9 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
         case .trustsSnapshotFile: .filling
         case .hashesDroppedRecords: .sparse
+        case .hidesDefragmentation, .defragmentsLeaderFirst, .ignoresRetention, .promotesEveryLearner,
+            .disarmsWithoutRoom:
+            .autopilot
         default: nil
         }
     }

@@ -17,6 +17,8 @@ final class Recorder {
         case alarmRaised, alarmDisarmed, permissionsChanged, denied
         case defragmentationStep, defragmented, databaseChecked
         case listed, readInChunks, watchRevoked, autoCompacted
+        case autopilotCompacted, autopilotDefragments, autopilotDisarms, autopilotPromoted, autopilotThrottled
+        case failedOver
         case clientLog, lockTaken
     }
 

@@ -32,6 +32,7 @@ final class SimulatedMachine {
     private var stopping: MemberProcess?
     /// Whether the operator defragments the database before the next start.
     var defragmentsOffline = false
+    var conditions = ConditionTimes()
     private(set) var runs: UInt64 = 0
     /// Whether the last process ended while it rewrote its database file.
     private var endedInDefragmentation = false

@@ -22,6 +22,8 @@ package enum Workload: String, CaseIterable, Sendable {
     case lists
     /// The leader compacts by itself, by time or by revisions.
     case autoCompaction
+    /// A small quota, more writes than it holds, and learners, all left to the autopilot.
+    case autopilot
 }
 
 extension World {
@@ -52,7 +54,7 @@ extension World {
             let (mode, retention) = random.pick([("periodic", "1s"), ("periodic", "3s"), ("revision", "30")])
             flags += ["--auto-compaction-mode", mode, "--auto-compaction-retention", retention]
         }
-        return flags
+        return flags + autopilotFlags(&random)
     }
 
     /// The clients that the workloads of this run add.
@@ -68,6 +70,7 @@ extension World {
             add(2) { UserClient(number: $0, world: self) }
             add(2) { UserWatcher(number: $0, world: self) }
         }
+        if workloads.contains(.autopilot) { add(1) { HoardingClient(number: $0, world: self) } }
         if workloads.contains(.lists) { add(2) { ListClient(number: $0, world: self) } }
         if workloads.contains(.longLeases) { add(2) { LeaseClient(number: $0, world: self, terms: 5...9) } }
         if workloads.contains(.longLeases) { add(1) { LeaseInspector(number: $0, world: self) } }

@@ -22,6 +22,8 @@ final class World {
     let admissionLimits: Admission.Limits
     /// What the register clients asked and were told.
     var history = ClientHistory()
+    /// In milliseconds.
+    var autopilotRetention: Int64 = 0
     /// What members apply in a turn, in keys: little, so that most large requests take several.
     let workPerTurn: Int
     private(set) lazy var membership = MembershipChanger(world: self)
@@ -79,7 +81,7 @@ final class World {
                     "--initial-cluster-state", isSpare ? "existing" : "new",
                     "--initial-advertise-peer-urls", url, "--snapshot-count", "\(snapshotCount)",
                     "--snapshot-catchup-entries", "\(catchUpEntries)",
-                ] + more
+                ] + more + ownAutopilotFlags(&random)
             guard case .run(var configuration) = try MemberConfiguration.parse(arguments: arguments, environment: [:])
             else { throw StartError("the arguments do not start a member") }
             // Short, so that a lease has several.

@@ -15,6 +15,7 @@ package final class MemberMetrics: Sendable {
     package let storeV2: StoreV2Metrics
     package let process: ProcessMetrics
     package let audit: AuditMetrics
+    package let autopilot: AutopilotMetrics
     private let scrapes: ScrapeMetrics
 
     /// - Parameter extensive: whether the time of each call is noted (etcd's `--metrics=extensive`).
@@ -29,6 +30,7 @@ package final class MemberMetrics: Sendable {
         storeV2 = StoreV2Metrics(registry)
         process = ProcessMetrics(registry)
         audit = AuditMetrics(registry)
+        autopilot = AutopilotMetrics(registry)
         scrapes = ScrapeMetrics(registry)
     }
 

@@ -145,6 +145,7 @@ package final class MemberCore {
     var transfers = SnapshotTransfers()
     private var reads: ReadQueue
     private var held: [Held] = []
+    var heldIDs: [UInt64] { held.map(\.id) }
     var physicalCompactions: [PhysicalCompaction] = []
     var quota: SpaceQuota
     var lastAppliedTerm: UInt64 = 0

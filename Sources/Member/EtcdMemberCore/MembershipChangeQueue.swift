@@ -30,6 +30,7 @@ struct MembershipChangeQueue {
     private var pausedUntil = Int64.min
 
     var isEmpty: Bool { entries.isEmpty }
+    var proposedIDs: [UInt64] { entries.filter { $0.stage != .waiting }.map(\.change.id) }
 
     /// The change to be proposed next, if none is in flight.
     func next(now: Int64) -> ConfigurationChange? {

@@ -64,6 +64,12 @@ extension MemberCore {
         }
     }
 
+    /// The proposal of the alarm may have been lost with a leader.
+    func proposeSpaceAlarmAgain(now: Int64) {
+        quota.raised()
+        raiseSpaceAlarm(now: now)
+    }
+
     private func raiseSpaceAlarm(now: Int64) {
         guard !applier.isOutOfSpace, quota.shallPropose(now: now, timeout: settings.requestTimeout) else { return }
         var request = Etcdserverpb_AlarmRequest()

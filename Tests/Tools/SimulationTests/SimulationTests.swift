@@ -28,6 +28,7 @@ import Testing
             (.permissions, ["permissionsChanged", "denied", "watchRevoked"]),
             (.lists, ["listed", "readInChunks"]),
             (.autoCompaction, ["autoCompacted"]),
+            (.autopilot, ["autopilotCompacted", "autopilotDefragments", "autopilotDisarms", "failedOver"]),
             (.longLeases, ["leaseRenewed", "lostLeader", "renewalForwarded", "leaseInspected"]),
             (
                 .changingMembers,

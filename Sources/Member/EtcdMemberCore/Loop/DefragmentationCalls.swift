@@ -40,6 +40,9 @@ struct DefragmentationCalls {
     fileprivate var running: [Answer] = []
     fileprivate var waiting: [Answer] = []
     fileprivate var isRunning = false
+
+    /// Whether one is running or about to.
+    var isBusy: Bool { isRunning || !waiting.isEmpty }
 }
 
 extension MemberLoop {

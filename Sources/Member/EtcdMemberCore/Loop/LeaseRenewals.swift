@@ -59,6 +59,7 @@ struct RenewalWaiters {
 
     /// By the id of the request that clears the checkpoints.
     fileprivate var batches: [UInt64: Batch] = [:]
+    var ids: [UInt64] { Array(batches.keys) }
 }
 
 /// Only the leader renews leases. A deposed leader that does not know it yet would promise a TTL that its successor

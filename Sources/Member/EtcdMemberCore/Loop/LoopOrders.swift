@@ -95,6 +95,7 @@ package enum MemberNote {
     case appliesSnapshot(SnapshotMetadata, from: UInt64, appliedIndex: UInt64)
     case appliedSnapshot(index: UInt64, appliedIndex: UInt64)
     case startsAutoCompaction(revision: Int64)
+    case autopilot(AutopilotNote)
     case finishedCompaction(revision: Int64, milliseconds: Int64)
     /// Times in milliseconds.
     case lateHeartbeat(interval: Int64, exceededBy: Int64)

@@ -61,6 +61,10 @@ package final class MemberLoop {
         package var defragmentationPiece = Defragmentation.usualPiece
         /// The bytes that the backend may have to commit before requests for the log wait for it.
         package var uncommittedBytes = 256 << 20
+        /// How long a request that was with the last leader may still take once the next one commits, in milliseconds. A leader that
+        /// steps down forwards what reaches it late, and that usually succeeds.
+        package var failoverGrace: Int64 = 500
+        package var autopilot = AutopilotPace()
         /// Whether the loop acts on its own. Tests of single steps tick, campaign and set the cluster's version
         /// themselves.
         package var actsUnasked = true
@@ -102,6 +106,8 @@ package final class MemberLoop {
     private(set) var hasFinished = false
     var membership = MembershipCalls()
     var defragmentations = DefragmentationCalls()
+    var failover = Failover()
+    var autopilot: AutopilotDuties
     var damageResponse = DamageResponse()
     /// What waits until this member, whose disk has failed, no longer leads.
     var afterHandover: AfterHandover?
@@ -137,6 +143,7 @@ package final class MemberLoop {
             PublishedAttributes(name: configuration.name, clientURLs: configuration.advertiseClientURLs), now: now)
         firstElection = FirstElection(mayBeAdvanced: configuration.advancesFirstElection, startedAt: now)
         autoCompactor = AutoCompactor(configuration.autoCompaction, checkInterval: pace.autoCompactionCheck)
+        autopilot = AutopilotDuties(core, configuration)
         hashChecks = HashChecks(configuration.corruptionChecks)
         storeV2 = StoreV2Requests(isServed: configuration.v2.isEnabled)
     }
@@ -210,6 +217,7 @@ package final class MemberLoop {
             publication.proposeIfDue(core, now: now)
             pending.asksVersions = versions.question(core, now: now)
         }
+        noteTerm()
         requests.propose(
             to: core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, uncommittedLimit: pace.uncommittedBytes,
             &pending.answers)
@@ -242,6 +250,7 @@ package final class MemberLoop {
         var output = MemberCore.Output()
         swap(&output, &applied)
         if output.restored { followRestoration() }
+        failStranded(&output)
         finishMembership(output)
         requests.finish(output, &pending.answers)
         requests.answerRefused(core, now: now, &pending.answers)
@@ -251,6 +260,7 @@ package final class MemberLoop {
         followStoreV2(output)
         noteDisk(output.diskNotices)
         attendToDamage()
+        runAutopilot(after: output)
         if output.wantsCommit { schedule.want() }
         if versions.note(core, &pending.notes) { wantsTurn = true }
         pending.becomesReady = publication.becomesReady(core, after: output)
@@ -287,7 +297,7 @@ package final class MemberLoop {
         if core.hasMoreToApply || wantsTurn { return 0 }
         return min(
             timers.deadline(compacts: core.applier.store.compactionPending), schedule.deadline(of: core),
-            membership.stopsAt ?? .max, deferral.deadline, errands.deadline)
+            membership.stopsAt ?? .max, deferral.deadline, errands.deadline, failover.deadline)
     }
 
     /// The only voter need not wait out an election timeout to find that nobody else leads.

@@ -67,6 +67,8 @@ struct RequestQueue {
         var deadline: Int64
         var arrival: Int64
         var proposed: Int64
+        /// Of its entry.
+        var bytes: Int
 
         func answer(_ reply: Result<[UInt8], EtcdError>, _ answers: inout MemberLoop.Answers) {
             answers.add(
@@ -85,11 +87,24 @@ struct RequestQueue {
     /// asks for the alarms after its refusal finds it, as it does with etcd.
     private var refusedForSpace: [Waiter] = []
 
+    /// Of the entries of all in `proposed`.
+    private var waitingBytes = 0
+    /// How many bytes may be proposed and not applied; the last entry may exceed it. The autopilot lowers it near the quota.
+    var allowance = Int.max
+
     /// Requests that wait for the log.
     var count: Int { proposed.count + refusedForSpace.count }
 
     /// Whether requests wait to be proposed.
     var isHeldBack: Bool { !entries.isEmpty }
+
+    /// The ids of the requests that were proposed and are not applied.
+    var unapplied: [UInt64] {
+        let held = Set(entries.map(\.id))
+        return proposed.compactMap { $1.deadline == .max || held.contains($0) ? nil : $0 }
+    }
+
+    var waitsForAlarm: Bool { !refusedForSpace.isEmpty }
 
     /// This many requests or bytes are worth a message to the followers, even while the leader's disk is busy.
     private static let fullBatch = (requests: 128, bytes: 128 << 10)
@@ -113,9 +128,19 @@ struct RequestQueue {
         let held = entries.count
         if !backlog.isEmpty { admit(core, now: now, stamp: stamp, elsewhere: elsewhere, &answers) }
         guard !entries.isEmpty, core.applier.backend.pendingBytes < uncommittedLimit, !gathers(core) else { return }
-        for entry in entries.prefix(held) { proposed[entry.id]?.proposed = stamp }
-        core.propose(entries, now: now)
-        entries.removeAll()
+        let count = waitingBytes < allowance ? entries.count : allowedEntries
+        for entry in entries.prefix(min(held, count)) { proposed[entry.id]?.proposed = stamp }
+        core.propose(count == entries.count ? entries : Array(entries.prefix(count)), now: now)
+        entries.removeFirst(count)
+    }
+
+    /// How many of `entries` the allowance lets through.
+    private var allowedEntries: Int {
+        var inFlight = entries.reduce(waitingBytes) { $0 - $1.data.count }
+        return entries.prefix { entry in
+            defer { inFlight += entry.data.count }
+            return inFlight < allowance
+        }.count
     }
 
     private mutating func admit(
@@ -127,13 +152,14 @@ struct RequestQueue {
             for proposal in batch.proposals {
                 let waiter = Waiter(
                     origin: batch.origin, ticket: proposal.ticket, kind: proposal.kind, deadline: deadline,
-                    arrival: batch.arrival, proposed: stamp)
+                    arrival: batch.arrival, proposed: stamp, bytes: proposal.entry.count)
                 if let refusal = admission.refusal(waiting: count + elsewhere) {
                     waiter.answer(.failure(refusal), &answers)
                 } else if proposal.cost > 0 && !core.hasSpace(for: proposal.cost, now: now) {
                     refusedForSpace.append(waiter)
                 } else {
                     proposed[proposal.id] = waiter
+                    waitingBytes += waiter.bytes
                     entries.append((proposal.id, proposal.entry))
                 }
             }
@@ -145,6 +171,7 @@ struct RequestQueue {
     mutating func finish(_ output: MemberCore.Output, _ answers: inout MemberLoop.Answers) {
         for outcome in output.outcomes {
             guard let waiter = proposed.removeValue(forKey: outcome.requestID) else { continue }
+            waitingBytes -= waiter.bytes
             switch outcome.reply {
             case .message(let message), .whenCompacted(_, let message): waiter.answer(.success(message), &answers)
             case .failure(let error): waiter.answer(.failure(error), &answers)
@@ -174,6 +201,7 @@ struct RequestQueue {
         expired.sort { $0.id < $1.id }
         for (id, waiter) in expired {
             proposed[id] = nil
+            waitingBytes -= waiter.bytes
             let start = waiter.deadline - core.settings.requestTimeout
             waiter.answer(.failure(core.timeoutError(ofRequestFrom: start)), &answers)
         }

@@ -56,7 +56,7 @@ extension MemberLoop {
                 guard case .promotion(let result) = answer else { return nil }
                 switch result {
                 case .success, .failure(.refused(.idNotFound)), .failure(.refused(.learnerNotReady)),
-                    .failure(.refused(.memberNotLearner)):
+                    .failure(.refused(.memberNotLearner)), .failure(.timedOut(.timeoutDueToLeaderFailure)):
                     return result
                 // etcd's leaders tell their peers no other reasons.
                 case .failure: return nil

@@ -17,6 +17,8 @@ package struct Errand: Sendable {
         case renewal(lease: Int64)
         case timeToLive(lease: Int64, keys: Bool)
         case promotion(UInt64, token: String? = nil)
+        /// For the autopilot; a ticket makes it an order to defragment.
+        case condition(defragmenting: UInt64?)
         case hash(revision: Int64)
         /// Whether its server can apply an entry with a write of the v2 API.
         case readsStoreV2
@@ -29,6 +31,8 @@ package struct Errand: Sendable {
         /// Nil if there is no such lease.
         case timeToLive(LeaseReport?)
         case promotion(Result<[Member], MembershipChangeError>)
+        /// Nil if the member does not know the question.
+        case condition(MemberCondition?)
         case peerHash(MemberHash)
         case readsStoreV2(Bool)
         case ownHash(RevisionHash)

@@ -34,6 +34,6 @@ extension MemberLoop {
         if core.isLeader { return work.here(attempted) }
         guard let leader else { return attempted(nil) }
         let timeout = min(work.attemptTimeout, max(1, work.deadline - now))
-        order(.ask(leader, work.question, timeout: timeout)) { attempted(work.read($0)) }
+        ask(leader: leader, work.question, timeout: timeout) { attempted(work.read($0)) }
     }
 }

@@ -7,12 +7,14 @@ struct LoggedRequests {
     fileprivate var waiting: [UInt64: (start: Int64, then: (Applier.Reply) -> Void)] = [:]
 
     var count: Int { waiting.count }
+    var ids: [UInt64] { Array(waiting.keys) }
 }
 
 extension MemberLoop {
     /// Proposes `entry`, and calls `then` when it is applied or times out.
     func propose(_ entry: [UInt8], id: UInt64, then: @escaping (Applier.Reply) -> Void) {
         if errands.isClosed { return then(.failure(.stopped)) }
+        noteTerm()
         logged.waiting[id] = (now, then)
         core.propose([(id, entry)], now: now)
         asksForTurn()

@@ -22,6 +22,8 @@ package enum MemberRequest: Sendable {
     /// The store's file with everything that is applied by now.
     case database(Reply<DatabaseCopy>)
     case defragment(Reply<EtcdError?>)
+    /// For the leader's autopilot.
+    case condition(defragmenting: UInt64?, Reply<MemberCondition>)
 
     case changeMembers(MemberChange, Reply<Members>)
     /// For a client that cannot authenticate. The reply is nil if v2 or v3 auth is enabled.
@@ -94,6 +96,7 @@ extension MemberLoop {
         case .raftStatus(let reply): answer(reply, core.raft.status)
         case .database(let reply): afterNextCommit { [unowned self] in answer(reply, databaseCopy()) }
         case .defragment(let reply): defragment(answering(reply))
+        case .condition(let ticket, let reply): answer(reply, condition(defragmenting: ticket))
         case .changeMembers(let change, let reply): changeMembers(change, answering(reply))
         case .changeMembersAnonymously(let change, let reply):
             if core.applier.auth.state.isEnabled || core.applier.keyTree.asksForUsers { return answer(reply, nil) }

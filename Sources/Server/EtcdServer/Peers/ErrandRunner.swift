@@ -41,6 +41,10 @@ struct ErrandRunner: Sendable {
             if response.status == 404 { return .timeToLive(nil) }
             guard response.status == 200 else { return nil }
             return LeaseInternal.timeToLive(in: response.body, of: lease).map { .timeToLive($0) }
+        case .condition(let ticket):
+            let request = ConditionRequest.request(defragmenting: ticket, clusterID: status.clusterID)
+            let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
+            return response.flatMap(ConditionRequest.outcome)
         case .promotion(let id, let token):
             let request = Promotion.request(id, token: token)
             let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)

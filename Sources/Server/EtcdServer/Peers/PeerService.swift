@@ -32,6 +32,7 @@ final class PeerService: Sendable {
         case LeaseInternal.questionPath: leaseTimeToLive(call)
         case let path where path.hasPrefix(Promotion.path): promote(call)
         case "/downgrade/enabled": downgradeEnabled(call)
+        case ConditionRequest.path: ConditionRequest.answer(call, by: self)
         default: call.respond(PeerResponse(status: 404, text: "404 page not found\n"))
         }
     }

@@ -31,6 +31,7 @@ extension MemberThread {
                 ])
         case .startsAutoCompaction(let revision):
             logger.info("starting auto compaction", metadata: ["revision": .stringConvertible(revision)])
+        case .autopilot(let note): AutopilotLog(logger: logger, metrics: running.metrics.autopilot).write(note)
         case .finishedCompaction(let revision, let milliseconds):
             noteCompaction(milliseconds: milliseconds)
             logger.info(

@@ -283,6 +283,7 @@ final class MemberThread: @unchecked Sendable {
         if orders.timedOutRequests > 0 {
             status.failedProposals.add(UInt64(orders.timedOutRequests), ordering: .relaxed)
         }
+        if orders.hasTicked { running.metrics.autopilot.failureTolerance.set(core.failureTolerance) }
         observation.note(orders.applied, core.applier)
         conditionLog.note(orders, core, now: loop.now)
         if orders.hasTicked || orders.applied.leaderChanged {

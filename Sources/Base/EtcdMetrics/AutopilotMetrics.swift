@@ -1,0 +1,24 @@
+/// The autopilot and the failure tolerance, which etcd does not have.
+package final class AutopilotMetrics: Sendable {
+    package let failureTolerance: Gauge
+    /// By the action.
+    package let actions: Family<Counter>
+    package let failedDefragmentations: Counter
+    /// By the reason.
+    package let blocked: Family<Gauge>
+
+    init(_ registry: Registry) {
+        failureTolerance = registry.gauge(
+            "etcd_server_failure_tolerance",
+            "How many more voting members may fail before the quorum is lost, by this member's connections.")
+        actions = registry.counters(
+            "etcd_autopilot_actions_total", "The total number of actions of the autopilot on this member.",
+            labels: ["action"])
+        failedDefragmentations = registry.counter(
+            "etcd_autopilot_defragmentation_failures_total",
+            "The total number of the autopilot's defragmentations of this member that failed.")
+        blocked = registry.gauges(
+            "etcd_autopilot_blocked", "1 for the reason why the leader's autopilot leaves something undone.",
+            labels: ["reason"])
+    }
+}

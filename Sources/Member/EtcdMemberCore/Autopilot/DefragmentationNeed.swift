@@ -1,0 +1,64 @@
+/// Says when a defragmentation of this member pays.
+struct DefragmentationNeed {
+    /// The member's file.
+    struct File {
+        var size: Int
+        var inUse: Int
+        /// The last compaction that shows in these sizes.
+        var compactedRevision: Int64
+        var isOutOfSpace = false
+    }
+
+    /// While writes go on, a member rests this many times as long as its last defragmentation took.
+    private static let restsPerRun: Int64 = 4
+
+    let marks: QuotaMarks
+    private var plan: (reason: DefragmentationReason, at: Int64)?
+    private var mostlyFreeSince: Int64?
+    private var last: (start: Int64, end: Int64, compactedRevision: Int64)?
+    /// Failures in a row, as on a disk without room for the copy.
+    private var failures = 0
+
+    init(marks: QuotaMarks) {
+        self.marks = marks
+    }
+
+    mutating func note(_ file: File, now: Int64, _ pace: AutopilotPace) {
+        let free = file.size - file.inUse
+        let isMostlyFree = free >= max(file.size / 2, min(pace.worthwhileBytes, marks.percent(25)))
+        mostlyFreeSince = isMostlyFree ? mostlyFreeSince ?? now : nil
+        func after(_ pause: Int64) -> Int64 {
+            let backoff = failures == 0 ? 0 : min(pace.retry << min(failures - 1, 10), pace.rest)
+            return last.map { $0.end + max(pause, backoff) } ?? now
+        }
+        let isFull = file.size >= marks.room
+        if isFull && file.isOutOfSpace && free >= marks.percent(5) {
+            plan = (.alarm, after(pace.pause))
+        } else if isFull && file.isOutOfSpace && (file.compactedRevision != last?.compactedRevision || failures > 0) {
+            // Pages that deletes have left half empty count as in use, so only a copy tells what they free.
+            plan = (.alarm, after(pace.retry))
+        } else if isFull && free >= marks.percent(10) {
+            plan = (.nearQuota, after(max(pace.pause, last.map { Self.restsPerRun * ($0.end - $0.start) } ?? 0)))
+        } else {
+            plan = mostlyFreeSince.map { (.mostlyFree, max($0 + pace.idle, after(pace.rest))) }
+        }
+    }
+
+    /// Why one is due; nil if none is.
+    func reason(now: Int64) -> DefragmentationReason? { plan.flatMap { now >= $0.at ? $0.reason : nil } }
+
+    func state(now: Int64, _ pace: AutopilotPace) -> MemberCondition.Defragmentation {
+        guard let plan else { return .needless }
+        if now >= plan.at { return .due }
+        // A member that has just had its turn does not keep the leader from its own.
+        let hadTurn = last.map { now < $0.end + pace.retry } ?? false
+        return !hadTurn && now + pace.pause >= plan.at ? .soon : .needless
+    }
+
+    /// One that began at `start`, after the compaction at `compactedRevision`, is over.
+    mutating func finished(start: Int64, compactedRevision: Int64, succeeded: Bool, now: Int64) {
+        last = (start, now, compactedRevision)
+        failures = succeeded ? 0 : failures + 1
+        (plan, mostlyFreeSince) = (nil, nil)
+    }
+}

@@ -1,0 +1,124 @@
+"""The autopilot on real members, and writes that were with a lost leader. Benchmarks/autopilot runs the first test at full size."""
+
+import json
+import urllib.error
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from harness import metrics
+from harness.api import Failure, api
+from harness.cluster import GO, OURS
+from harness.waiting import halt, wait_until
+
+pytestmark = pytest.mark.ours_only
+
+NO_SPACE = Failure("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded")
+LEADER_FAILURE = Failure("UNAVAILABLE", "etcdserver: request timed out, possibly due to previous leader failure")
+QUOTA = 4 << 20
+VALUE = b"v" * 32_000
+
+
+def metric(member, name, **labels):
+    found = metrics.scrape(f"http://{member.endpoint}").get(name)
+    return found.value(**labels) if found else 0
+
+
+def actions(member, action):
+    return metric(member, "etcd_autopilot_actions_total", action=action)
+
+
+def overwrite(members, quotas):
+    """The failures among so many quotas of puts."""
+    def put(number):
+        return members[number % len(members)].call("KV.Put", key=b"key/%d" % (number % 8), value=VALUE)
+
+    with ThreadPoolExecutor(6) as pool:
+        return [answer for answer in pool.map(put, range(quotas * QUOTA // len(VALUE))) if isinstance(answer, Failure)]
+
+
+def test_overwrites_are_never_refused_and_a_full_cluster_recovers(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS, autopilot=True, quota_backend_bytes=QUOTA)
+    assert overwrite(cluster.members, 5) == []
+    leader = cluster.leader()
+    number = 0
+    while (answer := leader.call("KV.Put", key=b"fill/%d" % number, value=VALUE)) != NO_SPACE:
+        assert not isinstance(answer, Failure)
+        number += 1
+    leader.ask("KV.DeleteRange", key=b"fill/", range_end=b"fill0")
+    wait_until(lambda: not isinstance(leader.call("KV.Put", key=b"again"), Failure), "writes work again")
+    assert all(actions(member, "defragment") > 0 for member in cluster.members)
+    assert sum(actions(member, "disarm") for member in cluster.members) > 0
+    assert any("every member has room again" in member.log() for member in cluster.members)
+    cluster.assert_equal_hashes()
+
+
+def test_an_upstream_member_follows_the_compactions_with_auth_enabled(cluster_with):
+    cluster = cluster_with(OURS, OURS, GO, quota_backend_bytes=4 * QUOTA)
+    for member in cluster.of_kind(OURS):
+        member.options |= {"autopilot": True, "quota-backend-bytes": QUOTA}
+        cluster.exchange(member, OURS)
+    leader = cluster.members[0]
+    cluster.move_leader(leader)
+    leader.ask("Auth.UserAdd", name="root", password="secret")
+    leader.ask("Auth.RoleAdd", name="root")
+    leader.ask("Auth.UserGrantRole", user="root", role="root")
+    leader.ask("Auth.AuthEnable")
+    token = (("token", leader.ask("Auth.Authenticate", name="root", password="secret").token),)
+    for _ in range(2 * QUOTA // len(VALUE)):
+        leader.client.method("KV.Put")(api().messages.PutRequest(key=b"key", value=VALUE), metadata=token)
+    assert actions(leader, "compact") > 0
+    wait_until(lambda: metric(cluster.members[2], "etcd_debugging_mvcc_compact_revision") > 0, "upstream etcd compacts")
+
+
+def test_the_retention_wins_over_the_quota(cluster_with):
+    [member] = cluster_with(OURS, autopilot=True, autopilot_retention="1h", quota_backend_bytes=QUOTA).members
+    assert set(map(str, overwrite([member], 2))) == {str(NO_SPACE)}
+    assert member.ask("KV.Range", key=b"key/", range_end=b"key0", revision=2).count == 1
+
+
+def test_a_learner_that_asks_is_promoted_and_raises_the_tolerance(cluster_with):
+    cluster = cluster_with(OURS, OURS, autopilot=True, strict_reconfig_check=False)
+    leader = cluster.leader()
+    assert metric(leader, "etcd_server_failure_tolerance") == 0
+    cluster.options["autopilot-promote"] = True
+    cluster.add(OURS, learner=True)
+    wait_until(lambda: metric(leader, "etcd_server_failure_tolerance") == 1, "a third member votes")
+    assert not any(member.isLearner for member in cluster.listed())
+
+
+def test_the_peer_route_refuses_what_is_not_from_its_cluster(cluster_with):
+    [member] = cluster_with(OURS).members
+
+    def post(body):
+        try:
+            with urllib.request.urlopen(f"{member.peer_url}/swift-etcd/autopilot/v1/condition", body.encode()) as response:
+                return json.load(response)
+        except urllib.error.HTTPError as error:
+            return error.code
+
+    cluster_id = member.ask("Maintenance.Status").header.cluster_id
+    assert [post(body) for body in ("", "[" * 5000, '{"clusterID": -1}', '{"clusterID": 1}')] == [400, 400, 400, 412]
+    # Without the flag, not even the right ticket starts a defragmentation.
+    ticket = post(json.dumps({"clusterID": cluster_id}))["ticket"]
+    answer = post(json.dumps({"clusterID": cluster_id, "defragment": ticket}))
+    assert (answer["isEnabled"], answer["defragmentation"]) == (False, 0)
+
+
+def test_a_failover_ends_the_wait_of_every_kind_of_request(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS)
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    assert metric(follower, "etcd_server_failure_tolerance") == 1
+    requests = {
+        "KV.Put": {"key": b"key"}, "Lease.LeaseGrant": {"TTL": 60}, "Auth.RoleAdd": {"name": "role"},
+        "Cluster.MemberUpdate": {"ID": follower.id, "peerURLs": [follower.peer_url]}, "Cluster.MemberPromote": {"ID": 1},
+    }
+    halt(leader.process.pid)
+    with ThreadPoolExecutor(len(requests)) as pool:
+        answers = list(pool.map(lambda name: follower.call(name, **requests[name]), requests))
+    # On a slow machine a request may come after the election, and get its result.
+    assert LEADER_FAILURE in answers
+    assert [one for one in answers if one != LEADER_FAILURE and "timed out" in str(one)] == []
+    leader.kill()
+    wait_until(lambda: metric(follower, "etcd_server_failure_tolerance") == 0, "no further member may fail")

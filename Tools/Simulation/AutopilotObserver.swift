@@ -1,0 +1,124 @@
+import EtcdAPI
+import EtcdMemberCore
+import EtcdRaftMessages
+
+/// What is known of a process for the sake of the checks of the autopilot and of failovers.
+struct AutopilotMemory {
+    /// Whether it defragments by the autopilot's order.
+    var isDefragmenting = false
+    /// The terms in which it gave its clients' requests to Raft, by their ids.
+    var handed: [UInt64: UInt64] = [:]
+    /// The terms of which it has applied an entry, with its ticks since then.
+    var ticks: [UInt64: Int64] = [:]
+}
+
+/// When a member last told the leader of each term that it was healthy, that it had room, and that no defragmentation was due, in
+/// microseconds of the simulator.
+struct ConditionTimes {
+    var healthyAt: [UInt64: Int64] = [:]
+    var roomAt: [UInt64: Int64] = [:]
+    var notDueAt: [UInt64: Int64] = [:]
+}
+
+extension MemberProcess {
+    /// The response that the leader gets.
+    func told(_ truth: MemberCondition) -> MemberCondition {
+        let time = world.simulator.now
+        if truth.isHealthy { machine.conditions.healthyAt[truth.term] = time }
+        if truth.hasRoom { machine.conditions.roomAt[truth.term] = time }
+        if truth.defragmentation != .due { machine.conditions.notDueAt[truth.term] = time }
+        var condition = truth
+        if makes(.hidesDefragmentation), truth.defragmentation == .running { condition.defragmentation = .needless }
+        if makes(.defragmentsLeaderFirst), truth.defragmentation != .running { condition.defragmentation = .needless }
+        if makes(.promotesEveryLearner) { condition.wantsPromotion = true }
+        if makes(.disarmsWithoutRoom) { condition.hasRoom = true }
+        return condition
+    }
+
+    /// Judges what the autopilot has done in a turn.
+    func followAutopilot(_ orders: MemberLoop.Orders) {
+        if core.hasAppliedInTerm, autopilot.ticks[core.term] == nil { autopilot.ticks[core.term] = 0 }
+        if orders.hasTicked { autopilot.ticks = autopilot.ticks.mapValues { $0 + 1 } }
+        for note in orders.notes {
+            switch note {
+            case .finishedDefragmentation, .failedDefragmentation, .defragmentationOvertaken:
+                autopilot.isDefragmenting = false
+            case .autopilot(let note): judge(note)
+            default: break
+            }
+        }
+    }
+
+    private func judge(_ note: AutopilotNote) {
+        let (recorder, name) = (world.recorder, "the autopilot of m\(machine.number)")
+        switch note {
+        case .compacted(let revision, _):
+            recorder.note(.autopilotCompacted, machine.number, UInt64(revision))
+            // The member's clock counts whole milliseconds.
+            let limit = world.simulator.now - (world.autopilotRetention - 1) * 1_000
+            recorder.check(
+                world.observer.time(ofRevision: revision).map { $0 <= limit } ?? false,
+                "\(name) compacts at \(revision), within the retention")
+        case .ordersDefragmentation(let id):
+            recorder.check(othersRecently(\.healthyAt), "\(name) orders a defragmentation while a member is unhealthy")
+            recorder.check(
+                id != machine.memberID || othersRecently(\.notDueAt), "\(name) defragments the leader before a follower")
+        case .defragments:
+            recorder.note(.autopilotDefragments, machine.number)
+            // A removed member is nobody's concern any more.
+            let others = world.machines.filter { core.applier.cluster.members[$0.memberID] != nil }
+            let removed = world.newestCluster?.removed ?? []
+            for other in others where other.process?.autopilot.isDefragmenting == true {
+                recorder.check(
+                    removed.contains(other.memberID) || removed.contains(machine.memberID),
+                    "m\(machine.number) and m\(other.number) defragment at once")
+            }
+            autopilot.isDefragmenting = true
+            loop.pace.defragmentationPiece = (bytes: 1 + random.below(20_000), records: 1 + random.below(40))
+        case .disarms:
+            recorder.note(.autopilotDisarms, machine.number)
+            recorder.check(othersRecently(\.roomAt), "\(name) disarms NOSPACE while a member has no room")
+        case .promoted(let id):
+            recorder.note(.autopilotPromoted, machine.number, id)
+            let learner = world.machines.first { $0.memberID == id }
+            recorder.check(learner?.configuration.autopilot.wantsPromotion == true, "\(name) promotes \(id) unasked")
+        case .holdsWrites: recorder.note(.autopilotThrottled, machine.number)
+        case .defragmented, .disarmed, .blocked: break
+        }
+    }
+
+    /// Whether each other member has said something to this leader so recently that it may still count.
+    private func othersRecently(_ said: KeyPath<ConditionTimes, [UInt64: Int64]>) -> Bool {
+        let since = world.simulator.now - (loop.pace.autopilot.poll + loop.pace.autopilot.timeout + 1) * 1_000
+        return core.applier.cluster.members.keys.allSatisfy { id in
+            let other = world.machines.first { $0.memberID == id }
+            return other === machine || other?.conditions[keyPath: said][core.term].map { $0 >= since } ?? false
+        }
+    }
+
+    // MARK: Failovers
+
+    /// Notes the requests that leave for a leader, or for this leader's log.
+    func noteHanded(_ dispatch: MemberLoop.Dispatch) {
+        for message in dispatch.messages.filter({ $0.type == .propose }) + (core.isLeader ? dispatch.appends : []) {
+            for entry in message.entries where entry.type == .normal {
+                entry.data.withUnsafeBytes { bytes in
+                    // A compaction may be waited for without a limit.
+                    guard let request = try? RaftRequestView(bytes), request.kind != .compaction else { return }
+                    autopilot.handed[request.id] = core.term
+                }
+            }
+        }
+    }
+
+    /// A request that was with an earlier leader is answered within a second after a later one has committed.
+    func judgeWait(of id: UInt64, _ reply: Reply) {
+        guard let term = autopilot.handed.removeValue(forKey: id),
+            let ticks = autopilot.ticks.filter({ $0.key > term }).values.max()
+        else { return }
+        if reply == .failure(.timeoutDueToLeaderFailure) { world.recorder.note(.failedOver, machine.number, id) }
+        world.recorder.check(
+            ticks * Int64(machine.configuration.heartbeatMilliseconds) <= 1_000,
+            "m\(machine.number) has let request \(id) wait for \(ticks) ticks after a failover")
+    }
+}
