@@ -26,7 +26,7 @@ def metric(member, name, **labels):
 
 
 def actions(member, action):
-    return metric(member, "etcd_autopilot_actions_total", action=action)
+    return metric(member, "swift_etcd_autopilot_actions_total", action=action)
 
 
 def overwrite(members, quotas):
@@ -81,10 +81,10 @@ def test_the_retention_wins_over_the_quota(cluster_with):
 def test_a_learner_that_asks_is_promoted_and_raises_the_tolerance(cluster_with):
     cluster = cluster_with(OURS, OURS, autopilot=True, strict_reconfig_check=False)
     leader = cluster.leader()
-    assert metric(leader, "etcd_server_failure_tolerance") == 0
+    assert metric(leader, "swift_etcd_failure_tolerance") == 0
     cluster.options["autopilot-promote"] = True
     cluster.add(OURS, learner=True)
-    wait_until(lambda: metric(leader, "etcd_server_failure_tolerance") == 1, "a third member votes")
+    wait_until(lambda: metric(leader, "swift_etcd_failure_tolerance") == 1, "a third member votes")
     assert not any(member.isLearner for member in cluster.listed())
 
 
@@ -109,7 +109,7 @@ def test_the_peer_route_refuses_what_is_not_from_its_cluster(cluster_with):
 def test_a_failover_ends_the_wait_of_every_kind_of_request(cluster_with):
     cluster = cluster_with(OURS, OURS, OURS)
     leader, follower = cluster.leader(), cluster.followers()[0]
-    assert metric(follower, "etcd_server_failure_tolerance") == 1
+    assert metric(follower, "swift_etcd_failure_tolerance") == 1
     requests = {
         "KV.Put": {"key": b"key"}, "Lease.LeaseGrant": {"TTL": 60}, "Auth.RoleAdd": {"name": "role"},
         "Cluster.MemberUpdate": {"ID": follower.id, "peerURLs": [follower.peer_url]}, "Cluster.MemberPromote": {"ID": 1},
@@ -121,4 +121,4 @@ def test_a_failover_ends_the_wait_of_every_kind_of_request(cluster_with):
     assert LEADER_FAILURE in answers
     assert [one for one in answers if one != LEADER_FAILURE and "timed out" in str(one)] == []
     leader.kill()
-    wait_until(lambda: metric(follower, "etcd_server_failure_tolerance") == 0, "no further member may fail")
+    wait_until(lambda: metric(follower, "swift_etcd_failure_tolerance") == 0, "no further member may fail")

@@ -6,6 +6,7 @@ import EtcdRaftMessages
 struct AutopilotMemory {
     /// Whether it defragments by the autopilot's order.
     var isDefragmenting = false
+    var defragmentedAt: Int64?
     /// The terms in which it gave its clients' requests to Raft, by their ids.
     var handed: [UInt64: UInt64] = [:]
     /// The terms of which it has applied an entry, with its ticks since then.
@@ -42,6 +43,7 @@ extension MemberProcess {
         for note in orders.notes {
             switch note {
             case .finishedDefragmentation, .failedDefragmentation, .defragmentationOvertaken:
+                if autopilot.isDefragmenting { autopilot.defragmentedAt = now }
                 autopilot.isDefragmenting = false
             case .autopilot(let note): judge(note)
             default: break
@@ -62,7 +64,8 @@ extension MemberProcess {
         case .ordersDefragmentation(let id):
             recorder.check(othersRecently(\.healthyAt), "\(name) orders a defragmentation while a member is unhealthy")
             recorder.check(
-                id != machine.memberID || othersRecently(\.notDueAt), "\(name) defragments the leader before a follower")
+                id != machine.memberID || othersRecently(\.notDueAt), "\(name) defragments the leader before a follower"
+            )
         case .defragments:
             recorder.note(.autopilotDefragments, machine.number)
             // A removed member is nobody's concern any more.
@@ -73,6 +76,8 @@ extension MemberProcess {
                     removed.contains(other.memberID) || removed.contains(machine.memberID),
                     "m\(machine.number) and m\(other.number) defragment at once")
             }
+            let rested = autopilot.defragmentedAt.map { now - $0 } ?? .max
+            recorder.check(rested >= loop.pace.autopilot.pause, "\(name) defragments again after \(rested) ms")
             autopilot.isDefragmenting = true
             loop.pace.defragmentationPiece = (bytes: 1 + random.below(20_000), records: 1 + random.below(40))
         case .disarms:

@@ -57,6 +57,8 @@ final class HoardingClient: SimulatedClient {
     override func begin() {
         afterPause(around: 40_000) { [self] in
             count += 1
+            // Some of them are learners.
+            if count % 60 == 40 && world.simulator.now < world.settings.duration { world.membership.add() }
             if let end = hoardsUntil, world.simulator.now >= end {
                 hoardsUntil = nil
                 delete {}

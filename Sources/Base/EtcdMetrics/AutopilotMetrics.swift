@@ -9,16 +9,16 @@ package final class AutopilotMetrics: Sendable {
 
     init(_ registry: Registry) {
         failureTolerance = registry.gauge(
-            "etcd_server_failure_tolerance",
+            "swift_etcd_failure_tolerance",
             "How many more voting members may fail before the quorum is lost, by this member's connections.")
         actions = registry.counters(
-            "etcd_autopilot_actions_total", "The total number of actions of the autopilot on this member.",
+            "swift_etcd_autopilot_actions_total", "The total number of actions of the autopilot on this member.",
             labels: ["action"])
         failedDefragmentations = registry.counter(
-            "etcd_autopilot_defragmentation_failures_total",
+            "swift_etcd_autopilot_defragmentation_failures_total",
             "The total number of the autopilot's defragmentations of this member that failed.")
         blocked = registry.gauges(
-            "etcd_autopilot_blocked", "1 for the reason why the leader's autopilot leaves something undone.",
+            "swift_etcd_autopilot_blocked", "1 for the reason why the leader's autopilot leaves something undone.",
             labels: ["reason"])
     }
 }

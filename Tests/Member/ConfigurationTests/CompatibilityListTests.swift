@@ -217,6 +217,7 @@ import Testing
         if case .none(let reason) = flag.effect { return "taken with a warning and without effect: \(reason)" }
         if flag.kind == .ignored { return "" }
         if name.hasPrefix("audit-log-") { return "only here: etcd has no audit log" }
+        if name.hasPrefix("autopilot") { return "only here: etcd has no autopilot" }
         if name == "grpc-gateway-errors" {
             return "only here: the form of errors in JSON, that of etcd 3.4 and 3.5 or that of 3.6 and 3.7"
         }

@@ -61,8 +61,11 @@ import Testing
         }
     }
 
-    @Test(arguments: [(.half, 0, 50), (.all, 0, 100), (.all, 5_000, 20), (.all, 60_000, nil)] as [(MemberCondition.Compaction, Int64, Int64?)])
-    func theLongestRetentionBoundsACompaction(need: MemberCondition.Compaction, retention: Int64, target: Int64?) throws {
+    @Test(
+        arguments: [(.half, 0, 50), (.all, 0, 100), (.all, 5_000, 20), (.all, 60_000, nil)]
+            as [(MemberCondition.Compaction, Int64, Int64?)])
+    func theLongestRetentionBoundsACompaction(need: MemberCondition.Compaction, retention: Int64, target: Int64?) throws
+    {
         var scene = Scene()
         scene.conditions[3]?.retention = retention
         _ = scene.run()
@@ -140,10 +143,12 @@ import Testing
         var need = DefragmentationNeed(marks: QuotaMarks(quota: 1_000))
         var count = 0
         for now in stride(from: Int64(0), to: 3_600_000, by: 1_000) {
-            need.note(.init(size: 1_000, inUse: 990, compactedRevision: 5, isOutOfSpace: true), now: now, AutopilotPace())
+            need.note(
+                .init(size: 1_000, inUse: 800, compactedRevision: 5, isOutOfSpace: true), now: now, AutopilotPace())
             guard need.reason(now: now) != nil else { continue }
             count += 1
-            need.finished(start: now, compactedRevision: 5, succeeded: succeeds, now: now)
+            need.began(compactedRevision: 5, now: now)
+            need.finished(free: succeeds ? 200 : nil, now: now)
         }
         #expect(count == expected)
     }

@@ -28,7 +28,10 @@ import Testing
             (.permissions, ["permissionsChanged", "denied", "watchRevoked"]),
             (.lists, ["listed", "readInChunks"]),
             (.autoCompaction, ["autoCompacted"]),
-            (.autopilot, ["autopilotCompacted", "autopilotDefragments", "autopilotDisarms", "failedOver"]),
+            (
+                .autopilot,
+                ["autopilotCompacted", "autopilotDefragments", "autopilotDisarms", "autopilotPromoted", "failedOver"]
+            ),
             (.longLeases, ["leaseRenewed", "lostLeader", "renewalForwarded", "leaseInspected"]),
             (
                 .changingMembers,

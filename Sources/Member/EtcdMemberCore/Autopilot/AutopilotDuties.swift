@@ -62,8 +62,9 @@ extension MemberLoop {
 
     private func measure(_ counts: OperationCounts) {
         let (store, backend) = (core.applier.store, core.applier.backend)
+        if !pending.finishedCommits.isEmpty { autopilot.commits.finishCommit(now: now) }
         let wantsCommit = autopilot.commits.note(
-            store, backend, isCommitting: schedule.isCommitting, hasCommitted: !pending.finishedCommits.isEmpty)
+            store, backend, isCommitting: schedule.isCommitting, now: now, patience: pace.autopilot.horizon)
         if wantsCommit { schedule.want() }
         autopilot.forecast.note(
             used: autopilot.commits.used,
@@ -137,11 +138,13 @@ extension MemberLoop {
         guard core.isFitForAutopilot, !defragmentations.isBusy, !errands.isClosed,
             let reason = autopilot.defragmentation.reason(now: now)
         else { return }
-        let (backend, start, compacted) = (core.applier.backend, now, autopilot.commits.settledRevision)
+        let backend = core.applier.backend
+        autopilot.defragmentation.began(compactedRevision: autopilot.commits.settledRevision, now: now)
         note(.autopilot(.defragments(reason, fileSize: backend.fileSize, sizeInUse: backend.sizeInUse)))
         defragment { [unowned self] error in
+            let backend = core.applier.backend
             autopilot.defragmentation.finished(
-                start: start, compactedRevision: compacted, succeeded: error == nil, now: now)
+                free: error == nil ? backend.fileSize - backend.sizeInUse : nil, now: now)
             note(.autopilot(.defragmented(succeeded: error == nil)))
         }
     }

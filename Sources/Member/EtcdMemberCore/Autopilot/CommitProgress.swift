@@ -2,34 +2,54 @@ import EtcdBackend
 import EtcdMVCC
 
 /// Follows writes and compactions into the backend's sizes, which change only with commits.
+///
+/// The pages that a compaction frees take two commits: one that drops the history, and one that begins when no reader has an earlier
+/// state any more. Writes may be refused or held back meanwhile, so both commits are brought about here.
 struct CommitProgress {
-    /// What the commit in progress, or else the next one, brings into the file.
-    private var commit: (bytes: Int, compactedRevision: Int64)
-    private var committedRevision: Int64
-    /// The last compaction whose pages count as free. That takes a second commit, since readers still hold them during the first.
+    /// Compactions, by their revisions.
+    private struct Stages {
+        var dropped: Int64
+        var freed: Int64
+    }
+
+    private var committed: Stages
+    /// After the commit in progress, or else the next one.
+    private var coming: Stages
+    private var comingBytes = 0
+    private var droppedAt: Int64 = 0
+    /// The last compaction whose pages count as free, or are held by a reader that takes too long to wait for.
     private(set) var settledRevision: Int64
     /// The bytes in use, with those that wait for a commit.
     private(set) var used = 0
 
     init(_ store: Store) {
         settledRevision = store.compactionPending ? store.finishedCompaction : store.compactedRevision
-        committedRevision = settledRevision
-        commit = (0, settledRevision)
+        committed = Stages(dropped: settledRevision, freed: settledRevision)
+        coming = committed
     }
 
-    /// To be called in each turn, before a commit may begin. Returns whether one is wanted.
-    mutating func note(_ store: Store, _ backend: Backend, isCommitting: Bool, hasCommitted: Bool) -> Bool {
-        used = backend.sizeInUse + backend.pendingBytes + (isCommitting ? commit.bytes : 0)
-        guard !isCommitting else { return false }
-        if hasCommitted { (settledRevision, committedRevision) = (committedRevision, commit.compactedRevision) }
-        commit.bytes = backend.pendingBytes
-        if !store.compactionPending { commit.compactedRevision = store.compactedRevision }
-        guard settledRevision != commit.compactedRevision else { return false }
+    /// A commit has finished.
+    mutating func finishCommit(now: Int64) {
+        if coming.dropped != committed.dropped { droppedAt = now }
+        committed = coming
+        settledRevision = max(settledRevision, committed.freed)
+    }
+
+    /// To be called in each turn, before a commit may begin. Returns whether one is wanted. Readers are waited for until
+    /// `patience` milliseconds after the first commit.
+    mutating func note(_ store: Store, _ backend: Backend, isCommitting: Bool, now: Int64, patience: Int64) -> Bool {
+        used = backend.sizeInUse + backend.pendingBytes + (isCommitting ? comingBytes : 0)
+        if now >= droppedAt + patience { settledRevision = committed.dropped }
+        guard !isCommitting, !backend.isWithinEntry else { return false }
+        comingBytes = backend.pendingBytes
+        if !store.compactionPending { coming.dropped = store.compactedRevision }
+        // The backend itself has one open.
+        if coming.freed != committed.dropped && backend.openReadTransactions <= 1 { coming.freed = committed.dropped }
+        guard coming.dropped != committed.dropped || coming.freed != committed.freed else { return false }
         // A commit needs something to write, and this changes nothing.
         let key = MetaKey.finishedCompactRevision
         if backend.pendingOperations == 0, let value = try? backend.get(.meta, key) { backend.put(.meta, key, value) }
-        guard backend.pendingOperations == 0 else { return true }
-        (settledRevision, committedRevision) = (commit.compactedRevision, commit.compactedRevision)
-        return false
+        if backend.pendingOperations == 0 { finishCommit(now: now) }
+        return backend.pendingOperations > 0
     }
 }

@@ -16,6 +16,9 @@ struct DefragmentationNeed {
     private var plan: (reason: DefragmentationReason, at: Int64)?
     private var mostlyFreeSince: Int64?
     private var last: (start: Int64, end: Int64, compactedRevision: Int64)?
+    private var running: (start: Int64, compactedRevision: Int64)?
+    /// The free bytes that the last one left. A copy of large values has gaps, and the next copy would have them too.
+    private var residue = 0
     /// Failures in a row, as on a disk without room for the copy.
     private var failures = 0
 
@@ -24,7 +27,10 @@ struct DefragmentationNeed {
     }
 
     mutating func note(_ file: File, now: Int64, _ pace: AutopilotPace) {
-        let free = file.size - file.inUse
+        guard running == nil else { return }
+        // The gaps are gone once writes have filled them, and so are those among keys that were deleted.
+        residue = min(residue, file.size - file.inUse, file.inUse)
+        let free = file.size - file.inUse - residue
         let isMostlyFree = free >= max(file.size / 2, min(pace.worthwhileBytes, marks.percent(25)))
         mostlyFreeSince = isMostlyFree ? mostlyFreeSince ?? now : nil
         func after(_ pause: Int64) -> Int64 {
@@ -48,6 +54,7 @@ struct DefragmentationNeed {
     func reason(now: Int64) -> DefragmentationReason? { plan.flatMap { now >= $0.at ? $0.reason : nil } }
 
     func state(now: Int64, _ pace: AutopilotPace) -> MemberCondition.Defragmentation {
+        if running != nil { return .running }
         guard let plan else { return .needless }
         if now >= plan.at { return .due }
         // A member that has just had its turn does not keep the leader from its own.
@@ -55,10 +62,16 @@ struct DefragmentationNeed {
         return !hadTurn && now + pace.pause >= plan.at ? .soon : .needless
     }
 
-    /// One that began at `start`, after the compaction at `compactedRevision`, is over.
-    mutating func finished(start: Int64, compactedRevision: Int64, succeeded: Bool, now: Int64) {
-        last = (start, now, compactedRevision)
-        failures = succeeded ? 0 : failures + 1
+    /// One begins, after the compaction at `compactedRevision`.
+    mutating func began(compactedRevision: Int64, now: Int64) {
+        running = (now, compactedRevision)
         (plan, mostlyFreeSince) = (nil, nil)
+    }
+
+    /// It is over, and the new file has `free` bytes that are not in use; nil if it failed.
+    mutating func finished(free: Int?, now: Int64) {
+        last = running.take().map { ($0.start, now, $0.compactedRevision) }
+        failures = free == nil ? failures + 1 : 0
+        residue = free ?? residue
     }
 }

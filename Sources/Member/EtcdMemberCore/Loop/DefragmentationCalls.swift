@@ -37,6 +37,10 @@ package enum DefragmentationOutcome: Sendable {
 struct DefragmentationCalls {
     typealias Answer = (EtcdError?) -> Void
 
+    /// Under NOSPACE a step copies this many times the usual bytes. No puts wait for it, and each step may leave a gap as large as a
+    /// value: with small steps, a copy of large values can be a quarter larger than its contents.
+    fileprivate static let stepsAtOnce = 32
+
     fileprivate var running: [Answer] = []
     fileprivate var waiting: [Answer] = []
     fileprivate var isRunning = false
@@ -66,7 +70,9 @@ extension MemberLoop {
         defragmentations.waiting = []
         let backend = core.applier.backend
         note(.startsDefragmentation(fileSize: backend.fileSize, sizeInUse: backend.sizeInUse))
-        pending.backendWork.append(.defragment(backend.beginDefragmentation(piece: pace.defragmentationPiece)))
+        var piece = pace.defragmentationPiece
+        if core.applier.isOutOfSpace { piece.bytes *= DefragmentationCalls.stepsAtOnce }
+        pending.backendWork.append(.defragment(backend.beginDefragmentation(piece: piece)))
     }
 
     func finishDefragmentation(_ work: Defragmentation, _ outcome: DefragmentationOutcome) {
