@@ -51,6 +51,8 @@ def test_overwrites_are_never_refused_and_a_full_cluster_recovers(cluster_with):
     assert all(actions(member, "defragment") > 0 for member in cluster.members)
     assert sum(actions(member, "disarm") for member in cluster.members) > 0
     assert any("every member has room again" in member.log() for member in cluster.members)
+    for name in ("swift_etcd_autopilot_defragmentation_failures_total", "swift_etcd_autopilot_blocked"):
+        wait_until(lambda name=name: metric(leader, name) == 0, f"{name} is 0")
     cluster.assert_equal_hashes()
 
 

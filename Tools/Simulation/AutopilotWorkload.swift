@@ -23,7 +23,7 @@ extension World {
         guard workloads.contains(.autopilot), let machine = machines.first(where: { $0.memberID == id }) else {
             return false
         }
-        return machine.configuration.autopilot.wantsPromotion || simulator.now < settings.duration
+        return machine.configuration.autopilot.wantsPromotion || simulator.now < settings.duration + 4_000_000
     }
 }
 
@@ -51,14 +51,18 @@ final class HoardingClient: SimulatedClient {
     /// While it is set, each put has a new key.
     private var hoardsUntil: Int64?
     private var isClean = true
+    private lazy var nextLearner = random.pick([2_000_000, world.settings.duration + 500_000])
 
     override var isAtRest: Bool { isClean }
 
     override func begin() {
         afterPause(around: 40_000) { [self] in
             count += 1
-            // Some of them are learners.
-            if count % 60 == 40 && world.simulator.now < world.settings.duration { world.membership.add() }
+            // Amid the faults few additions succeed, so some come after them.
+            if world.simulator.now > nextLearner {
+                nextLearner = .max
+                world.membership.add(asLearner: true)
+            }
             if let end = hoardsUntil, world.simulator.now >= end {
                 hoardsUntil = nil
                 delete {}

@@ -18,10 +18,10 @@ final class MembershipChanger {
     }
 
     /// Adds a member on a spare machine, as a voter or as a learner.
-    func add() {
+    func add(asLearner: Bool = false) {
         watch()
         guard let spare = world.machines.first(where: { $0.memberID == 0 && $0.retired == nil }) else { return }
-        let isLearner = random.one(in: 2)
+        let isLearner = asLearner || random.one(in: 2)
         let urls = [World.url(spare.number)]
         let unixSeconds = world.simulator.now / 1_000_000
         ask(.add(peerURLs: urls, isLearner: isLearner, unixSeconds: unixSeconds))
