@@ -1,4 +1,4 @@
-"""The autopilot on real members, and writes that were with a lost leader. Benchmarks/autopilot runs the first test at full size."""
+"""The autopilot on real members, and writes that were with a lost leader. Benchmarks/autopilot is the first at full size."""
 
 import json
 import urllib.error
