@@ -28,6 +28,8 @@ struct DrawnThresholds {
         pace.purge = random.pick([500, 3_000])
         pace.autoCompactionCheck = random.pick([300, 2_000])
         draw(&pace.comparisonPause, [300, 800])
+        pace.autopilot = AutopilotPace(&random)
+        pace.failoverGrace = random.pick([0, 100, pace.failoverGrace])
         segmentSize = random.pick([4, 16, 16, 64]) * 1024
     }
 

@@ -18,10 +18,10 @@ final class MembershipChanger {
     }
 
     /// Adds a member on a spare machine, as a voter or as a learner.
-    func add() {
+    func add(asLearner: Bool = false) {
         watch()
         guard let spare = world.machines.first(where: { $0.memberID == 0 && $0.retired == nil }) else { return }
-        let isLearner = random.one(in: 2)
+        let isLearner = asLearner || random.one(in: 2)
         let urls = [World.url(spare.number)]
         let unixSeconds = world.simulator.now / 1_000_000
         ask(.add(peerURLs: urls, isLearner: isLearner, unixSeconds: unixSeconds))
@@ -96,6 +96,7 @@ final class MembershipChanger {
 
     private func promote(_ cluster: Cluster) {
         guard let learner = cluster.sortedMembers.first(where: \.isLearner), random.one(in: 4) else { return }
+        if world.leavesToAutopilot(learner.id) { return }
         ask(.promote(learner.id)) { [unowned self] members in
             let machine = world.machines.first { $0.memberID == learner.id }
             world.recorder.note(.memberPromoted, machine?.number ?? 0, learner.id)

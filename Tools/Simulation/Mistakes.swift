@@ -51,6 +51,18 @@ package enum Mistake: String, CaseIterable, Sendable {
     case repairsWithoutMajority
     /// Deletes the file that a repair has set aside.
     case deletesDamagedFile
+    /// Leaves a request that was with a lost leader to its timeout.
+    case outwaitsFailover
+    /// Does not tell the leader's autopilot that it is defragmenting.
+    case hidesDefragmentation
+    /// The autopilot overlooks that followers need a defragmentation.
+    case defragmentsLeaderFirst
+    /// The autopilot compacts what it should keep.
+    case ignoresRetention
+    /// The autopilot promotes learners that did not ask for it.
+    case promotesEveryLearner
+    /// The autopilot disarms NOSPACE by the leader's size alone.
+    case disarmsWithoutRoom
 
     /// Without this workload the mistake shows late or never.
     package var workload: Workload? {
@@ -61,6 +73,9 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .trustsSnapshotFile: .filling
         case .hashesDroppedRecords: .sparse
         case .trustsOwnHistory, .repairsWithoutMajority, .deletesDamagedFile: .injuries
+        case .hidesDefragmentation, .defragmentsLeaderFirst, .ignoresRetention, .promotesEveryLearner,
+            .disarmsWithoutRoom:
+            .autopilot
         default: nil
         }
     }

@@ -18,6 +18,8 @@ final class Recorder {
         case defragmentationStep, defragmented, databaseChecked
         case listed, readInChunks, watchRevoked, autoCompacted
         case injured, historyCompared, repairBegan, repaired
+        case autopilotCompacted, autopilotDefragments, autopilotDisarms, autopilotPromoted, autopilotThrottled
+        case failedOver
         case clientLog, lockTaken
     }
 

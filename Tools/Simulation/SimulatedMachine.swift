@@ -36,6 +36,7 @@ final class SimulatedMachine {
     var beforeStart: (() -> Void)?
     /// Whether the operator defragments the database before the next start.
     var defragmentsOffline = false
+    var conditions = ConditionTimes()
     private(set) var runs: UInt64 = 0
     /// Whether the last process ended while it rewrote its database file.
     private var endedInDefragmentation = false

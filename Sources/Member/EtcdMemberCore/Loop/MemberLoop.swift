@@ -63,6 +63,10 @@ package final class MemberLoop {
         package var uncommittedBytes = 256 << 20
         /// The pause between two comparisons of hashes, in milliseconds.
         package var comparisonPause = HashComparisons.usualPause
+        /// How long a request that was with the last leader may still take once the next one commits, in milliseconds. A leader that
+        /// steps down forwards what reaches it late, and that usually succeeds.
+        package var failoverGrace: Int64 = 500
+        package var autopilot = AutopilotPace()
         /// Whether the loop acts on its own. Tests of single steps tick, campaign and set the cluster's version
         /// themselves.
         package var actsUnasked = true
@@ -106,6 +110,8 @@ package final class MemberLoop {
     var defragmentations = DefragmentationCalls()
     var comparisons = HashComparisons()
     var donations = Donations()
+    var failover = Failover()
+    var autopilot: AutopilotDuties
     /// What waits until this member, whose disk has failed, no longer leads.
     var afterHandover: AfterHandover?
     private var runningCompaction: (target: Int64, startedAt: Int64)?
@@ -140,6 +146,7 @@ package final class MemberLoop {
             PublishedAttributes(name: configuration.name, clientURLs: configuration.advertiseClientURLs), now: now)
         firstElection = FirstElection(mayBeAdvanced: configuration.advancesFirstElection, startedAt: now)
         autoCompactor = AutoCompactor(configuration.autoCompaction, checkInterval: pace.autoCompactionCheck)
+        autopilot = AutopilotDuties(core, configuration)
         hashChecks = HashChecks(configuration.corruptionChecks)
         storeV2 = StoreV2Requests(isServed: configuration.v2.isEnabled)
     }
@@ -213,6 +220,7 @@ package final class MemberLoop {
             publication.proposeIfDue(core, now: now)
             pending.asksVersions = versions.question(core, now: now)
         }
+        noteTerm()
         requests.propose(
             to: core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, uncommittedLimit: pace.uncommittedBytes,
             &pending.answers)
@@ -250,6 +258,7 @@ package final class MemberLoop {
         var output = MemberCore.Output()
         swap(&output, &applied)
         if output.restored { followRestoration() }
+        failStranded(&output)
         finishMembership(output)
         requests.finish(output, &pending.answers)
         requests.answerRefused(core, now: now, &pending.answers)
@@ -259,6 +268,7 @@ package final class MemberLoop {
         followStoreV2(output)
         attendToDamage()
         noteDisk(output.diskNotices)
+        runAutopilot(after: output)
         if output.wantsCommit { schedule.want() }
         if versions.note(core, &pending.notes) { wantsTurn = true }
         pending.becomesReady = publication.becomesReady(core, after: output)
@@ -295,7 +305,7 @@ package final class MemberLoop {
         if core.hasMoreToApply || wantsTurn { return 0 }
         return min(
             timers.deadline(compacts: core.applier.store.compactionPending), schedule.deadline(of: core),
-            membership.stopsAt ?? .max, deferral.deadline, errands.deadline)
+            membership.stopsAt ?? .max, deferral.deadline, errands.deadline, failover.deadline)
     }
 
     /// The only voter need not wait out an election timeout to find that nobody else leads.
