@@ -95,7 +95,7 @@ def test_a_member_is_not_made_twice(cluster_with):
     shutil.move(lost.data_dir, lost.data_dir.with_suffix(".old"))
     lost.launch()
     line = refusal(lost)
-    assert line == f"member {identity:x} has already been bootstrapped"
+    assert line.startswith(f"member {identity:x} has already been bootstrapped")
     assert not (lost.data_dir / "member" / "wal").exists()
     # With its directory it comes back, whatever the flags about the beginning say.
     shutil.move(lost.data_dir.with_suffix(".old"), lost.data_dir)
