@@ -103,6 +103,8 @@ final class SimulatedMember {
         random = SplitMix64(seed: seed)
         opened = try Self.open(parsed, disk, seed: random.next(), run: 1, joining: joining)
         var pace = MemberLoop.Pace()
+        // Comparisons of hashes would appear in every transcript that waits.
+        pace.comparisonPause = 3_600_000
         pace.actsUnasked = false
         loop = MemberLoop(opened.core, parsed, now: 1_000, pace: pace)
         work = Self.work(for: opened, parsed, disk)
