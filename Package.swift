@@ -96,6 +96,7 @@ let baseTargets = group(
         library("EtcdDisk", ["EtcdInvariants"]),
         library("EtcdMetrics", ["EtcdInvariants"]),
         library("EtcdFlags", ["EtcdGoText", "EtcdInvariants"]),
+        library("EtcdObjectStore"),
     ],
     tests: [
         tests("ChecksumTests", ["EtcdChecksum"]),

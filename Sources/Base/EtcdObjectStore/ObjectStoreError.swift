@@ -1,0 +1,21 @@
+/// Why a store could not do something. The text says what to do, and holds no credentials.
+package struct ObjectStoreError: Error, Sendable, Equatable, CustomStringConvertible {
+    package enum Kind: Sendable {
+        /// The store is unreachable, slow, throttling or full: the same call may succeed later.
+        case transient
+        /// Somebody has to act: on credentials, permissions, the URL. The same call succeeds once they have.
+        case permanent
+        /// `ObjectStore.cancel` was called.
+        case cancelled
+    }
+
+    package var kind: Kind
+    package var description: String
+
+    package init(_ kind: Kind, _ description: String) {
+        self.kind = kind
+        self.description = description
+    }
+
+    package static let cancelled = ObjectStoreError(.cancelled, "cancelled")
+}
