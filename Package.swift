@@ -77,6 +77,7 @@ let cTargets = group(
         .systemLibrary(name: "CEtcdNGHTTP2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
         .systemLibrary(name: "CEtcdYAML", pkgConfig: "yaml-0.1", providers: [.apt(["libyaml-dev"])]),
         .systemLibrary(name: "CEtcdZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+        .systemLibrary(name: "CEtcdZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
         .systemLibrary(name: "CEtcdCrypt", providers: [.apt(["libcrypt-dev"])]),
         .target(name: "CEtcdChecksum"),
         .target(name: "CEtcdResolver"),
@@ -97,6 +98,8 @@ let baseTargets = group(
         library("EtcdMetrics", ["EtcdInvariants"]),
         library("EtcdFlags", ["EtcdGoText", "EtcdInvariants"]),
         library("EtcdObjectStore"),
+        library("EtcdZstd", ["CEtcdZstd", "EtcdObjectStore"]),
+        library("EtcdAge", ["EtcdFileText", "EtcdGoText", "EtcdObjectStore", crypto]),
     ],
     tests: [
         tests("ChecksumTests", ["EtcdChecksum"]),
@@ -105,6 +108,7 @@ let baseTargets = group(
         tests("GoTextTests", ["EtcdGoText"]),
         tests("WireFormatTests", ["EtcdWireFormat"]),
         tests("DiskTests", ["EtcdDisk", "TestSupport"]),
+        tests("PackingTests", ["EtcdAge", "EtcdObjectStore", "EtcdZstd", "TestSupport"]),
         tests("MetricsTests", ["EtcdMetrics"]),
     ])
 
@@ -230,6 +234,7 @@ let networkTargets = group(
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
         library("EtcdSockets", ["EtcdThreads"] + nio),
+        library("EtcdBucket", ["EtcdFileText", "EtcdGoText", "EtcdObjectStore", "EtcdTLS", crypto] + nio),
         library(
             "EtcdRPC",
             ["CEtcdNGHTTP2", "CEtcdZlib", "EtcdGoText", "EtcdInvariants", "EtcdSockets", "EtcdTLS", "EtcdWireFormat"]
@@ -251,6 +256,7 @@ let networkTargets = group(
                 .product(name: "SwiftASN1", package: "swift-asn1"),
                 .product(name: "X509", package: "swift-certificates"),
             ] + nio),
+        tests("BucketTests", ["EtcdBucket", "EtcdObjectStore", "TestSupport"] + nio),
         tests("SocketsTests", ["EtcdSockets"] + nio),
         tests("GRPCTests", ["CEtcdNGHTTP2", "EtcdRPC", "EtcdWireFormat", "TestSupport", nioEmbedded] + nio),
         tests(

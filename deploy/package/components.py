@@ -11,7 +11,7 @@ ROOT = Path(__file__).resolve().parents[2]
 # What is linked in besides Swift packages, by the Debian package that brings it.
 SYSTEM_LIBRARIES = (
     "libc6-dev", "libcrypt-dev", "libgcc-12-dev", "libjemalloc-dev", "libnghttp2-dev", "libstdc++-12-dev", "libyaml-dev",
-    "zlib1g-dev")
+    "libzstd-dev", "zlib1g-dev")
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,198 @@
+import EtcdObjectStore
+import EtcdTLS
+import NIOCore
+import NIOHTTP1
+import NIOPosix
+import Synchronization
+
+/// A request that got no whole response.
+struct HTTPFailure: Error {
+    var error: ObjectStoreError
+    var mayHaveArrived: Bool
+
+    init(_ cause: any Error, from endpoint: Endpoint, mayHaveArrived: Bool) {
+        self.mayHaveArrived = mayHaveArrived
+        if cause is CancellationError {
+            error = .cancelled
+        } else if let failure = ClientTLS.Failure(cause) {
+            // A connection that is cut during the handshake is a TLS error, too.
+            let isSetting = cause is TLSError || failure.description.contains("x509")
+            error = ObjectStoreError(
+                isSetting ? .permanent : .transient,
+                "\(endpoint.authority): \(failure)" + (isSetting ? "; check the endpoint and AWS_CA_BUNDLE" : ""))
+        } else {
+            error = ObjectStoreError(.transient, "\(endpoint.authority): \(cause)")
+        }
+    }
+}
+
+/// Blocking HTTP/1.1 requests, on connections that are kept alive. Redirects are not followed.
+final class HTTPConnections: Sendable {
+    fileprivate struct Connection: Sendable {
+        let endpoint: Endpoint
+        let exchange: NIOLoopBound<Exchange>
+        var lastUse = ContinuousClock.now
+
+        func close() { exchange.eventLoop.execute { exchange.value.fail(CancellationError()) } }
+    }
+
+    /// A backup has a few threads at most.
+    private static let idleLimit = 4
+    /// Servers and NAT gateways drop idle connections, some silently.
+    private static let idleTimeout = Duration.seconds(15)
+    private static let connectTimeout = TimeAmount.seconds(5)
+
+    private let tls = ClientTLS()
+    private let caBundle: String?
+    private let timeout: Duration
+    private let idle = Mutex<[Connection]>([])
+
+    init(caBundle: String?, timeout: Duration) {
+        self.caBundle = caBundle
+        self.timeout = timeout
+    }
+
+    deinit { idle.withLock { for connection in $0 { connection.close() } } }
+
+    /// Returns when the head of the response is there.
+    func send(
+        _ head: HTTPRequestHead, body: [UInt8], to endpoint: Endpoint, cancellation: Cancellation
+    ) throws(HTTPFailure) -> HTTPResponse {
+        let connection: Connection
+        do {
+            guard !cancellation.isCancelled else { throw CancellationError() }
+            connection = try reuse(endpoint) ?? connect(endpoint, cancellation)
+        } catch {
+            throw HTTPFailure(error, from: endpoint, mayHaveArrived: false)
+        }
+        let exchange = connection.exchange
+        exchange.eventLoop.execute { exchange.value.send(head, body: body) }
+        let first = try connection.fetch(cancellation)
+        return HTTPResponse(first, connection, pool: self, cancellation: cancellation)
+    }
+
+    private func reuse(_ endpoint: Endpoint) throws -> Connection? {
+        while let connection = idle.withLock({ $0.popLast() }) {
+            if connection.endpoint == endpoint, connection.lastUse.duration(to: .now) < Self.idleTimeout,
+                try Cancellation.loop.submit({ connection.exchange.value.isReusable }).wait()
+            {
+                return connection
+            }
+            connection.close()
+        }
+        return nil
+    }
+
+    fileprivate func keep(_ connection: Connection) {
+        var connection = connection
+        connection.lastUse = .now
+        idle.withLock { idle in
+            idle.append(connection)
+            if idle.count > Self.idleLimit { idle.removeFirst().close() }
+        }
+    }
+
+    private func connect(_ endpoint: Endpoint, _ cancellation: Cancellation) throws -> Connection {
+        var settings = TLSSettings()
+        settings.trustedCAFile = caBundle ?? ""
+        let securing =
+            endpoint.isSecure
+            ? try tls.dialling(endpoint.host, settings: settings, texts: [:], protocols: ["http/1.1"]) : nil
+        let bootstrap = ClientBootstrap(group: Cancellation.loop).connectTimeout(Self.connectTimeout)
+        let connecting = bootstrap.channelInitializer { [timeout] channel in
+            channel.eventLoop.makeCompletedFuture {
+                let pipeline = channel.pipeline.syncOperations
+                try pipeline.addHandlers(try securing?() ?? [])
+                try pipeline.addHTTPClientHandlers()
+                try pipeline.addHandler(Exchange(timeout: timeout))
+            }
+        }.connect(host: endpoint.host, port: endpoint.port).flatMapThrowing { channel in
+            let exchange = try channel.pipeline.syncOperations.handler(type: Exchange.self)
+            return Connection(endpoint: endpoint, exchange: NIOLoopBound(exchange, eventLoop: channel.eventLoop))
+        }
+        do {
+            return try cancellation.wait(for: connecting)
+        } catch {
+            connecting.whenSuccess { $0.close() }
+            throw error
+        }
+    }
+}
+
+extension HTTPConnections.Connection {
+    func fetch(_ cancellation: Cancellation) throws(HTTPFailure) -> Exchange.Arrival {
+        let promise = exchange.eventLoop.makePromise(of: Exchange.Arrival.self)
+        exchange.eventLoop.execute { exchange.value.fetch(promise) }
+        do {
+            return try cancellation.wait(for: promise.futureResult)
+        } catch {
+            close()
+            // After a timeout or a cancellation, a request that waits for the handshake could still leave.
+            let isOver = ClientTLS.Failure(error) != nil
+            let hasSent = (try? exchange.eventLoop.submit { exchange.value.hasSent }.wait()) ?? true
+            throw HTTPFailure(error, from: endpoint, mayHaveArrived: hasSent || !isOver)
+        }
+    }
+}
+
+/// A response whose body is read as it is asked for.
+final class HTTPResponse {
+    /// Ten times a list of 1,000 usual keys, and enough for 1,000 of the longest, escaped.
+    static let documentLimit = 4 << 20
+    /// S3 sends white space while it assembles a large object, which may take minutes.
+    private static let documentTimeout = Duration.seconds(900)
+    private static let chunkLimit = 1 << 20
+
+    let status: Int
+    let headers: HTTPHeaders
+    private var unread: ArraySlice<UInt8>
+    /// Nil once all has arrived.
+    private var connection: HTTPConnections.Connection?
+    private let endpoint: Endpoint
+    private let pool: HTTPConnections
+    private let cancellation: Cancellation
+
+    fileprivate init(
+        _ first: Exchange.Arrival, _ connection: HTTPConnections.Connection, pool: HTTPConnections,
+        cancellation: Cancellation
+    ) {
+        status = Int(first.head?.status.code ?? 0)
+        headers = first.head?.headers ?? [:]
+        unread = first.body[...]
+        endpoint = connection.endpoint
+        self.pool = pool
+        self.cancellation = cancellation
+        if first.isComplete { pool.keep(connection) } else { self.connection = connection }
+    }
+
+    deinit { connection?.close() }
+
+    /// Nil at the end.
+    func read() throws(HTTPFailure) -> [UInt8]? {
+        while unread.isEmpty {
+            guard let connection else { return nil }
+            let arrival = try connection.fetch(cancellation)
+            unread = arrival.body[...]
+            if arrival.isComplete {
+                self.connection = nil
+                pool.keep(connection)
+            }
+        }
+        defer { unread = unread.dropFirst(Self.chunkLimit) }
+        return Array(unread.prefix(Self.chunkLimit))
+    }
+
+    /// The whole body.
+    func document() throws(HTTPFailure) -> [UInt8] {
+        let deadline = ContinuousClock.now + Self.documentTimeout
+        var body: [UInt8] = []
+        while let chunk = try read() {
+            body += chunk
+            guard body.count <= Self.documentLimit, .now < deadline else {
+                throw HTTPFailure(
+                    Exchange.Broken(description: "the response does not end"), from: endpoint, mayHaveArrived: true)
+            }
+        }
+        return body
+    }
+}

@@ -1,0 +1,39 @@
+import EtcdObjectStore
+
+/// An HTTP server, with the path under which it serves.
+struct Endpoint: Sendable, Equatable {
+    var isSecure = true
+    /// Without the brackets of an IPv6 address.
+    var host: String
+    var port = 443
+    /// Empty, or with a leading and without a trailing slash.
+    var path = ""
+
+    /// As in the header `Host`.
+    var authority: String {
+        (host.contains(":") ? "[\(host)]" : host) + (port == (isSecure ? 443 : 80) ? "" : ":\(port)")
+    }
+
+    var isAddress: Bool { host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." } }
+}
+
+extension Endpoint {
+    /// `setting` names where `text` comes from. The error does not quote it, since it may hold a password by mistake.
+    init(_ text: String, setting: String) throws(ObjectStoreError) {
+        let invalid = ObjectStoreError(.permanent, "\(setting) must be https://host[:port] or http://host[:port]")
+        guard let (scheme, authority, path) = URLParts.split(text), ["http", "https"].contains(scheme),
+            path.isEmpty || URLParts.isName(path, besides: "/-_.~")
+        else { throw invalid }
+        var (host, port) = (authority[...], scheme == "https" ? 443 : 80)
+        if !authority.hasSuffix("]"), let colon = authority.lastIndex(of: ":") {
+            guard let number = UInt16(authority[colon...].dropFirst()), number > 0 else { throw invalid }
+            (host, port) = (authority[..<colon], Int(number))
+        }
+        let isBracketed = host.first == "[" && host.last == "]"
+        if isBracketed { host = host.dropFirst().dropLast() }
+        guard URLParts.isName(host, besides: isBracketed ? ":." : ".-_") else { throw invalid }
+        self.init(
+            isSecure: scheme == "https", host: host.lowercased(), port: port,
+            path: path.split(separator: "/").map { "/" + $0 }.joined())
+    }
+}

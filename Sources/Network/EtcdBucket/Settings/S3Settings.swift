@@ -1,0 +1,146 @@
+import EtcdGoText
+import EtcdObjectStore
+
+/// What AWS's variables and files say, with the precedence of AWS's own tools.
+struct S3Settings: Sendable {
+    enum Identity: Sendable, Equatable {
+        case keys(Credentials)
+        case web(role: String, tokenFile: String, session: String)
+    }
+
+    enum Addressing: String {
+        case auto, path, virtual
+    }
+
+    let identity: Identity
+    let region: String
+    /// Nil for the system's CAs.
+    let caBundle: String?
+    private let addressing: Addressing
+    private let s3: Endpoint?
+    private let sts: Endpoint?
+    private let usesFIPS: Bool
+    private let usesDualStack: Bool
+
+    /// A region becomes a part of a host's name.
+    static func isRegion(_ text: String) -> Bool { text.utf8.count <= 63 && URLParts.isName(text, besides: "-_") }
+
+    /// `read` returns nil for a file that does not exist.
+    init(environment: [String: String], read: (String) throws(ObjectStoreError) -> [UInt8]?) throws(ObjectStoreError) {
+        // Values from a Kubernetes secret often end with a newline.
+        let variables = environment.mapValues { String($0.trimmed) }.filter { !$0.value.isEmpty }
+        func file(_ variable: String, _ usual: String) throws(ObjectStoreError) -> ProfileFile {
+            var path = variables[variable] ?? usual
+            if path.hasPrefix("~/") {
+                guard let home = variables["HOME"] else { return ProfileFile() }
+                path = home + path.dropFirst()
+            }
+            guard let bytes = try read(path) else { return ProfileFile() }
+            return try ProfileFile(bytes, path: path)
+        }
+        let config = try file("AWS_CONFIG_FILE", "~/.aws/config").sections
+        let keys = try file("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials").sections
+        let name = variables["AWS_PROFILE"] ?? variables["AWS_DEFAULT_PROFILE"] ?? "default"
+        let parts = [keys[name], config["profile \(name)"] ?? (name == "default" ? config[name] : nil)].compactMap {
+            $0
+        }
+        guard name == "default" || !parts.isEmpty else {
+            throw ObjectStoreError(
+                .permanent, "AWS_PROFILE names \(name.debugDescription), which is in neither of AWS's files")
+        }
+        let profile = parts.reduce([String: String]()) { $0.merging($1) { first, _ in first } }
+        func setting(_ name: String) -> String? { variables["AWS_" + name.uppercased()] ?? profile[name] }
+        func isSet(_ name: String) -> Bool { setting(name)?.lowercased() == "true" }
+        func endpoint(_ service: String) throws(ObjectStoreError) -> Endpoint? {
+            let own = "AWS_ENDPOINT_URL_" + service.uppercased()
+            let services = profile["services"].flatMap { config["services \($0)"] }
+            let choices = [
+                (own, variables[own]), ("AWS_ENDPOINT_URL", variables["AWS_ENDPOINT_URL"]),
+                (
+                    "endpoint_url",
+                    services?["\(service).endpoint_url"] ?? profile["endpoint_url"]
+                        ?? profile["\(service).endpoint_url"]
+                ),
+            ]
+            guard !isSet("ignore_configured_endpoint_urls") else { return nil }
+            for case (let setting, let text?) in choices { return try Endpoint(text, setting: setting) }
+            return nil
+        }
+        identity = try Self.identity(variables, profile: profile, parts: parts)
+        region = variables["AWS_REGION"] ?? variables["AWS_DEFAULT_REGION"] ?? profile["region"] ?? "us-east-1"
+        guard Self.isRegion(region) else {
+            throw ObjectStoreError(.permanent, "the region must be a name such as eu-west-1")
+        }
+        guard let addressing = Addressing(rawValue: profile["s3.addressing_style"] ?? "auto") else {
+            throw ObjectStoreError(.permanent, "addressing_style must be auto, path or virtual")
+        }
+        self.addressing = addressing
+        caBundle = setting("ca_bundle")
+        usesFIPS = isSet("use_fips_endpoint")
+        usesDualStack = isSet("use_dualstack_endpoint")
+        s3 = try endpoint("s3")
+        sts = try endpoint("sts")
+    }
+
+    private static func identity(
+        _ variables: [String: String], profile: [String: String], parts: [[String: String]]
+    ) throws(ObjectStoreError) -> Identity {
+        func keys(_ value: (String) -> String?) throws(ObjectStoreError) -> Identity? {
+            let (keyID, secret) = (value("aws_access_key_id"), value("aws_secret_access_key"))
+            if keyID == nil && secret == nil { return nil }
+            let credentials = Credentials(
+                keyID: keyID ?? "", secret: secret ?? "", sessionToken: value("aws_session_token"))
+            guard credentials.isWellFormed else {
+                throw ObjectStoreError(
+                    .permanent,
+                    "credentials need both an access key ID and a secret access key; the ID and the session token "
+                        + "must be ASCII without spaces")
+            }
+            return .keys(credentials)
+        }
+        func web(_ value: (String) -> String?) throws(ObjectStoreError) -> Identity? {
+            guard let file = value("web_identity_token_file") else { return nil }
+            guard let role = value("role_arn") else {
+                throw ObjectStoreError(.permanent, "a web identity token needs AWS_ROLE_ARN")
+            }
+            return .web(role: role, tokenFile: file, session: value("role_session_name") ?? "swift-etcd")
+        }
+        if let found = try keys({ variables[$0.uppercased()] }) { return found }
+        if let found = try web({ variables["AWS_" + $0.uppercased()] }) { return found }
+        if let found = try web({ profile[$0] }) { return found }
+        // With a role, the profile's keys are not the identity that was meant.
+        if profile["role_arn"] == nil {
+            for part in parts { if let found = try keys({ part[$0] }) { return found } }
+        }
+        let unsupported = ["role_arn", "credential_process", "sso_session", "sso_start_url"].first {
+            profile[$0] != nil
+        }
+        throw ObjectStoreError(
+            .permanent,
+            (unsupported.map { "the profile's \($0) is not supported" } ?? "no credentials for S3")
+                + ": set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_SHARED_CREDENTIALS_FILE, or "
+                + "AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN; instance and container roles are not used")
+    }
+
+    /// Where the bucket's keys are appended.
+    func endpoint(bucket: String, region: String) -> Endpoint {
+        let service = (usesFIPS ? "s3-fips" : "s3") + (usesDualStack ? ".dualstack" : "")
+        var endpoint = s3 ?? Self.amazon(service, region)
+        // A wildcard certificate covers one label only.
+        let isLabel = bucket.utf8.count <= 63 && URLParts.isName(bucket, besides: "-") && bucket == bucket.lowercased()
+        if addressing == .auto ? s3 == nil && isLabel : addressing == .virtual && !endpoint.isAddress {
+            endpoint.host = "\(bucket).\(endpoint.host)"
+        } else {
+            endpoint.path += "/\(bucket)"
+        }
+        return endpoint
+    }
+
+    var tokenService: Endpoint {
+        sts ?? Self.amazon(usesFIPS && !region.hasPrefix("us-gov-") ? "sts-fips" : "sts", region)
+    }
+
+    private static func amazon(_ service: String, _ region: String) -> Endpoint {
+        Endpoint(host: "\(service).\(region).amazonaws.com" + (region.hasPrefix("cn-") ? ".cn" : ""))
+    }
+}
