@@ -46,7 +46,8 @@ final class S3Store: ObjectStore {
         let limit = max(1, min(limit, ObjectPage.limit))
         var request = S3Request(method: .GET, key: "", permission: "s3:ListBucket", root: "ListBucketResult")
         request.query = ["list-type": "2", "encoding-type": "url", "prefix": prefix + wanted, "max-keys": "\(limit)"]
-        let start = after.map { prefix + $0 }
+        // MinIO lists nothing after a name outside the prefix.
+        let start = after.flatMap { $0.utf8.lexicographicallyPrecedes(wanted.utf8) ? nil : prefix + $0 }
         request.query["start-after"] = start
         for _ in 0..<Self.emptyPageLimit {
             let reply: S3Reply

@@ -1,0 +1,204 @@
+import EtcdObjectStore
+import Foundation
+import TestSupport
+import Testing
+
+@testable import EtcdBucket
+
+private typealias Step = ScriptedServer.Step
+
+private func error(_ status: Int, _ code: String) -> Step { .respond(status, errorBody(code)) }
+
+private let taken = error(412, "PreconditionFailed")
+private let begun = Step.respond(
+    200, "<InitiateMultipartUploadResult><UploadId>u+1</UploadId></InitiateMultipartUploadResult>")
+private let part = Step.respond(200, "", ["etag": "\"t\""])
+private let completed = Step.respond(200, "  \n<CompleteMultipartUploadResult/>")
+private let deleted = Step.respond(204)
+private let keys = ["AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "hunter2"]
+
+/// Runs `body` on a store whose server follows `script`, to its end.
+@discardableResult
+private func play(
+    _ script: [Step], environment: [String: String] = keys, timeout: Duration = .seconds(60),
+    _ body: @escaping @Sendable (S3Store, ScriptedServer) throws -> Void
+) async throws -> [ScriptedServer.Request] {
+    try await blocking {
+        let server = try ScriptedServer(script)
+        let client = try S3Client(
+            bucket: "b",
+            environment: environment.merging(["AWS_ENDPOINT_URL": "http://127.0.0.1:\(server.port)"]) { $1 },
+            timing: S3Client.Timing(timeout: timeout, firstBackoff: .milliseconds(1)))
+        try body(S3Store(client, prefix: "p/", access: .write), server)
+        #expect(server.stepsLeft == 0, "\(server.requests.map(\.line))")
+        return server.requests
+    }
+}
+
+private func outcome(_ create: () throws -> Creation) -> String {
+    do {
+        let creation = try create()
+        return if case .unknown = creation { "unknown" } else { "\(creation)" }
+    } catch {
+        return "\((error as! ObjectStoreError).kind)"
+    }
+}
+
+struct S3FailureTests {
+    @Test func aPutSaysOnlyWhatItKnows() async throws {
+        let table: [([Step], String)] = [
+            ([error(503, "SlowDown"), error(409, "ConditionalRequestConflict"), .respond(200)], "created"),
+            ([error(409, "ConditionalRequestConflict"), taken], "exists"),
+            ([.drop, .respond(200)], "created"),
+            ([.drop, taken, .showWriter], "created"),
+            ([error(500, "InternalError"), taken, .respond(200, "", ["x-amz-meta-writer": "other"])], "exists"),
+            ([.drop, taken, .respond(403)], "unknown"),
+            ([.drop, error(403, "AccessDenied")], "unknown"),
+            ([.drop, .drop, .drop, .drop], "unknown"),
+            (Array(repeating: .respond(200, "<html>Please log in</html>"), count: 4), "unknown"),
+            (Array(repeating: error(503, "SlowDown"), count: 4), "transient"),
+            ([error(403, "AccessDenied")], "permanent"),
+        ]
+        for (script, expected) in table {
+            let requests = try await play([taken] + script) { store, _ throws in
+                #expect(outcome { try store.create("a", [1]) } == expected, "\(script)")
+            }
+            #expect(requests.allSatisfy { $0.head.method == .HEAD || $0["if-none-match"] == "*" })
+        }
+    }
+
+    @Test func aMultipartUploadIsCompletedOrAborted() async throws {
+        let table: [([Step], String)] = [
+            ([.drop, part, part, error(200, "InternalError"), .respond(200, "  "), completed], "created"),
+            ([part, part, .drop, error(404, "NoSuchUpload"), .showWriter], "created"),
+            ([part, part, error(200, "InternalError"), error(404, "NoSuchUpload"), .respond(404), deleted], "unknown"),
+            ([part, part, error(409, "ConditionalRequestConflict"), error(404, "NoSuchUpload"), deleted], "transient"),
+            ([part, part, taken, deleted], "exists"),
+            ([error(403, "AccessDenied"), deleted], "permanent"),
+        ]
+        for (script, expected) in table {
+            let requests = try await play([taken, begun, part, taken, deleted, begun] + script) { store, _ throws in
+                let upload = try store.upload("a")
+                let found = outcome {
+                    try upload.write(largeObject[...])
+                    return try upload.commit()
+                }
+                #expect(found == expected, "\(script)")
+            }
+            #expect((requests.last?.line == "DELETE /b/p/a?uploadId=u%2B1") == (expected != "created"))
+        }
+    }
+
+    @Test func aServerThatIgnoresConditionsIsRefused() async throws {
+        try await play([.respond(200), .respond(200), taken, begun, part, completed]) { store, _ throws in
+            let put = #expect(throws: ObjectStoreError.self) { try store.create("a", []) }
+            #expect(put?.description.contains("ignores If-None-Match on PutObject") == true)
+            let multipart = #expect(throws: ObjectStoreError.self) { try store.upload("a").write(largeObject[...]) }
+            #expect(multipart?.description.contains("ignores If-None-Match on CompleteMultipartUpload") == true)
+        }
+    }
+
+    @Test func aFrozenServerIsLeftByTimeoutOrCancellation() async throws {
+        try await play([], timeout: .milliseconds(50)) { store, server throws in
+            server.append(.freeze(), .freeze(), .freeze(), .freeze())
+            #expect(
+                #expect(throws: ObjectStoreError.self) { try store.delete("a") }?.description.contains("timeout")
+                    == true)
+            // A busy machine's server may take the requests after the client has given up.
+            while server.stepsLeft > 0 { usleep(1000) }
+        }
+        try await play([taken], timeout: .seconds(3600)) { store, server throws in
+            server.append(.freeze { store.cancel() })
+            #expect(try store.create("a", []) == .unknown(.cancelled))
+        }
+    }
+
+    @Test func withoutAConnectionNothingWasCreated() async throws {
+        try await play([taken, .respond(200, "", ["connection": "close"])]) { store, server throws in
+            #expect(try store.create("a", []) == .created)
+            try server.close()
+            #expect(outcome { try store.create("b", []) } == "transient")
+        }
+    }
+
+    @Test func clockAndRegionAreLearntOnce() async throws {
+        let skewed = Step.respond(403, errorBody("RequestTimeTooSkewed"), ["date": "Fri, 24 May 2013 00:00:00 GMT"])
+        let moved = Step.respond(301, "", ["x-amz-bucket-region": "eu-west-1"])
+        let requests = try await play([skewed, moved, deleted, deleted]) { store, _ throws in
+            try store.delete("a")
+            try store.delete("b")
+        }
+        #expect(
+            requests.map { $0["authorization"]?.contains("id/20130524/eu-west-1/s3/") } == [false, false, true, true])
+    }
+
+    @Test func aDownloadResumesTheSameObjectOnly() async throws {
+        let first = Step.cut(200, "abc", ["content-length": "6", "etag": "e"])
+        let rest = Step.respond(206, "def", ["content-range": "bytes 3-5/6", "etag": "e"])
+        let requests = try await play([first, rest]) { store, _ throws in
+            #expect(try store.contents("a") == Array("abcdef".utf8))
+        }
+        #expect(requests.last?["range"] == "bytes=3-" && requests.last?["if-match"] == "e")
+        for script in [[first, taken], [first, .respond(200, "abcdef", ["etag": "e"])], [.respond(404, "<html/>")]] {
+            try await play(script) { store, _ throws in
+                #expect(throws: ObjectStoreError.self) { try store.contents("a") }
+            }
+        }
+    }
+
+    @Test func emptyPagesAreFollowedAndLoopsRefused() async throws {
+        let pages = [listBody([], next: "1"), listBody(["p/.hidden", "p/folder/"], next: "2"), listBody(["p/x"])]
+        let requests = try await play(pages.map { .respond(200, $0) }) { store, _ throws in
+            #expect(try store.names() == ["x"])
+        }
+        #expect(
+            requests.last?.line == "GET /b?continuation-token=2&encoding-type=url&list-type=2&max-keys=1000&prefix=p%2F"
+        )
+        try await play([.respond(200, pages[0]), .respond(200, pages[0])]) { store, _ throws in
+            #expect(throws: ObjectStoreError.self) { try store.names() }
+        }
+    }
+
+    @Test func rotatedFilesAreRead() async throws {
+        let folder = try TemporaryFolder()
+        @Sendable func write(_ text: String) throws {
+            try text.write(toFile: folder.path + "/keys", atomically: true, encoding: .utf8)
+        }
+        try write("[default]\naws_access_key_id = old\naws_secret_access_key = s")
+        let requests = try await play(
+            [deleted, deleted], environment: ["AWS_SHARED_CREDENTIALS_FILE": folder.path + "/keys"]
+        ) { store, _ throws in
+            try write("[default]\naws_access_key_id = new")
+            try store.delete("a")
+            try write("[default]\naws_access_key_id = new\naws_secret_access_key = s")
+            try store.delete("a")
+        }
+        #expect(requests.map { $0["authorization"]?.contains("=new/") } == [false, true])
+    }
+
+    @Test func aWebIdentityIsExchangedAgainWhenItsSessionIsRefused() async throws {
+        func session(_ token: String) -> Step {
+            let keys =
+                "<AccessKeyId>id</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>\(token)</SessionToken>"
+            return .respond(
+                200,
+                "<R><AssumeRoleWithWebIdentityResult><Credentials>\(keys)</Credentials></AssumeRoleWithWebIdentityResult></R>"
+            )
+        }
+        let folder = try TemporaryFolder()
+        try "j.w.t\n".write(toFile: folder.path + "/token", atomically: true, encoding: .utf8)
+        let requests = try await play(
+            [session("one"), deleted, error(400, "ExpiredToken"), session("two"), deleted],
+            environment: ["AWS_WEB_IDENTITY_TOKEN_FILE": folder.path + "/token", "AWS_ROLE_ARN": "arn:r"]
+        ) { store, _ throws in
+            try store.delete("a")
+            try store.delete("b")
+            withExtendedLifetime(folder) {}
+        }
+        #expect(requests.map { $0["x-amz-security-token"] } == [nil, "one", "one", nil, "two"])
+        #expect(
+            requests[0].body
+                == "Action=AssumeRoleWithWebIdentity&DurationSeconds=3600&RoleArn=arn%3Ar&RoleSessionName=swift-etcd&Version=2011-06-15&WebIdentityToken=j.w.t"
+        )
+    }
+}

@@ -1,0 +1,93 @@
+import EtcdObjectStore
+import Testing
+
+@testable import EtcdBucket
+
+struct SettingsTests {
+    private let keys = ["AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "hunter2\n"]
+
+    private func settings(_ environment: [String: String], credentials: String? = nil, config: String? = nil) throws
+        -> S3Settings
+    {
+        let files = ["/h/.aws/credentials": credentials, "/h/.aws/config": config].compactMapValues { $0 }
+        return try S3Settings(environment: environment.merging(["HOME": "/h"]) { $1 }) {
+            files[$0].map { Array($0.utf8) }
+        }
+    }
+
+    @Test func urls() throws {
+        let table: [(String, ObjectStoreURL.Place)] = [
+            ("file:///a/b%20c/", .directory("/a/b c")), ("file://localhost/a", .directory("/a")),
+            ("s3://bucket", .bucket("bucket", prefix: "")),
+            ("S3://bucket/a/b%20/", .bucket("bucket", prefix: "a/b%20/")),
+        ]
+        for (text, place) in table { #expect(try ObjectStoreURL(text).place == place) }
+        for bad in [
+            "", "/a", "file://a/b", "file:///", "gs://bucket", "s3://", "s3://id:hunter2@bucket/a",
+            "s3://bucket/a?key=hunter2", "s3://bucket/../a", "s3://bucket//a", "file:///a%00",
+        ] {
+            let error = #expect(throws: ObjectStoreError.self, "\(bad)") { try ObjectStoreURL(bad) }
+            #expect(error?.description.contains("hunter2") == false)
+        }
+    }
+
+    @Test func variablesComeBeforeFiles() throws {
+        let credentials =
+            "\u{feff}[default]\r\naws_access_key_id=a\r\naws_secret_access_key = b # old\r\n[x]\n AWS_ACCESS_KEY_ID = c\n aws_secret_access_key = d\n aws_session_token = e=="
+        let config =
+            "[default]\nregion = r1\n[profile x]\nregion = r2\nca_bundle = /ca\n[profile w]\nrole_arn = arn:a\nweb_identity_token_file = /t"
+        let table: [([String: String], S3Settings.Identity, String)] = [
+            ([:], .keys(Credentials(keyID: "a", secret: "b")), "r1"),
+            (
+                ["AWS_PROFILE": "x", "AWS_REGION": ""],
+                .keys(Credentials(keyID: "c", secret: "d", sessionToken: "e==")), "r2"
+            ),
+            (
+                keys.merging(["AWS_DEFAULT_REGION": "r3"]) { $1 }, .keys(Credentials(keyID: "id", secret: "hunter2")),
+                "r3"
+            ),
+            (["AWS_PROFILE": "w"], .web(role: "arn:a", tokenFile: "/t", session: "swift-etcd"), "us-east-1"),
+        ]
+        for (environment, identity, region) in table {
+            let found = try settings(environment, credentials: credentials, config: config)
+            #expect(found.identity == identity && found.region == region, "\(environment)")
+            #expect(!"\(found)".contains("hunter2"))
+        }
+    }
+
+    @Test func refusals() {
+        let table: [([String: String], String?, String)] = [
+            ([:], nil, "no credentials"),
+            (["AWS_SECRET_ACCESS_KEY": "hunter2"], nil, "need both"),
+            (["AWS_PROFILE": "typo"], "[default]", "neither of AWS's files"),
+            ([:], "[default]\nhunter2", "line 2 of /h/.aws/config"),
+            ([:], "[default]\ncredential_process = hunter2", "credential_process is not supported"),
+            (keys.merging(["AWS_SESSION_TOKEN": "hunter2\r\nx: y"]) { $1 }, nil, "without spaces"),
+            (keys.merging(["AWS_ENDPOINT_URL": "https://id:hunter2@host"]) { $1 }, nil, "AWS_ENDPOINT_URL must be"),
+            (keys.merging(["AWS_REGION": "a.example/"]) { $1 }, nil, "the region must"),
+        ]
+        for (environment, config, words) in table {
+            let text =
+                #expect(throws: ObjectStoreError.self) { try settings(environment, config: config) }?.description ?? ""
+            #expect(text.contains(words) && !text.contains("hunter2"), "\(text)")
+        }
+    }
+
+    @Test func endpoints() throws {
+        let virtual = "[default]\ns3 =\n  addressing_style = virtual\nregion = r"
+        let table: [([String: String], String?, bucket: String, String)] = [
+            ([:], nil, "b", "b.s3.us-east-1.amazonaws.com"),
+            (["AWS_REGION": "cn-north-1"], nil, "b.c", "s3.cn-north-1.amazonaws.com.cn/b.c"),
+            (["AWS_USE_DUALSTACK_ENDPOINT": "true"], nil, "b", "b.s3.dualstack.us-east-1.amazonaws.com"),
+            (["AWS_ENDPOINT_URL": "https://all", "AWS_ENDPOINT_URL_S3": "http://own:80/x/"], nil, "b", "own/x/b"),
+            (["AWS_ENDPOINT_URL": "https://host:9000"], virtual, "b", "b.host:9000"),
+            (["AWS_ENDPOINT_URL": "https://[::1]:9000"], virtual, "b", "[::1]:9000/b"),
+            ([:], "[default]\nservices = s\n[services s]\ns3 =\n\tendpoint_url = http://host", "b", "host/b"),
+        ]
+        for (environment, config, bucket, expected) in table {
+            let found = try settings(environment.merging(keys) { $1 }, config: config)
+            let endpoint = found.endpoint(bucket: bucket, region: found.region)
+            #expect(endpoint.authority + endpoint.path == expected)
+        }
+    }
+}
