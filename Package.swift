@@ -188,14 +188,23 @@ let memberTargets = group(
                 "EtcdWriteAheadLog", crypto,
             ]),
         library(
+            "EtcdBackup",
+            [
+                "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdChecksum", "EtcdConfiguration", "EtcdDataDirectory",
+                "EtcdDisk", "EtcdGoText", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdObjectStore",
+                "EtcdRaftMessages", "EtcdWireFormat", crypto,
+            ]),
+        library(
             "EtcdMemberCore",
             [
+                "EtcdBackup", "EtcdBolt",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDataDirectory",
                 "EtcdDisk", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdRaft",
                 "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog", protobuf,
             ]),
     ],
     tests: [
+        tests("BackupTests", ["EtcdBackup", "EtcdObjectStore", "EtcdRaftMessages", "TestSupport"]),
         tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat", "TestSupport"]),
         tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2", "TestSupport"]),
         tests("ConfigurationTests", ["EtcdConfiguration", "EtcdFlags", "EtcdGoText"]),
@@ -318,6 +327,8 @@ let serverTargets = group(
                 .product(name: "CryptoExtras", package: "swift-crypto"),
                 .product(name: "X509", package: "swift-certificates"),
             ]),
+        library(
+            "EtcdBackupStorage", ["EtcdAge", "EtcdBackup", "EtcdBucket", "EtcdDisk", "EtcdObjectStore", "EtcdZstd"]),
         library("EtcdCoordination", ["EtcdAPI", "EtcdRPC", protobuf] + nio),
         library("EtcdAuditLog", ["EtcdAPI", "EtcdGoText", "EtcdWireFormat", crypto, protobuf]),
         library("EtcdJSONGateway", ["EtcdGoText", "EtcdInvariants", "EtcdJSONMapping", "EtcdRPC"] + nio),
@@ -331,6 +342,7 @@ let serverTargets = group(
         library(
             "EtcdServer",
             [
+                "EtcdBackup", "EtcdObjectStore",
                 "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth", "EtcdAuthToken", "EtcdBackend",
                 "EtcdClient", "EtcdConfiguration", "EtcdCoordination", "EtcdDataDirectory", "EtcdDiscovery",
                 "EtcdDisk", "EtcdFlags", "EtcdGoText", "EtcdInvariants", "EtcdJSONGateway", "EtcdJSONMapping",
@@ -401,6 +413,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcd",
             [
+                "EtcdBackup", "EtcdBackupStorage",
                 "EtcdCommandLine", "EtcdConfiguration", "EtcdFileText", "EtcdFlags", "EtcdGateway", "EtcdInvariants",
                 "EtcdLogOutput", "EtcdProxy", "EtcdServer", "EtcdSockets", log,
             ],
@@ -416,6 +429,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcdutl",
             [
+                "EtcdBackup", "EtcdBackupStorage", "EtcdObjectStore",
                 "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
                 "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdGoText",
                 "EtcdMembership", "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",
@@ -458,6 +472,7 @@ let toolTargets = place(
         library(
             "Simulation",
             [
+                "EtcdBackup", "EtcdObjectStore",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdClient", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMessages",
                 "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat",

@@ -228,6 +228,7 @@ final class MemberProcess {
         loop.timeOfDay = { [unowned self] in timeOfDay }
         core.peerActiveSince = { [unowned self] in world.activeSince($0, on: self) }
         beginLog()
+        world.backup?.attach(to: self)
         turn()
     }
 

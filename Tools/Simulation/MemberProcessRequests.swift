@@ -6,7 +6,7 @@ import EtcdMembership
 /// The requests of a member's loop, and its errands: the server's peer port and its thread for hashes.
 extension MemberProcess {
     /// The simulated world begins in 2023; version-2 keys take a time before 2000 for "never".
-    private static let epoch: Int64 = 1_700_000_000_000_000_000
+    static let epoch: Int64 = 1_700_000_000_000_000_000
     /// The usual time that a hash takes, in microseconds.
     private static let hashTime: Int64 = 3_000
 

@@ -45,6 +45,12 @@ package enum Mistake: String, CaseIterable, Sendable {
     case savesIndexInCompaction
     /// Where no key exists, hashes records that a compaction has dropped and no commit has removed yet.
     case hashesDroppedRecords
+    /// Takes a log file of the backup for written when the store's response is lost.
+    case trustsLostResponse
+    /// Dates entries in the backup by a time from before they were committed.
+    case datesBackupEarly
+    /// Removes files of the backup although merging them has failed.
+    case removesUnmergedFiles
 
     /// Without this workload the mistake shows late or never.
     package var workload: Workload? {
@@ -54,6 +60,7 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .forgetsPromotions, .keepsRemovedMembers: .changingMembers
         case .trustsSnapshotFile: .filling
         case .hashesDroppedRecords: .sparse
+        case .trustsLostResponse, .datesBackupEarly, .removesUnmergedFiles: .backup
         default: nil
         }
     }

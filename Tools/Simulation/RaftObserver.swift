@@ -52,7 +52,7 @@ final class RaftObserver {
     private var revisions: [Int64] = [1]
     private(set) var model = KeyValueModel()
     /// When each entry was committed, by its index.
-    private var commitTimes: [Int64] = [0]
+    private(set) var commitTimes: [Int64] = [0]
     /// Users and roles from an index on.
     private var permissions: [(index: UInt64, state: PermissionModel)] = [(0, PermissionModel())]
     /// The cluster's members from an index on.

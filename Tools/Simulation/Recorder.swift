@@ -18,6 +18,8 @@ final class Recorder {
         case defragmentationStep, defragmented, databaseChecked
         case listed, readInChunks, watchRevoked, autoCompacted
         case clientLog, lockTaken
+        case backupLineBegun, backupDutyTaken, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed
+        case backupReplayed, backupVerified, standbyCompared
     }
 
     /// One happening; the numbers mean what the kind says.

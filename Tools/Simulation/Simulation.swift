@@ -38,6 +38,7 @@ package struct Simulation {
         world.simulator.run(until: world.settings.duration)
         let election = heal()
         settle()
+        if world.recorder.violation == nil { world.backup?.finish() }
         if world.recorder.violation == nil { compareMembers() }
         let needsLog =
             world.recorder.violation == nil
@@ -68,6 +69,7 @@ package struct Simulation {
     /// Ends all trouble; returns how long it took until there was a leader.
     private func heal() -> Int64 {
         faults.end()
+        world.backup?.heal()
         let healed = world.simulator.now
         let isLed = runUntil(SimulationSettings.longestElection) { world.leader != nil }
         world.recorder.check(

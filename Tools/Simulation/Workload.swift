@@ -22,6 +22,8 @@ package enum Workload: String, CaseIterable, Sendable {
     case lists
     /// The leader compacts by itself, by time or by revisions.
     case autoCompaction
+    /// A continuous backup to a store that is slow, fails and loses responses, and restores from it.
+    case backup
 }
 
 extension World {

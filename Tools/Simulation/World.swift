@@ -25,6 +25,7 @@ final class World {
     /// What members apply in a turn, in keys: little, so that most large requests take several.
     let workPerTurn: Int
     private(set) lazy var membership = MembershipChanger(world: self)
+    private(set) lazy var backup = workloads.contains(.backup) ? SimulatedBackup(world: self) : nil
     private(set) var machines: [SimulatedMachine] = []
     private var numbers: [UInt64: Int] = [:]
     /// The newest revision that any client was told of: whoever asks from now on must be told no older one.

@@ -1,3 +1,5 @@
+import EtcdBackup
+import EtcdBackupStorage
 import EtcdCommandLine
 import EtcdConfiguration
 import EtcdFileText
@@ -43,7 +45,9 @@ struct Etcd {
             let member: RunningMember
             do {
                 member = try await RunningMember.start(
-                    configuration, logger: logger, willServe: { signals.arm() }, removed: { signals.interrupt() })
+                    configuration, logger: logger,
+                    openBackup: { try BackupArchive(url: $0.url, keyFile: $0.keyFile, access: .write) },
+                    willServe: { signals.arm() }, removed: { signals.interrupt() })
             } catch {
                 fail("\(error)", configuration.logging, logger, writer)
             }

@@ -106,15 +106,15 @@ package enum SnapshotFile {
 
     // MARK: Restore
 
-    private static let directory = Flag("data-dir", nil, "", "data directory to create")
+    static let directory = Flag("data-dir", nil, "", "data directory to create")
     static let walDirectory = Flag("wal-dir", nil, "", "WAL directory, if not inside the data directory")
-    private static let cluster = Flag(
+    static let cluster = Flag(
         "initial-cluster", nil, "default=http://localhost:2380", "all members of the new cluster, as name=peer URL")
-    private static let token = Flag(
+    static let token = Flag(
         "initial-cluster-token", nil, "etcd-cluster", "token that distinguishes the new cluster from others")
-    private static let peerURLs = Flag(
+    static let peerURLs = Flag(
         "initial-advertise-peer-urls", nil, "http://localhost:2380", "this member's peer URLs, comma-separated")
-    private static let name = Flag("name", nil, "default", "this member's name")
+    static let name = Flag("name", nil, "default", "this member's name")
     private static let skipsCheck = Flag(
         "skip-hash-check", nil, false, "accept a file without a hash, such as a database copied from a data directory")
     private static let mapSize = Flag(
@@ -167,7 +167,7 @@ package enum SnapshotFile {
             """
     }
 
-    private static func configuration(
+    static func configuration(
         _ invocation: Invocation, _ directory: String
     ) throws -> MemberConfiguration {
         var arguments = [

@@ -135,6 +135,9 @@ package final class Applier {
     /// Whether writes are refused for lack of space.
     package var isOutOfSpace: Bool { alarms.isOutOfSpace }
 
+    /// The newest commit since the last ``takeCommits()``.
+    package var lastCommit: Commit? { commits.last }
+
     /// The commits since the last call, in order, for the watchers.
     package func takeCommits() -> [Commit] {
         guard !commits.isEmpty else { return [] }

@@ -76,6 +76,7 @@ package struct MemberConfiguration: Sendable {
     package var tracing: TracingSettings
     package var logging: LoggingSettings
     package var audit: AuditSettings
+    package var backup: BackupSettings
     /// Notes for the log about where the configuration came from.
     package var notes: [ConfigurationNote]
 
@@ -208,6 +209,7 @@ package struct MemberConfiguration: Sendable {
         tracing = TracingSettings(settings)
         logging = LoggingSettings(settings)
         audit = AuditSettings(settings)
+        backup = BackupSettings(settings)
         notes = []
         initialClusterText = settings.text("initial-cluster")
         if initialClusterText.isEmpty && !discovery.isUsed {

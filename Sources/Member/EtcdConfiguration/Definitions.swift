@@ -13,6 +13,7 @@ extension MemberConfiguration {
         ("Distributed tracing", tracingFlags),
         ("Logging", loggingFlags),
         ("Audit log", auditFlags),
+        ("Continuous backup", backupFlags),
         ("v2 API and proxy", legacyFlags),
         ("Unsafe features", unsafeFlags),
         ("Other", commandFlags),

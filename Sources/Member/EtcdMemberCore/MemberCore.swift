@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdApplier
+import EtcdBackup
 import EtcdDataDirectory
 import EtcdInvariants
 import EtcdLease
@@ -123,6 +124,8 @@ package final class MemberCore {
     package var applyObserver: (any ApplyObserver)? {
         didSet { prepareApplier() }
     }
+    /// Receives the applied entries, if the member has a continuous backup.
+    package var backupJournal: BackupJournal?
     package let settings: Settings
     /// Opens the state machine from a leader's snapshot.
     package let stateMachine: StateMachineFiles
@@ -376,6 +379,7 @@ package final class MemberCore {
         expireMembershipChanges(now: now)
         finishHandovers(now: now)
         prepareSnapshots(now: now)
+        backupJournal?.noteTurn(of: self, now: now)
         replyBytes = 0
         // Moved out, not copied: it has many parts.
         var result = Output()
@@ -508,6 +512,7 @@ package final class MemberCore {
             if isNew { applier.save(confState) }
             applier.beginObserving()
         }
+        backupJournal?.record(entry, isNew: isNew, of: applier, now: now)
         appliedIndex = entry.index
         bytesSinceSnapshot += entry.data.count
         lastAppliedTerm = entry.term

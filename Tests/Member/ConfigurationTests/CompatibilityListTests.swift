@@ -216,6 +216,7 @@ import Testing
     private static func why(_ flag: FlagDefinition, named name: String) -> String {
         if case .none(let reason) = flag.effect { return "taken with a warning and without effect: \(reason)" }
         if flag.kind == .ignored { return "" }
+        if name.hasPrefix("backup-") { return "only here: etcd has no continuous backup" }
         if name.hasPrefix("audit-log-") { return "only here: etcd has no audit log" }
         if name == "grpc-gateway-errors" {
             return "only here: the form of errors in JSON, that of etcd 3.4 and 3.5 or that of 3.6 and 3.7"

@@ -35,6 +35,7 @@ import Testing
             ),
             (.hashChecks, ["hashesCompared", "compactionsCompared"]),
             (.downgrades, ["downgraded"]),
+            (.backup, ["backupMerged", "backupFilesRemoved", "backupFailed", "backupReplayed", "standbyCompared"]),
             (.storeV2, ["storeV2Answered", "storeV2Changed", "storeV2Expired"]),
         ] as [(Workload, [String])])
     func workloadsDoTheirWork(_ workload: Workload, expected: [String]) throws {

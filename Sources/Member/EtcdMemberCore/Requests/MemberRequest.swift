@@ -22,6 +22,7 @@ package enum MemberRequest: Sendable {
     /// The store's file with everything that is applied by now.
     case database(Reply<DatabaseCopy>)
     case defragment(Reply<EtcdError?>)
+    case backup(BackupRequest)
 
     case changeMembers(MemberChange, Reply<Members>)
     /// For a client that cannot authenticate. The reply is nil if v2 or v3 auth is enabled.
@@ -94,6 +95,7 @@ extension MemberLoop {
         case .raftStatus(let reply): answer(reply, core.raft.status)
         case .database(let reply): afterNextCommit { [unowned self] in answer(reply, databaseCopy()) }
         case .defragment(let reply): defragment(answering(reply))
+        case .backup(let request): take(backup: request)
         case .changeMembers(let change, let reply): changeMembers(change, answering(reply))
         case .changeMembersAnonymously(let change, let reply):
             if core.applier.auth.state.isEnabled || core.applier.keyTree.asksForUsers { return answer(reply, nil) }

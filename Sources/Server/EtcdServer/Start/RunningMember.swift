@@ -42,6 +42,7 @@ package final class RunningMember: @unchecked Sendable {
     /// What the member's thread works with.
     private let parts: MemberThread.Parts
     private var auditThread: ServiceThread?
+    private var backup: ContinuousBackup?
     /// Sends the spans of traced calls.
     private var exporter: SpanExporter?
     /// Whether the event loops end with the member, since the process is its own.
@@ -58,12 +59,14 @@ package final class RunningMember: @unchecked Sendable {
     /// - Parameters:
     ///   - group: the event loops, if the member shares them with the program that embeds it.
     ///   - isKnownToBeNew: whether no other member needs to be asked if this one was there before.
+    ///   - openBackup: opens what `--backup-url` names.
     ///   - willServe: called before the first client is answered.
     ///   - removed: called when the member was removed from its cluster and is to be stopped; then it may have never served.
     ///   - ended: called when the member cannot go on, with the reason. Unless it ends the process, ``abandon()`` is next.
     package static func start(
         _ configuration: MemberConfiguration, logger: Logger, group: MultiThreadedEventLoopGroup? = nil,
-        isKnownToBeNew: Bool = false, willServe: @Sendable () -> Void = {}, removed: @escaping @Sendable () -> Void,
+        isKnownToBeNew: Bool = false, openBackup: BackupOpener? = nil,
+        willServe: @Sendable () -> Void = {}, removed: @escaping @Sendable () -> Void,
         ended: (@Sendable (_ reason: String) -> Void)? = nil
     ) async throws -> RunningMember {
         let configuration = DefaultHost.advertise(in: configuration, logger: logger)
@@ -76,6 +79,7 @@ package final class RunningMember: @unchecked Sendable {
         let tokens = try TokenProviders(configuration.auth, logger: logger)
         let observation = Observation(configuration, logger: logger)
         let audit = try AuditTrail.open(configuration.audit, metrics: observation.metrics.audit, logger: logger)
+        let archive = try ContinuousBackup.archive(configuration.backup, openBackup)
         DirectoryPermission.check(MemberPaths(configuration), logger)
         let bootstrap = try await Bootstrap.prepare(
             configuration, tls, isKnownToBeNew: isKnownToBeNew, logger: logger)
@@ -107,7 +111,11 @@ package final class RunningMember: @unchecked Sendable {
         for socket in peerSockets {
             try await member.peers.accept(from: socket.take(), tls: tls.forPeers(socket.url))
         }
+        member.backup = archive.map {
+            ContinuousBackup($0, configuration.backup, opened, member.threads.member, observation.metrics, logger)
+        }
         member.run(opened)
+        member.backup?.start()
         try await listeners.serveMonitoring(member.clients, member.http, tls, logger: logger)
         await ready.wait()
         if isRemoved.load(ordering: .acquiring) { return member }
@@ -268,6 +276,7 @@ package final class RunningMember: @unchecked Sendable {
     private func close(within limit: TimeAmount, isLost: Bool) async {
         try? await clients.shutdown(limit: limit)
         ListeningSocket.removeFiles(of: configuration)
+        await backup?.stop(flushes: !isLost)
         certificates.stop()
         await peers.stop()
         hashes.stop()

@@ -1,0 +1,94 @@
+import EtcdBackup
+import EtcdCommandLine
+import EtcdDisk
+import Glibc
+
+/// `etcdutl backup restore --follow`, and the takeover that ends it.
+extension RestoreBackup {
+    /// How often a standby asks for the next file, in tenths of a second, and after how many of those it looks at all lines.
+    private static let (pollTenths, pollsPerSurvey) = (5, 20)
+
+    /// While this file exists, a takeover waits for the follower to end.
+    private var request: String { directory.standby + "/takeover" }
+
+    private func openLock() throws -> any DiskFile {
+        guard !directory.hasMember else {
+            throw CommandFailure(.error, "\(directory.path) has a member already; remove \(directory.standby)")
+        }
+        return try POSIXDisk().open(directory.standby + "/lock", .create)
+    }
+
+    func follow(
+        check: @escaping () throws -> Void, progress: @escaping (Int, Int) throws -> Void, endProgress: () -> Void
+    ) throws {
+        let disk = POSIXDisk()
+        // A wrong URL or key shows at once, and leaves nothing behind.
+        if !directory.hasStandby { _ = try BackupRestoration(archive, target: .newest, line: line) }
+        if !directory.hasMember { try directory.createStandby() }
+        let lock = try openLock()
+        defer { lock.close() }
+        guard try lock.lock(wait: false) else { throw CommandFailure(.error, "another process uses \(directory.path)") }
+        if disk.exists(request) { try disk.remove(request) }
+        let standby = try Standby(archive, line: line, directory: directory.standby, on: disk)
+        defer { standby.close() }
+        standby.progress = { [request] in
+            try progress($0, $1)
+            if disk.exists(request) { throw CommandFailure(.interrupted, "a takeover waits") }
+        }
+        var (shown, complaint): (Moment?, String?)
+        for poll in 0... {
+            do {
+                try standby.catchUp(surveys: poll % Self.pollsPerSurvey == 0)
+                if poll % Self.pollsPerSurvey == 0 { complaint = nil }
+            } catch let error as StandbyFailure {
+                throw error
+            } catch {
+                try check()
+                if complaint != "\(error)", !disk.exists(request) { complain("warning: \(error)") }
+                complaint = "\(error)"
+            }
+            endProgress()
+            if let moment = standby.replay?.moment, moment != shown {
+                StandardOutput.write("following line \(standby.lineNumber) at \(moment)\n")
+                StandardOutput.flush()
+                shown = moment
+            }
+            for _ in 0..<Self.pollTenths {
+                try check()
+                if disk.exists(request) { return StandardOutput.write("stopped for a takeover\n") }
+                usleep(100_000)
+            }
+        }
+    }
+
+    func takeOver(check: () throws -> Void, progress: @escaping (Int, Int) throws -> Void, endProgress: () -> Void)
+        throws
+    {
+        let disk = POSIXDisk()
+        let lock = try openLock()
+        defer { lock.close() }
+        try disk.open(request, .create).close()
+        while try !lock.lock(wait: false) {
+            try check()
+            usleep(50_000)
+        }
+        let standby = try Standby(archive, line: line, directory: directory.standby, on: disk)
+        standby.progress = progress
+        do {
+            try standby.catchUp(surveys: true)
+        } catch let error where !(error is StandbyFailure) && standby.replay != nil {
+            try check()
+            endProgress()
+            complain("warning: cannot catch up, so the standby is used as it is: \(error)")
+        }
+        endProgress()
+        guard let state = standby.replay.map(State.init), let origin = standby.origin else {
+            throw CommandFailure(.error, "the standby has no state yet")
+        }
+        standby.close()
+        try write(
+            state, from: standby.database, scratch: directory.standby, line: (standby.lineNumber, origin.lineID),
+            highest: standby.highestRevision)
+        try disk.remove(directory.standby)
+    }
+}

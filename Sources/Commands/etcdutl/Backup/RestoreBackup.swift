@@ -1,0 +1,176 @@
+import EtcdBackup
+import EtcdCommandLine
+import EtcdConfiguration
+import EtcdDataDirectory
+import EtcdDisk
+import EtcdGoText
+import EtcdMembership
+import EtcdSockets
+
+/// `etcdutl backup restore`.
+struct RestoreBackup {
+    private static let time = Flag("at-time", nil, "", "restore the state at this time, such as 2026-03-01T14:03:00Z")
+    private static let revision = Flag("at-revision", nil, 0, "restore the last state that had this revision")
+    private static let index = Flag("at-index", nil, 0, "restore the state after this entry of the log")
+    private static let bump = Flag(
+        "bump-revision", nil, UInt(0),
+        "amount to add to the revision; 0 keeps it and the history (default: enough to pass the old cluster)")
+    private static let dryRun = Flag("dry-run", nil, false, "read and check what would be restored, and write nothing")
+    private static let follow = Flag("follow", nil, false, "keep the directory up to date as a standby")
+    private static let skipsCheck = Flag(
+        "skip-hash-check", nil, false, "go on if an entry has another result than the cluster recorded")
+
+    static let command = Command(
+        "restore", "<URL> --data-dir {output dir} [options]", "Restores a moment of a backup to a new data directory",
+        flags: [
+            SnapshotFile.directory.definition, SnapshotFile.walDirectory.definition, SnapshotFile.cluster.definition,
+            SnapshotFile.token.definition, SnapshotFile.peerURLs.definition, SnapshotFile.name.definition,
+            time.definition, revision.definition, index.definition, BackupCommands.line.definition, bump.definition,
+            dryRun.definition, follow.definition, skipsCheck.definition, BackupCommands.keyFile.definition,
+        ]
+    ) { invocation in
+        let restore = try RestoreBackup(invocation)
+        try await BackupCommands.interruptibly(restore.archive) { try restore.run(check: $0) }
+    }.with {
+        $0.argumentCount = 1
+        $0.details = """
+            Restores keys, leases, users and roles for a member of a new cluster: by default, the newest state. Restore the same moment
+            once for each member, with that member's name and URLs; members with different moments refuse each other.
+
+            The revision is raised above any that the old cluster can have reached, and earlier ones count as compacted, so that
+            clients reload their caches. --bump-revision 0 keeps the exact revision and its history.
+
+            With --follow the directory becomes a standby, which stays a few seconds behind. To take over, run the same command
+            without --follow, also while the other is running or the backup is out of reach.
+            """
+    }
+
+    let archive: BackupArchive
+    let line: Int?
+    let directory: RestoreDirectory
+    private let invocation: Invocation
+    private let target: RestoreTarget
+    private var member: RestoredMember
+
+    private init(_ invocation: Invocation) throws {
+        self.invocation = invocation
+        target = try Self.target(invocation)
+        guard !invocation[Self.follow] || target == .newest && !invocation[Self.dryRun] else {
+            throw CommandFailure(.badArguments, "--follow goes with neither --dry-run nor a moment to stop at")
+        }
+        line = invocation.has(BackupCommands.line) ? invocation[BackupCommands.line] : nil
+        archive = try BackupCommands.archive(invocation)
+        let given = invocation[SnapshotFile.directory]
+        let path = given.isEmpty ? "\(invocation[SnapshotFile.name]).etcd" : given
+        directory = RestoreDirectory(path: path)
+        let configuration = try SnapshotFile.configuration(invocation, path)
+        member = RestoredMember(configuration)
+        for host in URLComparison.namesToResolve(
+            try configuration.ownInitialPeerURLs(), configuration.initialAdvertisePeerURLs)
+        {
+            member.comparison.addresses[host] = firstAddress(of: host).address
+        }
+        // Before the long part.
+        try configuration.checkInitialCluster(member.comparison)
+        guard configuration.walDirectory.isEmpty || !POSIXDisk().exists(configuration.walDirectory) else {
+            throw CommandFailure(.error, "wal-dir \"\(configuration.walDirectory)\" exists")
+        }
+    }
+
+    private static func target(_ invocation: Invocation) throws(CommandFailure) -> RestoreTarget {
+        guard [invocation.has(time), invocation.has(revision), invocation.has(index)].count(where: \.self) <= 1 else {
+            throw CommandFailure(.badArguments, "give only one of --at-time, --at-revision and --at-index")
+        }
+        if invocation.has(time) {
+            // As `date --rfc-3339` writes it, too.
+            let text = invocation[time].utf8.map {
+                $0 == UInt8(ascii: " ") ? UInt8(ascii: "T") : $0 == UInt8(ascii: ",") ? UInt8(ascii: ".") : $0
+            }
+            guard let nanoseconds = GoTime.nanoseconds(text) else {
+                throw CommandFailure(
+                    .badArguments,
+                    "--at-time needs a date, a time and a zone, such as 2026-03-01T14:03:00Z or 2026-03-01T15:03:00+01:00"
+                )
+            }
+            return .time(nanoseconds)
+        }
+        for flag in [revision, index] where invocation.has(flag) && invocation[flag] < 1 {
+            throw CommandFailure(.badArguments, "--\(flag.name) must be at least 1")
+        }
+        if invocation.has(revision) { return .revision(Int64(invocation[revision])) }
+        return invocation.has(index) ? .index(UInt64(invocation[index])) : .newest
+    }
+
+    private func run(check: @escaping () throws -> Void) throws {
+        var line = ProgressLine { NumberText.size($0) }
+        defer { line.finish() }
+        let progress = { (done: Int, total: Int) in
+            try check()
+            if total > 0 { line.update(done, of: total) }
+        }
+        if invocation[Self.follow] { return try follow(check: check, progress: progress) { line.finish() } }
+        if directory.hasStandby, !invocation[Self.dryRun] {
+            guard target == .newest else {
+                throw CommandFailure(
+                    .error, "\(directory.path) is a standby, which has only the newest state; use another directory")
+            }
+            return try takeOver(check: check, progress: progress) { line.finish() }
+        }
+        if !invocation[Self.dryRun] { try directory.checkEmpty() }
+        var restoration = try BackupRestoration(archive, target: target, line: self.line)
+        restoration.checksEffects = !invocation[Self.skipsCheck]
+        restoration.progress = progress
+        restoration.warn = { complain("warning: \($0)") }
+        let number = restoration.contents.line.number
+        if restoration.catalog.lines.count > 1 { complain("using \(restoration.contents.summary)") }
+        if invocation[Self.dryRun] {
+            let (moment, base) = try restoration.rehearse()
+            line.finish()
+            return StandardOutput.write(
+                "would restore line \(number) at \(moment), from the base at \(base.end) and "
+                    + "\(moment.index - base.end.index) entries\n")
+        }
+        try directory.withScratch { scratch in
+            // Nothing here has to outlive a crash: the copy in the data directory is synchronised.
+            let database = scratch + "/db"
+            let state = try State(restoration.replay(to: database, on: POSIXDisk(synchronizes: false)).replay)
+            line.finish()
+            try check()
+            try write(
+                state, from: database, scratch: scratch, line: (number, restoration.contents.line.opening.lineID),
+                highest: restoration.catalog.highestRevision)
+        }
+    }
+
+    /// What outlives a replay, whose database is closed with it.
+    struct State {
+        var moment: Moment
+        var hasAlarms: Bool
+
+        init(_ replay: Replay) { (moment, hasAlarms) = (replay.moment, !replay.applier.raisedAlarms.isEmpty) }
+    }
+
+    /// Makes the member's directory, and says how to make the others.
+    func write(_ state: State, from database: String, scratch: String, line: (number: Int, id: UInt64), highest: Int64)
+        throws
+    {
+        let moment = state.moment
+        let bump =
+            invocation.has(Self.bump)
+            ? Int64(clamping: invocation[Self.bump]) : BackupRestoration.bump(from: moment.revision, highest: highest)
+        var member = member
+        try member.write(
+            from: database, lineID: line.id, index: moment.index, bump: bump, scratch: scratch, on: POSIXDisk())
+        StandardOutput.write("restored line \(line.number) at \(moment) to \(directory.path)\n")
+        if bump > 0 {
+            StandardOutput.write(
+                "the revision is raised to \(moment.revision + bump); earlier ones count as compacted\n")
+        }
+        if try member.configuration.initialCluster().members(token: "").count > 1 {
+            StandardOutput.write(
+                "restore the other members with --line \(line.number) --at-index \(moment.index) --bump-revision \(bump)\n"
+            )
+        }
+        if state.hasAlarms { complain("warning: an alarm was raised at that moment; see etcdctl alarm list") }
+    }
+}

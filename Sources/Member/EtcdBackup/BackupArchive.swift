@@ -1,0 +1,189 @@
+import EtcdObjectStore
+
+/// Compresses and encrypts files.
+package protocol BackupCodec: Sendable {
+    /// How the names of the files that it writes end.
+    var suffix: String { get }
+    func encoder() throws -> any ByteEncoder
+    /// Decodes a file whose name ends with `suffix`.
+    func decoder(_ source: any ByteSource, suffix: String) throws -> any ByteSource
+}
+
+/// Leaves the bytes as they are.
+package final class PlainCodec: BackupCodec, ByteEncoder {
+    package let suffix = ""
+
+    package init() {}
+    package func encoder() -> any ByteEncoder { self }
+    package func decoder(_ source: any ByteSource, suffix: String) -> any ByteSource { source }
+    package func encode(_ bytes: ArraySlice<UInt8>) -> [UInt8] { Array(bytes) }
+    package func finish() -> [UInt8] { [] }
+}
+
+/// How far a line has come.
+package struct LineEnd: Equatable, Sendable {
+    package var line: BackupLine
+    /// The header of its newest log file, which is never merged, or else of its opening. Nil if that cannot be read.
+    package var head: BackupHeader?
+    package var hasBase = false
+
+    package init(line: BackupLine, head: BackupHeader?, hasBase: Bool) {
+        (self.line, self.head, self.hasBase) = (line, head, hasBase)
+    }
+
+    /// How long members of one cluster may take to agree on a new line, in nanoseconds.
+    private static let handover: Int64 = 120_000_000_000
+
+    package var start: Moment { line.opening.end }
+    package var end: Moment { head?.end ?? start }
+
+    /// Whether this line took the place of `earlier`, as after a gap or a restore. If not, they are of two clusters that share the
+    /// URL, or this one has lost what the other had.
+    package func supersedes(_ earlier: LineEnd) -> Bool {
+        let overlap = line.opening.clusterID == earlier.line.opening.clusterID ? Self.handover : 0
+        return end.revision >= earlier.end.revision && earlier.end.time <= start.time &+ overlap
+    }
+}
+
+/// The lines at a URL, and their files. Begin here; ``Shipper`` and ``Upkeep`` decide what is written, and
+/// ``BackupRestoration`` reads it back.
+///
+/// It has no state, and its calls block as long as the store's do. They throw `ObjectStoreError` or ``BackupError``.
+package struct BackupArchive: Sendable {
+    /// The most files in a line: twelve days of log files that nobody merged.
+    private static let fileLimit = 1 << 20
+
+    package let store: any ObjectStore
+    package let codec: any BackupCodec
+
+    package init(store: any ObjectStore, codec: any BackupCodec) {
+        self.store = store
+        self.codec = codec
+    }
+
+    // MARK: Listing
+
+    /// The numbers of the lines from `first` on, in order.
+    package func lineNumbers(from first: Int = 1) throws -> [Int] {
+        var numbers: [Int] = []
+        var after = BackupLine.folder(first - 1) + "~"
+        // Names of lines begin with a digit, and ":" follows those.
+        while let name = try store.list(prefix: "", after: after, limit: 1).objects.first?.name,
+            name.utf8.lexicographicallyPrecedes(":".utf8)
+        {
+            let number = BackupLine.number(of: name)
+            if let number, number != numbers.last { numbers.append(number) }
+            after = max(name, number.map { BackupLine.folder($0) + "~" } ?? name)
+        }
+        return numbers
+    }
+
+    /// The files of a line whose names begin with `part`, and the suffix that they have.
+    func list(_ number: Int, part: String = "", after: String? = nil) throws -> (files: LineFiles, suffix: String) {
+        let folder = BackupLine.folder(number)
+        var (files, suffix, after) = (LineFiles(), "", after)
+        while true {
+            let page = try store.list(prefix: folder + part, after: after, limit: ObjectPage.limit)
+            for object in page.objects {
+                guard let found = BackupFile.parse(object.name.dropFirst(folder.count)) else { continue }
+                files.sizes[found.file] = object.size
+                if found.file != .line { suffix = found.suffix }
+            }
+            guard files.sizes.count <= Self.fileLimit else {
+                throw BackupError.refused("\(folder) has more than \(Self.fileLimit) files")
+            }
+            guard page.hasMore, let last = page.objects.last else { return (files, suffix) }
+            after = last.name
+        }
+    }
+
+    package func files(of line: BackupLine) throws -> LineFiles { try list(line.number).files }
+
+    // MARK: Reading
+
+    package func line(_ number: Int) throws -> BackupLine {
+        let unknown = BackupLine(number: number, opening: BackupHeader())
+        return BackupLine(number: number, opening: try open(.line, of: unknown, checksLine: false).header)
+    }
+
+    /// The decoded bytes of a file.
+    func source(_ file: BackupFile, of line: BackupLine) throws -> any ByteSource {
+        let name = line.name(of: file)
+        guard let stored = try store.open(name) else { throw BackupError.missing(name) }
+        return file == .line ? stored : try codec.decoder(stored, suffix: line.opening.suffix)
+    }
+
+    package func open(_ file: BackupFile, of line: BackupLine, checksLine: Bool = true) throws -> BackupFileReader {
+        let reader = try BackupFileReader(try source(file, of: line), name: line.name(of: file))
+        let header = reader.header
+        guard header.name == line.folder + file.stem else {
+            throw reader.damage("it was written as \(header.name.debugDescription)")
+        }
+        guard !checksLine || header.lineID == line.opening.lineID else {
+            throw reader.damage("it belongs to another backup")
+        }
+        return reader
+    }
+
+    /// The ends of the lines from `first` on whose openings can be read, and the number that a new line would get.
+    package func survey(from first: Int = 1) throws -> (ends: [LineEnd], next: Int) {
+        let numbers = try lineNumbers(from: first)
+        let ends = try numbers.compactMap { number in try Self.unlessUnusable { try end(of: line(number)) } }
+        return (ends, (numbers.last ?? first - 1) + 1)
+    }
+
+    /// Where a line ends now. What is `known` of it saves requests.
+    package func end(of line: BackupLine, known: LineEnd? = nil) throws -> LineEnd {
+        let hasBase = try known?.hasBase == true || !list(line.number, part: "base/").files.bases.isEmpty
+        let knownFirst = known?.head.flatMap { $0 == line.opening ? nil : $0.first }
+        let after = knownFirst.map { line.name(of: .log(first: $0 - 1)) }
+        guard let newest = try list(line.number, part: "log/", after: after).files.logs.last else {
+            return LineEnd(line: line, head: knownFirst == nil ? line.opening : nil, hasBase: hasBase)
+        }
+        if newest.first == knownFirst { return LineEnd(line: line, head: known?.head, hasBase: hasBase) }
+        do {
+            return LineEnd(line: line, head: try open(newest.file, of: line).header, hasBase: hasBase)
+        } catch BackupError.missing(let name) {
+            throw ObjectStoreError(.transient, "\(name) was removed while the backup was listed")
+        } catch is BackupError {
+            return LineEnd(line: line, head: nil, hasBase: hasBase)
+        }
+    }
+
+    /// Nil if a file that `body` needs is missing or damaged.
+    static func unlessUnusable<Value>(_ body: () throws -> Value) throws -> Value? {
+        do { return try body() } catch is BackupError { return nil }
+    }
+
+    // MARK: Writing
+
+    /// Creates a small file, and returns its size; nil if the name is taken. After an error it may exist or not.
+    func create(_ file: BackupFile, of line: BackupLine, _ header: BackupHeader, blocks: [[UInt8]] = []) throws -> Int?
+    {
+        let encoder = file == .line ? PlainCodec() : try codec.encoder()
+        var frames = FrameWriter()
+        var bytes: [UInt8] = []
+        for payload in [header.encoded] + blocks { bytes += try encoder.encode(frames.frame(payload)[...]) }
+        bytes += try encoder.finish()
+        return try Self.isCreated(store.create(line.name(of: file), bytes)) ? bytes.count : nil
+    }
+
+    /// The same for a file of any length, whose stored bytes `body` writes.
+    func upload(_ file: BackupFile, of line: BackupLine, _ body: (_ write: ([UInt8]) throws -> Void) throws -> Void)
+        throws -> Int?
+    {
+        let upload = try store.upload(line.name(of: file))
+        defer { upload.abandon() }
+        var size = 0
+        try body { bytes in
+            size += bytes.count
+            if !bytes.isEmpty { try upload.write(bytes[...]) }
+        }
+        return try Self.isCreated(upload.commit()) ? size : nil
+    }
+
+    private static func isCreated(_ creation: Creation) throws -> Bool {
+        if case .unknown(let error) = creation { throw error }
+        return creation == .created
+    }
+}

@@ -1,0 +1,114 @@
+import EtcdGoText
+import EtcdWireFormat
+
+/// A point in a cluster's history: the state after one entry of its log.
+package struct Moment: Equatable, Sendable, CustomStringConvertible {
+    package var index: UInt64 = 0
+    package var revision: Int64 = 0
+    /// Nanoseconds since 1970. The entry was committed no later, by the clock of the member that wrote this.
+    package var time: Int64 = 0
+
+    package init(index: UInt64 = 0, revision: Int64 = 0, time: Int64 = 0) {
+        (self.index, self.revision, self.time) = (index, revision, time)
+    }
+
+    package var description: String { "revision \(revision) (index \(index), \(GoTime.text(time)))" }
+}
+
+/// The first frame of every file but a base's snapshot. docs/reference/backup-format.md describes the fields.
+package struct BackupHeader: Equatable, Sendable {
+    /// The file's own name without its suffix, so that one which was renamed or swapped is noticed.
+    package var name = ""
+    /// Random, and the same in all files of a line.
+    package var lineID: UInt64 = 0
+    package var clusterID: UInt64 = 0
+    /// Random for each process that writes.
+    package var writer: UInt64 = 0
+    /// The index of the first entry; above `end.index` in a file without entries.
+    package var first: UInt64 = 0
+    package var end = Moment()
+    /// The running checksum of the line's entries before and after this file. It does not depend on where files are cut.
+    package var checksumBefore: UInt32 = 0
+    package var checksum: UInt32 = 0
+    package var anchor = Anchor()
+    /// Of a line: how the names of its files end.
+    package var suffix = ""
+    /// Of a base: the length and the SHA-256 of the database.
+    package var databaseSize = 0
+    package var databaseHash: [UInt8] = []
+    /// Of a base: the member's settings on which applying an entry depends.
+    package var minimumLeaseTTL: Int64 = 0
+    package var persistsCheckpoints = false
+
+    package init() {}
+
+    /// Far above any real index, revision or size, and low enough that sums do not overflow.
+    static let largestNumber: UInt64 = 1 << 62
+
+    var encoded: [UInt8] {
+        var writer = WireWriter()
+        writer.string(1, name)
+        writer.varint(2, lineID)
+        writer.varint(3, clusterID)
+        writer.varint(4, self.writer)
+        writer.varint(5, first)
+        writer.varint(6, end.index)
+        writer.int64(7, end.revision)
+        writer.int64(8, end.time)
+        writer.varint(9, UInt64(checksumBefore))
+        writer.varint(10, UInt64(checksum))
+        writer.varint(11, anchor.index)
+        writer.bytes(12, anchor.hash)
+        writer.string(13, suffix)
+        writer.varint(14, UInt64(databaseSize))
+        writer.bytes(15, databaseHash)
+        writer.int64(16, minimumLeaseTTL)
+        writer.bool(17, persistsCheckpoints)
+        return writer.bytes
+    }
+
+    init(decoding bytes: UnsafeRawBufferPointer) throws(WireError) {
+        var reader = WireReader(bytes)
+        while let tag = try reader.next() {
+            switch tag.field {
+            case 1: name = String(decoding: try reader.bytes(tag), as: UTF8.self)
+            case 2: lineID = try reader.varint(tag)
+            case 3: clusterID = try reader.varint(tag)
+            case 4: writer = try reader.varint(tag)
+            case 5: first = try reader.bounded(tag)
+            case 6: end.index = try reader.bounded(tag)
+            case 7: end.revision = Int64(try reader.bounded(tag))
+            case 8: end.time = try reader.int64(tag)
+            case 9: checksumBefore = UInt32(truncatingIfNeeded: try reader.varint(tag))
+            case 10: checksum = UInt32(truncatingIfNeeded: try reader.varint(tag))
+            case 11: anchor.index = try reader.bounded(tag)
+            case 12: anchor.hash = try reader.byteArray(tag)
+            case 13: suffix = String(decoding: try reader.bytes(tag), as: UTF8.self)
+            case 14: databaseSize = Int(try reader.bounded(tag))
+            case 15: databaseHash = try reader.byteArray(tag)
+            case 16: minimumLeaseTTL = Int64(try reader.bounded(tag))
+            case 17: persistsCheckpoints = try reader.bool(tag)
+            default: try reader.skip(tag)
+            }
+        }
+    }
+}
+
+/// Identifies the history that leads to a file's end.
+///
+/// Cluster ID, index and term do not: a restored, forced or fresh cluster can repeat all three. But a request's ID contains the time
+/// at which its member started, so only logs with a common past hold the same request at the same index.
+package struct Anchor: Equatable, Sendable {
+    /// The last entry that is a request.
+    package var index: UInt64 = 0
+    /// The SHA-256 of the entries from there to the end.
+    package var hash: [UInt8] = []
+}
+
+extension WireReader {
+    mutating func bounded(_ tag: WireTag) throws(WireError) -> UInt64 {
+        let value = try varint(tag)
+        guard value <= BackupHeader.largestNumber else { throw WireError(.badValue(field: tag.field), offset: offset) }
+        return value
+    }
+}

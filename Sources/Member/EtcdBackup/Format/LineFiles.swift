@@ -1,0 +1,45 @@
+/// The files of a line, with their sizes in the store.
+package struct LineFiles: Equatable, Sendable {
+    package var sizes: [BackupFile: Int] = [:]
+
+    /// A file of entries.
+    struct Span: Equatable {
+        var file: BackupFile
+        var first: UInt64
+        /// For a log file this follows from the name of the next one; the newest has `UInt64.max`.
+        var last: UInt64
+        /// 0 for a log file.
+        var level: Int
+    }
+
+    package init() {}
+
+    /// The complete bases, oldest first.
+    package var bases: [BackupFile.Base] {
+        sizes.keys.compactMap { if case .info(let base) = $0 { base } else { nil } }.sorted()
+    }
+
+    /// Snapshots without their description: an upload that is not finished, or never was.
+    var unfinishedBases: [BackupFile.Base] {
+        sizes.keys.compactMap { if case .database(let base) = $0, sizes[.info(base)] == nil { base } else { nil } }
+            .sorted()
+    }
+
+    /// In order.
+    var logs: [Span] {
+        let firsts = sizes.keys.compactMap { if case .log(let first) = $0 { first } else { nil } }.sorted()
+        let lasts = firsts.dropFirst().map { $0 - 1 } + [.max]
+        return zip(firsts, lasts).map { Span(file: .log(first: $0), first: $0, last: $1, level: 0) }
+    }
+
+    /// In order, and each before those that it contains.
+    var merged: [Span] {
+        sizes.keys.compactMap { file -> Span? in
+            guard case .merged(let first, let last, let level) = file else { return nil }
+            return Span(file: file, first: first, last: last, level: level)
+        }.sorted { ($0.first, $1.last, $1.level) < ($1.first, $0.last, $0.level) }
+    }
+
+    /// An index that the line is known to have reached.
+    var reach: UInt64 { max(logs.last?.first ?? 0, merged.map(\.last).max() ?? 0, bases.last?.index ?? 0) }
+}

@@ -1,0 +1,134 @@
+import EtcdGoText
+
+/// The moment to restore.
+package enum RestoreTarget: Equatable, Sendable {
+    case newest
+    /// The state before the first entry that is dated later, in nanoseconds since 1970.
+    case time(Int64)
+    /// The last state with this revision: just before the write that raised it.
+    case revision(Int64)
+    case index(UInt64)
+
+    /// Whether `moment` is not past the target.
+    func admits(_ moment: Moment) -> Bool {
+        switch self {
+        case .newest: true
+        case .time(let time): moment.time <= time
+        case .revision(let revision): moment.revision <= revision
+        case .index(let index): moment.index <= index
+        }
+    }
+
+    var text: String {
+        switch self {
+        case .newest: "the newest state"
+        case .time(let time): GoTime.text(time)
+        case .revision(let revision): "revision \(revision)"
+        case .index(let index): "index \(index)"
+        }
+    }
+}
+
+/// What a line holds, as its names and headers say.
+package struct LineContents {
+    package var end: LineEnd
+    package var files: LineFiles
+    /// Oldest first.
+    package var bases: [BackupHeader] = []
+    /// The files among these that cannot be used.
+    package var problems: [BackupError] = []
+
+    package var line: BackupLine { end.line }
+    /// The first and the last moment that can be restored, if the files between them are whole.
+    package var span: (from: Moment, to: Moment)? {
+        guard let first = bases.first?.end, let last = bases.last?.end else { return nil }
+        return (first, end.end.index > last.index ? end.end : last)
+    }
+
+    package var summary: String {
+        "line \(line.number) (cluster \(String(line.opening.clusterID, radix: 16))) "
+            + (span.map { "has \($0.from) to \($0.to)" } ?? "has no base")
+    }
+}
+
+/// All lines at a URL.
+package struct BackupCatalog {
+    /// Oldest first.
+    package var lines: [LineContents]
+
+    package init(lines: [LineContents]) { self.lines = lines }
+
+    package init(_ archive: BackupArchive) throws {
+        lines = try archive.lineNumbers().map { try Self.contents(of: $0, archive) }
+    }
+
+    private static func contents(of number: Int, _ archive: BackupArchive) throws -> LineContents {
+        let (files, suffix) = try archive.list(number)
+        var problems: [BackupError] = []
+        func noting<Value>(_ body: () throws -> Value) throws -> Value? {
+            do {
+                return try body()
+            } catch let error as BackupError {
+                if case .refused = error { throw error }
+                problems.append(error)
+                return nil
+            }
+        }
+        var line = BackupLine(number: number, opening: BackupHeader())
+        if let opened = try noting({ try archive.line(number) }) {
+            line = opened
+        } else {
+            // Every file repeats what a reader needs of the opening.
+            line.opening.suffix = suffix
+            let headers = try files.bases.compactMap { base in
+                try BackupArchive.unlessUnusable { try archive.open(.info(base), of: line, checksLine: false).header }
+            }
+            line.opening = headers.first ?? line.opening
+            line.opening.suffix = suffix
+        }
+        let bases = try files.bases.compactMap { base in try noting { try archive.open(.info(base), of: line).header } }
+        // Listed again after the bases, so that it is not behind them.
+        let end = try archive.end(of: line)
+        if end.head == nil, let newest = files.logs.last { _ = try noting { try archive.open(newest.file, of: line) } }
+        return LineContents(end: end, files: files, bases: bases, problems: problems)
+    }
+
+    /// The highest revision that any line is known to have reached.
+    package var highestRevision: Int64 { lines.map { max($0.end.end.revision, $0.span?.to.revision ?? 0) }.max() ?? 0 }
+
+    /// The line that has `target`. Refuses if lines of different histories could be meant.
+    package func line(for target: RestoreTarget, number: Int? = nil) throws(BackupError) -> LineContents {
+        guard let newest = lines.last else { throw .refused("there is no backup at this URL") }
+        if let number {
+            guard let line = lines.first(where: { $0.line.number == number }) else {
+                throw refusal("there is no line \(number)")
+            }
+            return line
+        }
+        let begun = lines.filter { target.admits($0.end.start) }
+        var possible = lines
+        switch target {
+        case .newest: break
+        case .time(let time): possible = begun.filter { $0.end.head == nil || $0.end.end.time >= time }
+        case .revision(let revision): possible = begun.filter { $0.end.head == nil || $0.end.end.revision >= revision }
+        case .index(let index): possible = begun.filter { $0.end.head == nil || $0.end.end.index >= index }
+        }
+        guard let chosen = possible.last else { return begun.last ?? newest }
+        let isClear = possible.dropLast().allSatisfy { earlier in
+            switch target {
+            case .newest, .time: chosen.end.head == nil || chosen.end.supersedes(earlier.end)
+            case .revision: chosen.end.supersedes(earlier.end) && earlier.end.end.revision <= chosen.end.start.revision
+            case .index: false
+            }
+        }
+        guard isClear else {
+            throw refusal("several lines of history could have \(target.text); choose one with --line")
+        }
+        return chosen
+    }
+
+    /// `reason`, and what there is.
+    func refusal(_ reason: String) -> BackupError {
+        .refused(([reason] + lines.map { "  " + $0.summary }).joined(separator: "\n"))
+    }
+}

@@ -1,0 +1,91 @@
+/// Reads the entries of a line in order, from whichever files have them, while a member may merge those.
+package struct LogWalk {
+    /// Listings that must show the same hole. One is not a snapshot of the store, so it can miss both a file and its replacement.
+    private static let listings = 3
+
+    /// The last entry that was passed on.
+    package private(set) var index: UInt64
+    /// Files that could not be used although others had their entries.
+    package private(set) var bypassed: [BackupError] = []
+    private let archive: BackupArchive
+    private let line: BackupLine
+    /// The line's running checksum at `index`, once a file has told it.
+    private var checksum: UInt32?
+
+    package init(_ archive: BackupArchive, _ line: BackupLine, after index: UInt64) {
+        (self.archive, self.line, self.index) = (archive, line, index)
+    }
+
+    /// Passes on the entries in `files` until `take` refuses one by returning false, or through `last`. Returns whether it got to
+    /// the end of the files instead.
+    package mutating func run(
+        _ listed: LineFiles, through last: UInt64 = .max, progress: (_ bytes: Int) -> Void = { _ in },
+        _ take: (BackupRecord) throws -> Bool
+    ) throws -> Bool {
+        var files = listed
+        var (merged, logs) = (files.merged, files.logs)
+        var tried: Set<BackupFile> = []
+        var (failure, listings): (BackupError?, Int) = (nil, 1)
+        while index < last {
+            let next = index + 1
+            let candidates =
+                merged.filter { $0.first <= next && next <= $0.last }.sorted { $0.last > $1.last }
+                + logs.filter { $0.first <= next && next <= $0.last }
+            guard let file = candidates.first(where: { !tried.contains($0.file) })?.file else {
+                if failure == nil, files.reach < next { return true }
+                guard listings < Self.listings else { throw failure ?? .missing(missingName(files)) }
+                listings += 1
+                files = try archive.files(of: line)
+                (merged, logs) = (files.merged, files.logs)
+                continue
+            }
+            tried.insert(file)
+            do {
+                let goesOn = try read(file, through: last, take)
+                progress(files.sizes[file] ?? 0)
+                if index >= next {
+                    if case .damaged = failure, let failure { bypassed.append(failure) }
+                    (failure, listings) = (nil, 1)
+                }
+                if !goesOn { return false }
+            } catch let error as BackupError {
+                switch error {
+                case .missing: failure = failure ?? error
+                case .damaged: failure = error
+                default: throw error
+                }
+            }
+        }
+        return false
+    }
+
+    private func missingName(_ files: LineFiles) -> String {
+        let next = (files.merged + files.logs).map(\.first).filter { $0 > index + 1 }.min()
+        let entries = next.map { "entries \(index + 1) to \($0 - 1)" } ?? "the entries from \(index + 1) on"
+        return "the file with \(entries), \(line.name(of: .log(first: index + 1))) or one that it was merged into,"
+    }
+
+    /// Returns whether the walk goes on.
+    private mutating func read(_ file: BackupFile, through last: UInt64, _ take: (BackupRecord) throws -> Bool) throws
+        -> Bool
+    {
+        let reader = try archive.open(file, of: line)
+        guard reader.header.end.index > index else { return true }
+        var running = reader.header.checksumBefore
+        while let block = try reader.nextBlock() {
+            let goesOn = try BackupRecord.forEach(in: block) { record, _ in
+                let before = running
+                running = record.checksum(after: running)
+                guard record.index > index else { return true }
+                guard record.index == index + 1, checksum ?? before == before else {
+                    throw reader.damage("it does not follow entry \(index) of this line")
+                }
+                guard try take(record) else { return false }
+                (index, checksum) = (record.index, running)
+                return index < last
+            }
+            if !goesOn { return false }
+        }
+        return true
+    }
+}

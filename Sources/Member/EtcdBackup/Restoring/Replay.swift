@@ -1,0 +1,119 @@
+import EtcdApplier
+import EtcdAuth
+import EtcdBackend
+import EtcdDataDirectory
+import EtcdDisk
+import EtcdLease
+import EtcdMVCC
+import EtcdMembership
+import EtcdRaftMessages
+
+/// A base in a database file, and the applier that brings it forward.
+package final class Replay {
+    /// What is gathered for one commit. This, and the key index, is the memory that a restore takes.
+    private static let (commitBytes, commitOperations) = (16 << 20, 50_000)
+
+    package let applier: Applier
+    package private(set) var moment: Moment
+    /// Whether each entry's result is compared with what the cluster recorded.
+    package var checksEffects = true
+    /// The writes that were compared.
+    package private(set) var comparedWrites = 0
+    private var entriesSinceCommit = 0
+
+    /// Downloads the base that `info` describes to `path`.
+    package static func download(
+        _ info: BackupHeader, of line: BackupLine, from archive: BackupArchive, to path: String, on disk: any Disk,
+        progress: (_ bytes: Int) throws -> Void = { _ in }
+    ) throws {
+        if disk.exists(path) { try disk.remove(path) }
+        let file = try disk.open(path, .create)
+        defer { file.close() }
+        var size = 0
+        try archive.readDatabase(info, of: line) { chunk in
+            try chunk.withUnsafeBytes { try file.write($0, at: size) }
+            size += chunk.count
+            try progress(size)
+        }
+        try file.synchronize()
+    }
+
+    /// Opens the database at `path`, which began as the base that `info` describes.
+    package init(_ path: String, on disk: any Disk, info: BackupHeader) throws {
+        var leases = LeaseConfiguration()
+        (leases.minimumTTL, leases.persistsCheckpoints) = (info.minimumLeaseTTL, info.persistsCheckpoints)
+        let backend = try Backend(disk: disk, path: path)
+        do {
+            applier = try Applier(replaying: backend, on: disk, leases: leases)
+        } catch {
+            backend.close()
+            throw error
+        }
+        moment = Moment(index: backend.consistentIndex, revision: applier.store.currentRevision, time: info.end.time)
+    }
+
+    deinit { applier.backend.close() }
+
+    package func apply(_ record: BackupRecord) throws {
+        let entry = record.entry
+        if entry.type == .normal {
+            _ = applier.apply(entry, now: 0)
+        } else if entry.type == .configurationChange, let change = try? ConfigurationChange(decoding: entry.data) {
+            // A refused change is no error, and a restore replaces the members anyway.
+            _ = applier.applyConfigurationChange(change, entry: entry)
+        } else {
+            applier.noteApplied(entry)
+        }
+        let obstacle =
+            applier.obstacle ?? applier.store.damage.map { "\($0)" }
+            ?? StartError(unlessServed: applier.cluster.version)?.description
+        if let obstacle { throw BackupError.refused("entry \(entry.index) cannot be applied: \(obstacle)") }
+        if checksEffects { try compare(record) }
+        _ = applier.takeCommits()
+        moment = Moment(index: entry.index, revision: applier.store.currentRevision, time: record.time)
+        while applier.store.compactionStep(limit: Self.commitOperations) { try commit() }
+        entriesSinceCommit += 1
+        let backend = applier.backend
+        if backend.pendingBytes >= Self.commitBytes
+            || max(backend.pendingOperations, entriesSinceCommit) >= Self.commitOperations
+        {
+            try commit()
+        }
+    }
+
+    private func compare(_ record: BackupRecord) throws(BackupError) {
+        let revision = applier.store.currentRevision
+        guard record.revision == 0 || record.revision == revision else {
+            throw .diverged(index: record.index, reason: "it leads to revision \(revision), not \(record.revision)")
+        }
+        guard let effect = record.effect else { return }
+        guard applier.effect(after: moment.revision) == effect else {
+            throw .diverged(index: record.index, reason: "it writes other keys or values")
+        }
+        comparedWrites += 1
+    }
+
+    package func commit() throws {
+        try applier.backend.commitNow()
+        // The last view pins pages of the file and memory of the index.
+        applier.store.publish()
+        _ = applier.takeCounts()
+        entriesSinceCommit = 0
+    }
+
+    /// What differs from `other`, of the things that all members have alike.
+    package func differences(from other: Replay) throws -> [String] {
+        func leases(_ applier: Applier) throws -> [[Int64]] {
+            try applier.backend.all(.lease).map { try LeaseRecord(key: $0.key, value: $0.value) }.map {
+                [$0.id, $0.ttl]
+            }
+        }
+        let (own, others) = (applier, other.applier)
+        return [
+            ("keys", try own.store.view().hashByRevision(0) == others.store.view().hashByRevision(0)),
+            ("leases", try leases(own) == leases(others)),
+            ("users and roles", own.auth.state.hasSameRecords(as: others.auth.state)),
+            ("alarms", own.raisedAlarms == others.raisedAlarms),
+        ].filter { !$0.1 }.map(\.0)
+    }
+}

@@ -1,0 +1,94 @@
+import Crypto
+
+/// Compares the end of a line with a member's journal, and cuts the file that follows it.
+struct Continuation {
+    enum Verdict {
+        /// The line leads to this member's state.
+        case continues
+        /// It is of another history.
+        case differs
+        /// It ends with an entry that this member has not applied.
+        case ahead
+        /// It ends before the journal begins.
+        case unknown
+    }
+
+    let journal: BackupJournal
+    /// The process's random number.
+    let writer: UInt64
+
+    func verdict(on head: BackupHeader) -> Verdict {
+        guard head.end.index <= journal.status.index else { return .ahead }
+        guard let blocks = journal.blocks(from: head.anchor.index, through: head.end.index) else { return .unknown }
+        return anchor(from: head.anchor.index, through: head.end.index, in: blocks) == head.anchor
+            ? .continues : .differs
+    }
+
+    /// The opening of a line that begins at the member's present state.
+    func opening(number: Int, id: UInt64, clusterID: UInt64, suffix: String) -> BackupLine {
+        var line = BackupLine(number: number, opening: BackupHeader())
+        (line.opening.lineID, line.opening.clusterID) = (id, clusterID)
+        var header = line.header(for: .line, writer: writer)
+        header.suffix = suffix
+        header.end = journal.moment
+        header.first = header.end.index + 1
+        let blocks = journal.blocks(from: nil, through: header.end.index) ?? []
+        var start = header.first
+        Self.forEach(in: blocks) { if $0.isRequest, $0.index <= header.end.index { start = $0.index } }
+        header.anchor = anchor(from: start, through: header.end.index, in: blocks)
+        line.opening = header
+        return line
+    }
+
+    /// The log file after `head`, with about `limit` bytes at most; nil if the journal does not continue it.
+    func file(after head: BackupHeader, of line: BackupLine, limit: Int) -> (header: BackupHeader, blocks: [[UInt8]])? {
+        guard let blocks = journal.blocks(from: head.anchor.index, through: head.end.index, limit: limit),
+            anchor(from: head.anchor.index, through: head.end.index, in: blocks) == head.anchor
+        else { return nil }
+        var header = line.header(for: .log(first: head.end.index + 1), writer: writer)
+        header.first = head.end.index + 1
+        (header.end, header.checksumBefore, header.checksum) = (head.end, head.checksum, head.checksum)
+        var (start, startBlock) = (head.anchor.index, 0)
+        var new: [[UInt8]] = []
+        for (position, block) in blocks.enumerated() {
+            var from: Int?
+            // The journal's own blocks decode.
+            _ = try? BackupRecord.forEach(in: block) { record, offset in
+                guard record.index >= header.first else { return true }
+                from = from ?? offset
+                header.checksum = record.checksum(after: header.checksum)
+                header.end = Moment(
+                    index: record.index, revision: max(header.end.revision, record.revision), time: record.time)
+                if record.isRequest { (start, startBlock) = (record.index, position) }
+                return true
+            }
+            if let from { new.append(from == 0 ? block : Array(block[from...])) }
+        }
+        guard !new.isEmpty else { return nil }
+        header.anchor = anchor(from: start, through: header.end.index, in: Array(blocks[startBlock...]))
+        return (header, new)
+    }
+
+    /// A member that has applied no request since it received a snapshot has nothing to show its history by. It hashes its own
+    /// random number instead, so that no other process continues from there.
+    private func anchor(from start: UInt64, through last: UInt64, in blocks: [[UInt8]]) -> Anchor {
+        var hash = SHA256()
+        var hasRequest = false
+        Self.forEach(in: blocks) { record in
+            guard record.index >= start, record.index <= last else { return }
+            hasRequest = hasRequest || record.isRequest
+            record.withIdentity { hash.update(bufferPointer: $0) }
+        }
+        if !hasRequest { withUnsafeBytes(of: writer.bigEndian) { hash.update(bufferPointer: $0) } }
+        return Anchor(index: start, hash: Array(hash.finalize()))
+    }
+
+    private static func forEach(in blocks: [[UInt8]], _ visit: (BackupRecord) -> Void) {
+        for block in blocks {
+            _ = try? BackupRecord.forEach(in: block) { record, _ in
+                visit(record)
+                return true
+            }
+        }
+    }
+}

@@ -1,0 +1,258 @@
+/// Decides when a member writes entries to the backup, and to which line. Every member runs one.
+///
+/// The store is the only arbiter. A log file is named after its first entry and created only if that name is free, so the files of a
+/// line form one chain, whoever writes them. The leader writes; another member does when it sees that entries stay away, and stops
+/// when somebody else was faster. After any doubt, such as a lost response, a shipper reads the line's end and compares it with its
+/// journal. If no line can be continued, it begins a new one.
+///
+/// Its owner repeats: ``next(now:)``, carry that out, ``finish(_:now:)``. Times are milliseconds of the monotonic clock.
+package struct Shipper {
+    package enum Action: Sendable {
+        /// Do a linearizable read.
+        case confirm
+        case store(Request)
+    }
+
+    /// Carried out by ``BackupArchive/perform(_:)``.
+    package enum Request: Sendable {
+        case survey(from: Int)
+        case look(LineEnd)
+        case begin(BackupLine)
+        case append(BackupLine, BackupHeader, blocks: [[UInt8]])
+    }
+
+    package enum Outcome: Sendable {
+        case confirmed(Bool)
+        case surveyed([LineEnd], next: Int)
+        case looked(LineEnd)
+        /// The file's size; nil if its name was taken.
+        case created(Int?)
+        case failed(String)
+    }
+
+    /// What ``Upkeep`` needs to know.
+    package struct Position: Equatable, Sendable {
+        package var line: BackupLine
+        /// The line is known to hold this member's history up to here.
+        package var end: Moment
+        package var isOnDuty: Bool
+    }
+
+    private struct Survey {
+        var ends: [LineEnd]
+        var next: Int
+        var isWhole: Bool
+        var startedAt: Int64
+        /// Whether the member has since applied all that its cluster had committed.
+        var isConfirmed = false
+    }
+
+    /// Whether entries are written without delay, because the member stops.
+    package var isFlushing = false
+    package private(set) var position: Position?
+    /// The newest revision that is known to be restorable.
+    package private(set) var safeRevision: Int64 = 0
+    private var notes: [BackupNote] = []
+
+    private let journal: BackupJournal
+    private let continuation: Continuation
+    private let pace: BackupPace
+    private let clusterID: UInt64
+    private let suffix: String
+    private let random: () -> UInt64
+
+    /// The line that this member continues.
+    private var current: LineEnd?
+    /// A time at which the file after its end did not exist.
+    private var knownAt: Int64 = 0
+    /// What the last action found, if it read the line's end.
+    private var justRead: (hasMoved: Bool, startedAt: Int64)?
+    private var lookedAt: Int64 = 0
+    private var mustLook = false
+    private var joinedAt: Int64 = 0
+    /// Whether this member writes although it may not lead.
+    private var holdsDuty = false
+    private var survey: Survey?
+    private var surveyedAt: Int64 = 0
+    /// Since when the store has answered and had no line to continue.
+    private var strandedSince: Int64?
+    private var isAfterGap = false
+    /// The index at which the member rests although it could not compare the line that ends there.
+    private var restsAt: UInt64?
+    private var pausedUntil = Int64.min
+    private var pending: (action: Action, startedAt: Int64)?
+
+    package init(
+        journal: BackupJournal, pace: BackupPace, clusterID: UInt64, suffix: String, random: @escaping () -> UInt64
+    ) {
+        (self.journal, self.pace, self.clusterID, self.suffix, self.random) = (journal, pace, clusterID, suffix, random)
+        continuation = Continuation(journal: journal, writer: random())
+    }
+
+    package mutating func takeNotes() -> [BackupNote] {
+        defer { notes = [] }
+        return notes
+    }
+
+    /// What to do now; with nil, ask again in a fraction of the interval.
+    package mutating func next(now: Int64) -> Action? {
+        guard now >= pausedUntil else { return nil }
+        let action = decide(now)
+        pending = action.map { ($0, now) }
+        justRead = nil
+        updatePosition()
+        return action
+    }
+
+    private mutating func decide(_ now: Int64) -> Action? {
+        if let survey, let action = choose(from: survey, now) { return action }
+        guard now >= pausedUntil else { return nil }
+        guard let current, let head = current.head else {
+            if restsAt == journal.status.index, now - surveyedAt < pace.round { return nil }
+            return .store(.survey(from: 1))
+        }
+        if now - surveyedAt >= pace.round, justRead == nil { return .store(.survey(from: current.line.number)) }
+        let look = Action.store(.look(current))
+        if mustLook || !current.hasBase && justRead == nil && now - lookedAt >= pace.interval / 2 { return look }
+        guard let backlog = journal.backlog(after: head.end.index, bytes: pace.fileBytes) else {
+            // Whoever began the line may have gone before its base was done.
+            if !current.hasBase, now - joinedAt >= pace.round { holdsDuty = true }
+            return nil
+        }
+        if journal.status.isLeader || isFlushing { holdsDuty = true }
+        if !holdsDuty {
+            guard now - backlog.since >= pace.patience else { return nil }
+            guard let justRead else { return look }
+            guard !justRead.hasMoved, justRead.startedAt - backlog.since >= pace.patience else {
+                pausedUntil = now + pace.interval
+                return nil
+            }
+            holdsDuty = true
+        }
+        guard isFlushing || backlog.isLarge || now - backlog.since >= pace.interval else { return nil }
+        if justRead == nil, !isFresh(now) { return look }
+        guard let file = continuation.file(after: head, of: current.line, limit: pace.fileBytes) else {
+            // Others may have written what the journal has dropped.
+            self.current = nil
+            return .store(.survey(from: 1))
+        }
+        return .store(.append(current.line, file.header, blocks: file.blocks))
+    }
+
+    /// Whether the name after the line's end cannot have been used, merged and freed again since it was known to be free.
+    private func isFresh(_ now: Int64) -> Bool { now - knownAt < pace.round / 2 }
+
+    /// Joins the newest line that the journal continues, or begins one.
+    private mutating func choose(from survey: Survey, _ now: Int64) -> Action? {
+        let status = journal.status
+        var mayBeOurs = false
+        for end in survey.ends.reversed()
+        where end.line.opening.clusterID == clusterID && end.line.opening.suffix == suffix {
+            guard let head = end.head else { continue }
+            switch continuation.verdict(on: head) {
+            case .continues:
+                if position?.line != end.line {
+                    notes.append(.joinedLine(end.line.number, head.end))
+                    joinedAt = now
+                }
+                adopt(end, readAt: survey.startedAt, now)
+                return nil
+            // It is another cluster's only if this member is not merely behind.
+            case .ahead: if !survey.isConfirmed { return .confirm }
+            case .differs: break
+            case .unknown:
+                mayBeOurs = true
+                guard end.hasBase, head.end.index == status.index, head.end.revision == status.revision else { break }
+                (current, self.survey, strandedSince, restsAt) = (nil, nil, nil, status.index)
+                markSafe(head.end, now)
+                return nil
+            }
+        }
+        (current, restsAt) = (nil, nil)
+        guard survey.isWhole else { return .store(.survey(from: 1)) }
+        journal.markSafe(nil, now: now)
+        // A member whose journal reaches further back gets its chance, and then the leader.
+        let turns = (mayBeOurs && !status.isAlone ? 2 : 0) + (status.isLeader ? 0 : 1) * (mayBeOurs ? 2 : 1)
+        let since = strandedSince ?? survey.startedAt
+        strandedSince = since
+        guard survey.startedAt - since >= Int64(turns) * pace.patience, survey.next <= BackupLine.largestNumber else {
+            self.survey = nil
+            pausedUntil = now + pace.interval / 4
+            return nil
+        }
+        guard survey.isConfirmed else { return .confirm }
+        isAfterGap = mayBeOurs
+        return .store(
+            .begin(continuation.opening(number: survey.next, id: random(), clusterID: clusterID, suffix: suffix)))
+    }
+
+    package mutating func finish(_ outcome: Outcome, now: Int64) {
+        guard let (action, startedAt) = pending.take() else { return }
+        defer { updatePosition() }
+        switch (outcome, action) {
+        case (.confirmed(true), _): survey?.isConfirmed = true
+        case (.confirmed(false), _):
+            (current, survey, strandedSince) = (nil, nil, nil)
+            pausedUntil = now + pace.retry
+        case (.surveyed(let ends, let next), .store(.survey(let first))):
+            survey = Survey(ends: ends, next: next, isWhole: first == 1, startedAt: startedAt)
+            surveyedAt = now
+        case (.looked(let end), _):
+            guard let head = end.head, continuation.verdict(on: head) == .continues else { return current = nil }
+            adopt(end, readAt: startedAt, now)
+        case (.created(let size?), .store(.begin(let line))):
+            notes += [.beganLine(line.number, line.opening.end, afterGap: isAfterGap), .wrote(bytes: size)]
+            adopt(LineEnd(line: line, head: line.opening, hasBase: false), readAt: startedAt, now)
+            (holdsDuty, joinedAt) = (true, now)
+        case (.created(let size?), .store(.append(_, let header, _))):
+            notes.append(.wrote(bytes: size))
+            guard isFresh(now) else { return mustLook = true }
+            current?.head = header
+            knownAt = startedAt
+            if current?.hasBase == true { markSafe(header.end, now) }
+        case (.failed(let reason), _):
+            notes.append(.failed(reason))
+            (survey, strandedSince, mustLook) = (nil, nil, true)
+            pausedUntil = now + pace.retry
+        default: (survey, mustLook) = (nil, true)
+        }
+    }
+
+    /// The journal continues `end`, which was read at `readAt` or later.
+    private mutating func adopt(_ end: LineEnd, readAt: Int64, _ now: Int64) {
+        let hasMoved = end.head != current?.head
+        if hasMoved, end.head?.writer != continuation.writer { holdsDuty = false }
+        (current, knownAt, justRead, mustLook) = (end, readAt, (hasMoved, readAt), false)
+        (survey, strandedSince, restsAt, lookedAt) = (nil, nil, nil, now)
+        if end.hasBase { markSafe(end.end, now) } else { journal.markSafe(nil, now: now) }
+    }
+
+    private mutating func markSafe(_ moment: Moment, _ now: Int64) {
+        journal.markSafe(moment.index, now: now)
+        safeRevision = moment.revision
+    }
+
+    private mutating func updatePosition() {
+        let wasOnDuty = position?.isOnDuty ?? false
+        position = current.map { Position(line: $0.line, end: $0.end, isOnDuty: holdsDuty || journal.status.isLeader) }
+        if wasOnDuty != position?.isOnDuty ?? false { notes.append(.duty(!wasOnDuty)) }
+    }
+}
+
+extension BackupArchive {
+    package func perform(_ request: Shipper.Request) -> Shipper.Outcome {
+        do {
+            switch request {
+            case .survey(let first):
+                let (ends, next) = try survey(from: first)
+                return .surveyed(ends, next: next)
+            case .look(let known): return .looked(try end(of: known.line, known: known))
+            case .begin(let line): return .created(try create(.line, of: line, line.opening))
+            case .append(let line, let header, let blocks):
+                return .created(try create(.log(first: header.first), of: line, header, blocks: blocks))
+            }
+        } catch {
+            return .failed("\(error)")
+        }
+    }
+}

@@ -1,0 +1,236 @@
+/// Decides when the member on duty saves a base, merges files and lets old ones expire.
+///
+/// Several members may do so at once, and each may stop anywhere. That is safe because files are only removed in favour of one that
+/// was just read back whole: a merged file that contains them, or a later base.
+///
+/// Its owner repeats: ``next(_:now:timeOfDay:)``, carry that out, ``finish(_:now:)``.
+package struct Upkeep {
+    package enum Action: Sendable {
+        /// Copy the member's database, and pass it as a ``SpooledBase`` to ``BackupArchive/save(_:in:)``.
+        case saveBase(BackupLine)
+        case store(Request)
+    }
+
+    /// Carried out by ``BackupArchive/perform(_:)``.
+    package enum Request: Sendable {
+        case list(BackupLine)
+        /// Makes a saved snapshot count as a base.
+        case publish(BackupLine, BackupHeader)
+        /// `next` is the log file after the inputs, if they are log files.
+        case merge(BackupLine, [BackupFile], next: BackupFile?, into: BackupFile)
+        /// Reads a file, or both files of a base, to the end.
+        case check(BackupLine, BackupFile)
+        case remove(BackupLine, [BackupFile])
+        /// Removes the lines of this line's cluster that were superseded before a time.
+        case removeLines(before: Int64, BackupLine)
+    }
+
+    package enum Outcome: Sendable {
+        case listed(LineFiles)
+        case saved(BackupHeader, bytes: Int)
+        /// The bytes that were written, or the files that were removed.
+        case done(Int)
+        case unusable(BackupError)
+        case failed(String)
+    }
+
+    /// Files that one request removes: a few seconds' work.
+    private static let removalLimit = 100
+
+    private let pace: BackupPace
+    /// In milliseconds; a retention of 0 keeps everything.
+    private let baseInterval: Int64
+    private let retention: Int64
+    private var notes: [BackupNote] = []
+
+    private var line: BackupLine?
+    private var files: LineFiles?
+    private var listedAt: Int64 = 0
+    /// Whether the listing has nothing left to merge or remove.
+    private var isTidy = false
+    private var newestBase: BackupFile.Base?
+    /// The log files up to this one have existed for a round, and those up to the next since `noticedAt`.
+    private var settled: UInt64 = 0
+    private var noticed: (first: UInt64, at: Int64)?
+    /// Files that were read back since the listing.
+    private var checked: Set<BackupFile> = []
+    /// Files that cannot be read, or cannot be made from their inputs.
+    private var unusable: Set<BackupFile> = []
+    /// Only a base from here on restores the newest state.
+    private var brokenUpTo: UInt64 = 0
+    private var unpublished: BackupHeader?
+    private var linesExpireAt = Int64.min
+    private var pausedUntil = Int64.min
+    private var failures = 0
+    private var pending: Action?
+
+    package init(pace: BackupPace, baseInterval: Int64, retention: Int64) {
+        (self.pace, self.baseInterval, self.retention) = (pace, baseInterval, retention)
+    }
+
+    package mutating func takeNotes() -> [BackupNote] {
+        defer { notes = [] }
+        return notes
+    }
+
+    /// What to do now, if anything. `now` is in milliseconds of the monotonic clock, `timeOfDay` in nanoseconds since 1970.
+    package mutating func next(_ position: Shipper.Position?, now: Int64, timeOfDay: Int64) -> Action? {
+        guard now >= pausedUntil, let position else { return nil }
+        if position.line != line {
+            (line, files, settled, noticed, unusable, brokenUpTo, unpublished) = (
+                position.line, nil, 0, nil, [], 0, nil
+            )
+        }
+        pending = decide(position, now, milliseconds: timeOfDay / 1_000_000)
+        return pending
+    }
+
+    private mutating func decide(_ position: Shipper.Position, _ now: Int64, milliseconds: Int64) -> Action? {
+        let line = position.line
+        if let unpublished {
+            // Until the line has the entries that lead to the snapshot, another history might continue it.
+            return position.end.index >= unpublished.end.index ? .store(.publish(line, unpublished)) : nil
+        }
+        guard position.isOnDuty else {
+            files = nil
+            return nil
+        }
+        guard let files, !isTidy || now - listedAt < pace.round else { return .store(.list(line)) }
+        if !isTidy { newestBase = usableBases(files).last }
+        guard let newest = newestBase, newest.index >= brokenUpTo else { return .saveBase(line) }
+        // First, so that bases which take longer than their interval leave time for it.
+        if !isTidy, let request = tidy(files, line, milliseconds) { return .store(request) }
+        isTidy = true
+        if position.end.index > newest.index, abs(milliseconds - newest.milliseconds) >= baseInterval {
+            return .saveBase(line)
+        }
+        guard retention > 0, now >= linesExpireAt, line.number > 1 else { return nil }
+        linesExpireAt = now + max(pace.round, retention / 100)
+        return .store(.removeLines(before: max(0, milliseconds - retention) * 1_000_000, line))
+    }
+
+    private func usableBases(_ files: LineFiles) -> [BackupFile.Base] {
+        files.bases.filter { files.sizes[.database($0)] != nil && !unusable.contains(.info($0)) }
+    }
+
+    private func tidy(_ files: LineFiles, _ line: BackupLine, _ milliseconds: Int64) -> Request? {
+        if let (kept, needless) = expired(files, milliseconds) ?? contained(files) {
+            return checked.contains(kept)
+                ? .remove(line, Array(needless.prefix(Self.removalLimit))) : .check(line, kept)
+        }
+        let logs = files.logs.filter { $0.first <= settled && $0.last != .max }
+        let merged = files.merged.filter { $0.level == 1 && !unusable.contains($0.file) }
+        for spans in [logs, merged] {
+            guard let (run, output) = run(in: spans, files), let last = run.last else { continue }
+            return .merge(line, run.map(\.file), next: last.level == 0 ? .log(first: last.last + 1) : nil, into: output)
+        }
+        return nil
+    }
+
+    /// The newest base that is older than the retention, and what only leads up to it: bases first, so that none stays without its
+    /// entries.
+    private func expired(_ files: LineFiles, _ milliseconds: Int64) -> (BackupFile, [BackupFile])? {
+        guard retention > 0, let kept = usableBases(files).last(where: { $0.milliseconds <= milliseconds - retention })
+        else { return nil }
+        var needless = files.bases.filter { $0.index < kept.index }.flatMap { [BackupFile.info($0), .database($0)] }
+        needless += files.unfinishedBases.filter { $0.index < kept.index }.map { .database($0) }
+        needless += (files.merged + files.logs.filter { $0.first <= settled }).filter { $0.last <= kept.index }.map(
+            \.file)
+        return needless.isEmpty ? nil : (.info(kept), needless)
+    }
+
+    /// A merged file, and the files whose entries it has.
+    private func contained(_ files: LineFiles) -> (BackupFile, [BackupFile])? {
+        let (merged, logs) = (files.merged, files.logs.dropLast())
+        var log = logs.startIndex
+        for (position, span) in merged.enumerated() where !unusable.contains(span.file) {
+            while log < logs.endIndex, logs[log].first < span.first { log += 1 }
+            let inside =
+                merged[(position + 1)...].prefix { $0.first <= span.last }.filter { $0.last <= span.last }
+                + logs[log...].prefix { $0.first <= span.last }
+            if !inside.isEmpty { return (span.file, inside.map(\.file)) }
+        }
+        return nil
+    }
+
+    /// The first run of adjacent files that is long or large enough, and the file to make of it.
+    private func run(in spans: [LineFiles.Span], _ files: LineFiles) -> ([LineFiles.Span], BackupFile)? {
+        var (run, bytes): ([LineFiles.Span], Int) = ([], 0)
+        for span in spans {
+            if let last = run.last, last.last + 1 != span.first { (run, bytes) = ([], 0) }
+            run.append(span)
+            bytes += files.sizes[span.file] ?? 0
+            guard run.count >= pace.mergedFiles || bytes >= pace.mergedBytes else { continue }
+            let output = BackupFile.merged(first: run[0].first, last: span.last, level: span.level + 1)
+            if run.count > 1 || span.level == 0, !unusable.contains(output) { return (run, output) }
+            (run, bytes) = ([], 0)
+        }
+        return nil
+    }
+
+    package mutating func finish(_ outcome: Outcome, now: Int64) {
+        guard let action = pending.take() else { return }
+        switch (outcome, action) {
+        case (.listed(let listed), _): return take(listed, now)
+        case (.saved(let header, let bytes), _):
+            notes.append(.wrote(bytes: bytes))
+            unpublished = header
+        case (.done(let amount), .store(let request)): finish(request, amount)
+        case (.unusable(let error), .store(let request)):
+            doubt(request, error)
+            return pause(now)
+        case (.failed(let reason), _):
+            notes.append(.failed(reason))
+            files = nil
+            return pause(now)
+        default: files = nil
+        }
+        failures = 0
+    }
+
+    /// Longer each time, since a failed attempt may have copied the whole database.
+    private mutating func pause(_ now: Int64) {
+        pausedUntil = now + min(pace.retry << min(failures, 10), pace.round / 2)
+        failures += 1
+    }
+
+    private mutating func take(_ listed: LineFiles, _ now: Int64) {
+        (files, listedAt, checked, isTidy) = (listed, now, [], false)
+        if let noticed {
+            guard now - noticed.at >= pace.round else { return }
+            settled = noticed.first
+        }
+        noticed = (listed.logs.last?.first ?? 0, now)
+    }
+
+    private mutating func finish(_ request: Request, _ amount: Int) {
+        switch request {
+        case .list: break
+        case .publish(let line, let header):
+            notes += [.wrote(bytes: amount), .savedBase(line.name(of: .database(.init(header.end))), header.end)]
+            (unpublished, files) = (nil, nil)
+        case .merge(_, _, _, let output):
+            notes.append(.wrote(bytes: amount))
+            files?.sizes[output] = amount
+        case .check(_, let file): checked.insert(file)
+        case .remove(_, let removed):
+            for file in removed { files?.sizes[file] = nil }
+            notes.append(.removed(files: amount))
+        case .removeLines: if amount > 0 { notes.append(.removed(files: amount)) }
+        }
+    }
+
+    /// A file that is missing was usually removed by another member. If not, or if it is damaged, a new base restores the newest state.
+    private mutating func doubt(_ request: Request, _ error: BackupError) {
+        files = nil
+        if case .missing = error { return }
+        notes.append(.unusable(error))
+        switch request {
+        case .merge(_, _, _, let file), .check(_, let file):
+            unusable.insert(file)
+            // The inputs of a merged file that cannot be read back are still there.
+            if case .merge = request, case .merged(_, let last, _) = file { brokenUpTo = max(brokenUpTo, last) }
+        default: break
+        }
+    }
+}

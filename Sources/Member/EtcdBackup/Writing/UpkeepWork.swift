@@ -1,0 +1,174 @@
+import Crypto
+import EtcdBackend
+import EtcdDisk
+import EtcdLease
+import EtcdObjectStore
+
+/// A member's database at a commit.
+package struct BaseSource: Sendable {
+    package var snapshot: BackendSnapshot
+    package var moment: Moment
+    package var leases: LeaseConfiguration
+
+    package init(snapshot: BackendSnapshot, moment: Moment, leases: LeaseConfiguration) {
+        (self.snapshot, self.moment, self.leases) = (snapshot, moment, leases)
+    }
+}
+
+/// A compressed snapshot in a file without a name, which is gone when this is released or the process ends.
+///
+/// A snapshot pins the database's pages, so every write meanwhile makes the file grow. With this copy that lasts as long as the
+/// member's disk takes, not as long as the store does.
+package struct SpooledBase {
+    fileprivate let file: any DiskFile
+    fileprivate var size = 0
+    fileprivate var header: BackupHeader
+
+    /// Copies `source` to a file in `directory`.
+    package init(
+        _ source: BaseSource, of line: BackupLine, codec: any BackupCodec, on disk: any Disk, directory: String,
+        reserve: Int, isCancelled: () -> Bool
+    ) throws {
+        let path = directory + "/backup.tmp"
+        file = try disk.open(path, .create)
+        try disk.remove(path)
+        header = line.header(for: .info(.init(source.moment)), writer: 0)
+        (header.end, header.first) = (source.moment, source.moment.index + 1)
+        header.databaseSize = source.snapshot.size
+        header.minimumLeaseTTL = source.leases.minimumTTL
+        header.persistsCheckpoints = source.leases.persistsCheckpoints
+        let encoder = try codec.encoder()
+        var hash = SHA256()
+        try source.snapshot.write { chunk in
+            if isCancelled() { throw ObjectStoreError.cancelled }
+            guard try disk.freeBytes(directory) > reserve else {
+                throw BackupError.refused("\(directory) has no room for a compressed copy of the database")
+            }
+            hash.update(bufferPointer: chunk)
+            try append(encoder.encode([UInt8](chunk)[...]))
+        }
+        header.databaseHash = Array(hash.finalize())
+        try append(encoder.encode(header.databaseHash[...]) + encoder.finish())
+    }
+
+    private mutating func append(_ bytes: [UInt8]) throws {
+        try file.write(bytes, at: size)
+        size += bytes.count
+    }
+}
+
+/// Carries out what ``Upkeep`` decides.
+extension BackupArchive {
+    private static let chunkSize = 1 << 20
+
+    package func save(_ base: SpooledBase, in line: BackupLine) -> Upkeep.Outcome {
+        defer { base.file.close() }
+        do {
+            let size = try upload(.database(.init(base.header.end)), of: line) { write in
+                for offset in stride(from: 0, to: base.size, by: Self.chunkSize) {
+                    try write(base.file.read(at: offset, count: min(Self.chunkSize, base.size - offset)))
+                }
+            }
+            return size.map { .saved(base.header, bytes: $0) } ?? .failed("another member has saved the same base")
+        } catch {
+            return .failed("\(error)")
+        }
+    }
+
+    package func perform(_ request: Upkeep.Request) -> Upkeep.Outcome {
+        do {
+            switch request {
+            case .list(let line): return .listed(try files(of: line))
+            case .publish(let line, let header):
+                return .done(try create(.info(.init(header.end)), of: line, header) ?? 0)
+            case .merge(let line, let inputs, let next, let output):
+                return .done(try merge(inputs, before: next, into: output, of: line) ?? 0)
+            case .check(let line, let file):
+                let reader = try open(file, of: line)
+                while try reader.nextBlock() != nil {}
+                if case .info = file { try readDatabase(reader.header, of: line) { _ in } }
+                return .done(0)
+            case .remove(let line, let files):
+                for file in files { try store.delete(line.name(of: file)) }
+                return .done(files.count)
+            case .removeLines(let time, let line): return .done(try removeLines(before: time, of: line))
+            }
+        } catch let error as BackupError {
+            return .unusable(error)
+        } catch {
+            return .failed("\(error)")
+        }
+    }
+
+    private func merge(_ inputs: [BackupFile], before next: BackupFile?, into output: BackupFile, of line: BackupLine)
+        throws -> Int?
+    {
+        guard case .merged(let first, let last, _) = output, let firstInput = inputs.first, let lastInput = inputs.last
+        else { return nil }
+        var header = try open(lastInput, of: line).header
+        (header.name, header.first) = (line.folder + output.stem, first)
+        header.checksumBefore = try open(firstInput, of: line).header.checksumBefore
+        var reached = (index: first - 1, checksum: header.checksumBefore)
+        func follow(_ file: BackupFile) throws -> BackupFileReader {
+            let reader = try open(file, of: line)
+            guard reader.header.first == reached.index + 1, reader.header.checksumBefore == reached.checksum else {
+                throw reader.damage("it does not follow entry \(reached.index), with which the file before it ends")
+            }
+            return reader
+        }
+        return try upload(output, of: line) { write in
+            let encoder = try codec.encoder()
+            var frames = FrameWriter()
+            try write(encoder.encode(frames.frame(header.encoded)[...]))
+            for input in inputs {
+                let reader = try follow(input)
+                while let block = try reader.nextBlock() { try write(encoder.encode(frames.frame(block)[...])) }
+                reached = (reader.header.end.index, reader.header.checksum)
+            }
+            // The file after them vouches that they are the line's own, and not a late writer's under a name that had been freed.
+            if let next { _ = try follow(next) }
+            guard reached == (last, header.checksum), header.end.index == last else {
+                throw BackupError.damaged(line.name(of: lastInput), reason: "it does not end with entry \(last)")
+            }
+            try write(encoder.finish())
+        }
+    }
+
+    private func removeLines(before time: Int64, of own: BackupLine) throws -> Int {
+        let ends = try survey().ends.filter { $0.line.opening.clusterID == own.opening.clusterID }
+        var count = 0
+        for old in ends where old.line.number < own.number && old.head != nil {
+            let successor = ends.last {
+                $0.line.number > old.line.number && $0.hasBase && $0.start.time <= time && $0.supersedes(old)
+            }
+            guard let successor, let base = try files(of: successor.line).bases.last else { continue }
+            try readDatabase(open(.info(base), of: successor.line).header, of: successor.line) { _ in }
+            let files = try files(of: old.line)
+            let bases =
+                files.bases.flatMap { [BackupFile.info($0), .database($0)] }
+                + files.unfinishedBases.map { .database($0) }
+            for file in bases + (files.merged + files.logs).map(\.file) + [.line] {
+                try store.delete(old.line.name(of: file))
+                count += 1
+            }
+        }
+        return count
+    }
+
+    /// Passes the database of the base that `info` describes to `sink`. Only a return without an error shows that it is whole.
+    func readDatabase(_ info: BackupHeader, of line: BackupLine, to sink: (ArraySlice<UInt8>) throws -> Void) throws {
+        let file = BackupFile.database(.init(info.end))
+        let (name, source) = (line.name(of: file), try source(file, of: line))
+        var (hash, left, trailer) = (SHA256(), info.databaseSize, [UInt8]())
+        while trailer.count <= SHA256.byteCount, let chunk = try source.read(of: name) {
+            let part = chunk.prefix(left)
+            left -= part.count
+            trailer += chunk.dropFirst(part.count)
+            part.withUnsafeBytes { hash.update(bufferPointer: $0) }
+            try sink(part)
+        }
+        guard left == 0, trailer == info.databaseHash, Array(hash.finalize()) == info.databaseHash else {
+            throw BackupError.damaged(name, reason: "it is not the snapshot that was saved: SHA-256 mismatch")
+        }
+    }
+}

@@ -1,0 +1,32 @@
+import EtcdFlags
+
+/// Flags of the continuous backup, which etcd does not have.
+extension MemberConfiguration {
+    static let backupFlags: [FlagDefinition] = [
+        .text(
+            "backup-url", "Where to back up continuously: file:///directory or s3://bucket/prefix; empty disables it."),
+        .duration("backup-retention", "168h", "How far back the backup can restore; 0 keeps everything."),
+        .duration(
+            "backup-base-interval", "6h", "Time between two full snapshots in the backup, while there are writes."),
+        .text("backup-key-file", "File from age-keygen whose key encrypts the backup; empty leaves it unencrypted."),
+    ]
+}
+
+/// The continuous backup.
+package struct BackupSettings: Equatable, Sendable {
+    /// Empty when there is none.
+    package var url: String
+    /// In milliseconds.
+    package var retention: Int64
+    package var baseInterval: Int64
+    package var keyFile: String
+
+    init(_ settings: Settings) {
+        url = settings.text("backup-url")
+        retention = settings.milliseconds("backup-retention")
+        baseInterval = settings.milliseconds("backup-base-interval")
+        keyFile = settings.text("backup-key-file")
+        if retention < 0 { settings.note("--backup-retention must not be negative") }
+        if baseInterval <= 0 { settings.note("--backup-base-interval must be >0") }
+    }
+}

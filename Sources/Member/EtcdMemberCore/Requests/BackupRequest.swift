@@ -1,0 +1,61 @@
+import EtcdApplier
+import EtcdBackend
+import EtcdBackup
+import EtcdBolt
+import EtcdLease
+import EtcdMVCC
+import EtcdRaftMessages
+
+/// What the continuous backup asks of a member.
+package enum BackupRequest: Sendable {
+    /// The reply says whether the member has applied all that its cluster had committed.
+    case confirm(MemberRequest.Reply<Bool>)
+    /// The database with everything that is applied by now.
+    case base(MemberRequest.Reply<Result<BaseSource, any Error>>)
+}
+
+extension MemberLoop {
+    func take(backup request: BackupRequest) {
+        switch request {
+        case .confirm(let reply):
+            whenCurrent(timeout: core.settings.requestTimeout) { [unowned self] in answer(reply, $0 == nil) }
+        case .base(let reply): afterNextCommit { [unowned self] in answer(reply, Result { try baseSource() }) }
+        }
+    }
+
+    /// Called between two commits, so both transactions see the same one.
+    private func baseSource() throws -> BaseSource {
+        let backend = core.applier.backend
+        let snapshot = try backend.snapshot()
+        let transaction = try backend.database.beginRead()
+        defer { transaction.close() }
+        let meta = try transaction.bucket(BackendBucket.meta.name)
+        let index = try meta?.get(MetaKey.consistentIndex)?.reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
+        var cursor = try transaction.bucket(BackendBucket.key.name)?.cursor()
+        // A compaction may have dropped the newest changes.
+        let marks = [
+            try cursor?.last().flatMap { RevisionKey($0.key) },
+            try meta?.get(MetaKey.scheduledCompactRevision).flatMap { RevisionKey($0) },
+            try meta?.get(MetaKey.finishedCompactRevision).flatMap { RevisionKey($0) },
+        ]
+        let revision = marks.reduce(1) { max($0, $1?.main ?? 1) }
+        return BaseSource(
+            snapshot: snapshot, moment: Moment(index: index ?? 0, revision: revision, time: timeOfDay()),
+            leases: core.applier.lessor.configuration)
+    }
+}
+
+extension BackupJournal {
+    /// `isNew` is false for an entry that the database already had, whose result is not known any more.
+    func record(_ entry: Entry, isNew: Bool, of applier: Applier, now: Int64) {
+        record(entry, revision: isNew ? applier.store.currentRevision : 0, now: now, effect: applier.effect)
+    }
+
+    func noteTurn(of core: MemberCore, now: Int64) {
+        let isAlone = core.confState.voters.count + core.confState.learners.count == 1
+        note(
+            Status(
+                index: core.appliedIndex, revision: core.applier.store.currentRevision, isLeader: core.isLeader,
+                isAlone: isAlone), now: now)
+    }
+}

@@ -1,0 +1,141 @@
+import EtcdBackup
+import EtcdConfiguration
+import EtcdDataDirectory
+import EtcdDisk
+import EtcdMemberCore
+import EtcdMetrics
+import EtcdObjectStore
+import EtcdThreads
+import Glibc
+import Logging
+import Synchronization
+
+/// Opens the backup that the flags name. The executable supplies it, so that programs which embed a member need no libzstd.
+package typealias BackupOpener = @Sendable (BackupSettings) throws -> BackupArchive
+
+/// The two threads of a member's continuous backup: `etcd-backup` owns the ``Shipper``, and `etcd-upkeep` the ``Upkeep``, so that a
+/// long upload of a base delays no log file. The member's thread only adds to the journal.
+final class ContinuousBackup: Sendable {
+    /// How often the threads ask for work, in milliseconds.
+    private static let pollInterval = 50
+    /// How long a stopping member tries to write its last entries, in milliseconds.
+    private static let flushLimit = 2_000
+
+    private let archive: BackupArchive
+    private let settings: BackupSettings
+    private let pace = BackupPace()
+    private let journal: BackupJournal
+    private let member: MemberThread
+    private let clusterID: UInt64
+    private let directory: String
+    private let metrics: BackupMetrics
+    private let logger: Logger
+    private let position = Mutex<Shipper.Position?>(nil)
+    private let isFlushing = Atomic(false)
+    private let isStopped = Atomic(false)
+    private let hasFlushed = Atomic(false)
+    private let threads = Mutex<[ServiceThread]>([])
+
+    /// The archive, if `settings` name one.
+    static func archive(_ settings: BackupSettings, _ open: BackupOpener?) throws(StartError) -> BackupArchive? {
+        guard !settings.url.isEmpty else { return nil }
+        guard let open else { throw StartError("--backup-url is not available in an embedded member") }
+        do { return try open(settings) } catch { throw StartError("cannot use --backup-url: \(error)") }
+    }
+
+    /// Must be called before the member's thread starts.
+    init(
+        _ archive: BackupArchive, _ settings: BackupSettings, _ opened: OpenedMember, _ member: MemberThread,
+        _ metrics: MemberMetrics, _ logger: Logger
+    ) {
+        (self.archive, self.settings, self.member, self.logger) = (archive, settings, member, logger)
+        (clusterID, directory) = (opened.clusterID, opened.paths.member)
+        journal = BackupJournal(pace: pace, now: Clock.milliseconds) { Clock.unixNanoseconds }
+        self.metrics = BackupMetrics(metrics.registry, journal)
+        opened.core.backupJournal = journal
+    }
+
+    func start() {
+        threads.withLock {
+            $0 = [ServiceThread("etcd-backup") { self.ship() }, ServiceThread("etcd-upkeep") { self.keepUp() }]
+        }
+    }
+
+    /// To be called while the member's thread still runs, and no client is served any more.
+    func stop(flushes: Bool) async {
+        isFlushing.store(true, ordering: .releasing)
+        for _ in 0..<(flushes ? Self.flushLimit / 10 : 0) where !hasFlushed.load(ordering: .acquiring) {
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+        isStopped.store(true, ordering: .releasing)
+        archive.store.cancel()
+        for thread in threads.withLock({ $0 }) { thread.join() }
+    }
+
+    private var goesOn: Bool { !isStopped.load(ordering: .acquiring) }
+
+    private func rest() { usleep(UInt32(Self.pollInterval) * 1000) }
+
+    private func ship() {
+        var shipper = Shipper(
+            journal: journal, pace: pace, clusterID: clusterID, suffix: archive.codec.suffix,
+            random: { .random(in: 1 ... .max) })
+        var log = BackupLog(logger, metrics)
+        while goesOn {
+            shipper.isFlushing = isFlushing.load(ordering: .acquiring)
+            let action = shipper.next(now: Clock.milliseconds)
+            position.withLock { $0 = shipper.position }
+            metrics.revision.set(Int(shipper.safeRevision))
+            log.write(shipper.takeNotes())
+            switch action {
+            case .confirm: shipper.finish(.confirmed(ask { .confirm($0) } ?? false), now: Clock.milliseconds)
+            case .store(let request): shipper.finish(archive.perform(request), now: Clock.milliseconds)
+            case nil:
+                if shipper.isFlushing, shipper.position == nil || journal.age(now: Clock.milliseconds) == 0 {
+                    hasFlushed.store(true, ordering: .releasing)
+                }
+                rest()
+            }
+        }
+    }
+
+    private func keepUp() {
+        var upkeep = Upkeep(pace: pace, baseInterval: settings.baseInterval, retention: settings.retention)
+        var log = BackupLog(logger, metrics)
+        while goesOn {
+            log.write(upkeep.takeNotes())
+            switch upkeep.next(position.withLock { $0 }, now: Clock.milliseconds, timeOfDay: Clock.unixNanoseconds) {
+            case .saveBase(let line): upkeep.finish(saveBase(in: line), now: Clock.milliseconds)
+            case .store(let request): upkeep.finish(archive.perform(request), now: Clock.milliseconds)
+            case nil: rest()
+            }
+        }
+    }
+
+    private func saveBase(in line: BackupLine) -> Upkeep.Outcome {
+        do {
+            return archive.save(try spool(for: line), in: line)
+        } catch {
+            return .failed("cannot copy the database: \(error)")
+        }
+    }
+
+    /// The snapshot is released when this returns.
+    private func spool(for line: BackupLine) throws -> SpooledBase {
+        guard let source = try ask({ .base($0) })?.get() else { throw ObjectStoreError.cancelled }
+        return try SpooledBase(
+            source, of: line, codec: archive.codec, on: POSIXDisk(), directory: directory, reserve: pace.reservedBytes,
+            isCancelled: { !goesOn })
+    }
+
+    /// Waits for the member's reply; nil if the backup stops first.
+    private func ask<Value: Sendable>(_ request: (@escaping MemberRequest.Reply<Value>) -> BackupRequest) -> Value? {
+        let replies = Mailbox<Value>()
+        member.ask(.backup(request { replies.send($0) }))
+        var taken: [Value] = []
+        while taken.isEmpty, goesOn {
+            replies.receive(into: &taken, until: Clock.milliseconds + Int64(Self.pollInterval))
+        }
+        return taken.first
+    }
+}

@@ -1,0 +1,334 @@
+"""The continuous backup: what members write with --backup-url, and what `etcdutl backup` makes of it."""
+
+import json
+import random
+import re
+import shutil
+import subprocess
+from contextlib import closing
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from harness import metrics, settings
+from harness.api import Client, Failure
+from harness.auth import User, log_in, permission
+from harness.cluster import Cluster
+from harness.load import Load
+from harness.member import Member, clean_environment
+from harness.waiting import wait_until
+
+pytestmark = pytest.mark.ours_only
+# A key that protects nothing.
+KEY = settings.REPOSITORY / "Tests/Released/data/continuous-backup.key"
+
+
+def utl(*arguments: object) -> subprocess.CompletedProcess:
+    command = [settings.ETCDUTL_UNDER_TEST, *map(str, arguments)]
+    return subprocess.run(command, capture_output=True, text=True, env=clean_environment(), timeout=120, check=False)
+
+
+def succeeds(*arguments: object) -> str:
+    done = utl(*arguments)
+    assert done.returncode == 0, done
+    return done.stdout
+
+
+def metric(member: Member, name: str) -> float:
+    return metrics.scrape(f"http://{member.endpoint}")[f"etcd_backup_{name}"].value()
+
+
+def backed_up(member: Member) -> None:
+    wait_until(lambda: metric(member, "age_seconds") == 0, f"the backup of {member.name}", interval=0.05)
+
+
+def ask(member: Member, name: str, /, **fields):
+    with closing(Client(member.endpoint)) as client:
+        answer = client.call(name, **fields)
+    assert not isinstance(answer, Failure), answer
+    return answer
+
+
+def keys(member: Member) -> dict[bytes, bytes]:
+    return {pair.key: pair.value for pair in ask(member, "KV.Range", key=b"\0", range_end=b"\0").kvs}
+
+
+def lines(url: str) -> list[dict]:
+    return json.loads(succeeds("backup", "list", url, "-w", "json"))
+
+
+def state(client: Client) -> dict:
+    """All that a restore brings back, as a client sees it."""
+    found = client.call("KV.Range", key=b"\0", range_end=b"\0")
+    leases = [client.call("Lease.LeaseTimeToLive", ID=one.ID, keys=True) for one in client.call("Lease.LeaseLeases").leases]
+    return {
+        "revision": found.header.revision,
+        "keys": list(found.kvs),
+        "leases": {lease.ID: (lease.grantedTTL, sorted(lease.keys)) for lease in leases},
+        "users": {name: list(client.call("Auth.UserGet", name=name).roles) for name in client.call("Auth.UserList").users},
+        "roles": {name: list(client.call("Auth.RoleGet", role=name).perm) for name in client.call("Auth.RoleList").roles},
+    }
+
+
+def change(client: Client, dice: random.Random) -> None:
+    """Any request; many fail, which the log records as well."""
+    key, lease, name = f"k{dice.randrange(12)}".encode(), dice.randrange(1, 5), f"n{dice.randrange(4)}"
+    put = {"key": key, "value": dice.randbytes(dice.randrange(60))}
+    method, fields = dice.choice(3 * [("KV.Put", put), ("KV.Put", put | {"lease": lease})] + [
+        ("KV.DeleteRange", {"key": key, "range_end": key + b"~"}),
+        ("KV.Txn", {"success": [{"request_put": put}, {"request_delete_range": {"key": b"k3x", "range_end": b"k5"}}]}),
+        ("Lease.LeaseGrant", {"ID": lease, "TTL": dice.randrange(1000, 2000)}),
+        ("Lease.LeaseRevoke", {"ID": lease}),
+        ("Auth.UserAdd", {"name": name, "options": {"no_password": True}}),
+        ("Auth.UserDelete", {"name": name}),
+        ("Auth.RoleAdd", {"name": name}),
+        ("Auth.UserGrantRole", {"user": name, "role": f"n{dice.randrange(4)}"}),
+        ("Auth.RoleGrantPermission", {"name": name, "perm": permission("READ", key)}),
+    ])
+    client.call(method, **fields)
+
+
+@pytest.fixture
+def url(directory: Path) -> str:
+    return f"file://{directory}/backup"
+
+
+@pytest.fixture
+def backing_up(member_with, url):
+    """Starts a member whose first base is saved."""
+
+    def start(*flags: str) -> Member:
+        member = member_with(None, "--backup-url", url, "--unsafe-no-fsync", *flags).start()
+        backed_up(member)
+        return member
+
+    return start
+
+
+def test_a_mistake_is_undone_and_clients_do_not_keep_their_caches(backing_up, member_with, url):
+    member = backing_up()
+    ask(member, "KV.Put", key=b"config", value=b"precious")
+    before = datetime.now(UTC).isoformat()
+    seen = ask(member, "KV.DeleteRange", key=b"config").header.revision
+    # A member that stops writes what it has.
+    member.stop()
+    restored = member_with(None, "--backup-url", url)
+    assert "would restore line 1 at revision 2 " in succeeds(
+        "backup", "restore", url, "--data-dir", restored.data_dir, "--at-time", before, "--dry-run")
+    assert not restored.data_dir.exists()
+    succeeds("backup", "restore", url, "--data-dir", restored.data_dir, "--at-time", before)
+    assert keys(restored.start()) == {b"config": b"precious"}
+    with closing(Client(restored.endpoint)) as client, closing(client.watch()) as watch:
+        watch.created(key=b"config", start_revision=seen + 1)
+        assert watch.next().compact_revision > seen
+    backed_up(restored)
+    assert [line["note"] for line in lines(url)] == ["", "a new cluster after line 1"]
+    assert "would restore line 2 " in succeeds("backup", "restore", url, "--dry-run")
+    assert "would restore line 1 " in succeeds("backup", "restore", url, "--dry-run", "--at-revision", 2)
+
+
+def test_restores_to_random_revisions_equal_what_the_cluster_answered(backing_up, member_with, url, directory):
+    member = backing_up("--backup-base-interval", "500ms")
+    dice, states = random.Random(27), {}
+    for _ in range(3):
+        with closing(Client(member.endpoint)) as client:
+            for _ in range(100):
+                change(client, dice)
+                now = state(client)
+                states[now["revision"]] = now
+            client.call("KV.Compact", revision=now["revision"] - 5)
+        # What was not shipped is replayed from the WAL.
+        member.kill()
+        backed_up(member.start())
+    assert "writes compared" in succeeds("backup", "verify", url, "--scratch-dir", directory)
+    [line] = lines(url)
+    assert line["bases"] > 1
+    restored = member_with(None, "--unsafe-no-fsync")
+    for revision in dice.sample(sorted(states), 100):
+        shutil.rmtree(restored.data_dir, ignore_errors=True)
+        succeeds("backup", "restore", url, "--data-dir", restored.data_dir, "--at-revision", revision, "--bump-revision", 0)
+        with closing(Client(restored.start().endpoint)) as client:
+            assert state(client) == states[revision]
+        restored.kill()
+
+
+@pytest.mark.parametrize("version", [version for version in settings.GENUINE_VERSIONS if version.startswith("3.5")][-1:])
+def test_genuine_etcd_opens_a_restored_directory(cluster_with, member_with, url, version):
+    """The leader is genuine, so a follower writes the backup."""
+    cluster = cluster_with(version, "ours", version)
+    ours = cluster.members[1]
+    ours.stop()
+    ours.options["backup-url"] = url
+    ours.start()
+    cluster.move_leader(cluster.members[0])
+    backed_up(ours)
+    dice = random.Random(1)
+    for _ in range(100):
+        change(cluster.members[0].client, dice)
+    expected = state(ours.client)
+    backed_up(ours)
+    genuine = member_with(settings.GENUINE_SERVERS[version])
+    succeeds("backup", "restore", url, "--data-dir", genuine.data_dir, "--bump-revision", 0)
+    with closing(Client(genuine.start().endpoint)) as client:
+        assert state(client) == expected
+
+
+def test_the_duty_moves_without_a_gap_and_three_members_are_restored(cluster_with, url, directory):
+    cluster = cluster_with("ours", "ours", "ours", backup_url=url)
+    backed_up(cluster.leader())
+    with Load(cluster, clients=2) as load:
+        for _ in range(2):
+            load.wait_progress()
+            leader = cluster.leader()
+            leader.kill()
+            load.wait_progress()
+            leader.start()
+    expected = keys(cluster.leader())
+    backed_up(cluster.leader())
+    cluster.kill_all()
+    assert len(lines(url)) == 1
+    succeeds("backup", "verify", url, "--scratch-dir", directory)
+    with closing(Cluster(directory / "restored", ["ours"] * 3)) as restored:
+        moment: list[str] = []
+        for member in restored.members:
+            said = succeeds(
+                "backup", "restore", url, "--data-dir", member.data_dir, "--name", member.name, *moment,
+                "--initial-cluster", member.initial_cluster, "--initial-advertise-peer-urls", member.peer_url)
+            moment = said.split("restore the other members with ")[1].split()
+        assert keys(restored.start().leader()) == expected
+        restored.assert_equal_hashes()
+
+
+def test_a_fresh_cluster_with_the_same_id_does_not_pass_for_the_lost_one(backing_up, url):
+    lost = backing_up()
+    ask(lost, "KV.Put", key=b"a", value=b"1")
+    lost.stop()
+    backing_up().stop()
+    first, second = lines(url)
+    assert (first["cluster"], second["note"]) == (second["cluster"], "another history than line 1")
+    assert "choose one with --line" in utl("backup", "restore", url, "--dry-run").stderr
+    assert "line 1 at revision 2 " in succeeds("backup", "restore", url, "--dry-run", "--line", 1)
+
+
+def test_writes_go_on_while_the_store_is_away(backing_up, url, directory):
+    member = backing_up()
+    (directory / "backup").rename(directory / "away")
+    ask(member, "KV.Put", key=b"a", value=b"1")
+    wait_until(lambda: metric(member, "failures_total") > 0, "a failure")
+    revision = ask(member, "KV.Put", key=b"b", value=b"2").header.revision
+    assert metric(member, "age_seconds") > 0
+    (directory / "away").rename(directory / "backup")
+    backed_up(member)
+    assert [line["toRevision"] for line in lines(url)] == [revision]
+    assert "failed to write the backup" in member.log()
+
+
+def test_an_encrypted_backup_brings_back_users_and_their_passwords(backing_up, member_with, url, directory):
+    member = backing_up("--backup-key-file", str(KEY), "--bcrypt-cost", "4")
+    ask(member, "KV.Put", key=b"a", value=b"secret value")
+    ask(member, "Auth.UserAdd", name="root", password="word")
+    ask(member, "Auth.UserGrantRole", user="root", role="root")
+    ask(member, "Auth.AuthEnable")
+    member.stop()
+    assert {path.suffix for path in (directory / "backup").glob("*/*/*")} == {".age"}
+    restored = member_with()
+    assert "--key-file" in utl("backup", "restore", url, "--data-dir", restored.data_dir).stderr
+    succeeds("backup", "restore", url, "--data-dir", restored.data_dir, "--key-file", KEY)
+    with closing(User(restored.start().endpoint, log_in(restored.endpoint, "root", "word"))) as root:
+        assert root.call("KV.Range", key=b"a").kvs[0].value == b"secret value"
+    with closing(Client(restored.endpoint)) as nobody:
+        assert isinstance(nobody.call("KV.Range", key=b"a"), Failure)
+
+
+def test_a_base_is_an_ordinary_snapshot(backing_up, directory):
+    backing_up().stop()
+    [base] = (directory / "backup").glob("*/base/*.db.zst")
+    subprocess.run(["zstd", "-dq", base, "-o", directory / "base.db"], check=True)
+    subprocess.run(
+        [settings.ETCDCTL, "snapshot", "restore", directory / "base.db", "--data-dir", directory / "restored"],
+        check=True, env=clean_environment())
+
+
+def test_a_standby_follows_and_takes_over_without_the_store(backing_up, member_with, url, directory):
+    member, standby = backing_up(), member_with()
+    restore = ["backup", "restore", url, "--data-dir", str(standby.data_dir)]
+    said = directory / "said"
+    with said.open("w") as output:
+        follower = subprocess.Popen([settings.ETCDUTL_UNDER_TEST, *restore, "--follow"], stdout=output, env=clean_environment())
+    try:
+        for key in (b"a", b"b"):
+            text = f"at revision {ask(member, 'KV.Put', key=key, value=key).header.revision} "
+            wait_until(lambda text=text: text in said.read_text(), "the standby")
+        member.kill()
+        shutil.rmtree(directory / "backup")
+        assert standby.launch().process.wait(timeout=60) != 0, "a member must not start on a standby"
+        standby.close()
+        assert "the standby is used as it is" in utl(*restore).stderr
+        assert follower.wait(timeout=60) == 0
+    finally:
+        follower.kill()
+    assert keys(standby.start()) == {b"a": b"a", b"b": b"b"}
+
+
+def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, url, directory):
+    """Each file is removed, cut, changed, and replaced by its neighbour and by that of another cluster."""
+    folder, target = directory / "backup", directory / "target"
+    for name in ("foreign", "own"):
+        member = backing_up("--backup-base-interval", "2s")
+        for number in range(3):
+            last = ask(member, "KV.Put", key=b"%d" % number, value=name.encode()).header.revision
+            backed_up(member)
+        wait_until(lambda member=member: metric(member, "bases_total") >= 2, "a second base")
+        last = ask(member, "KV.Put", key=b"last", value=name.encode()).header.revision
+        member.stop()
+        folder.rename(directory / name)
+
+    def restore(*flags: object) -> tuple[str, str]:
+        """The hash of what is restored, or the refusal."""
+        done = utl("backup", "restore", url, "--data-dir", target / "data", "--bump-revision", 0, *flags)
+        if done.returncode != 0:
+            assert (done.returncode, target.exists()) == (1, False), done
+            return "", done.stderr
+        found = succeeds("hashkv", target / "data/member/snap/db")
+        shutil.rmtree(target)
+        return found, ""
+
+    shutil.copytree(directory / "own", folder)
+    right = {revision: restore("--at-revision", revision)[0] for revision in range(1, last + 1)}
+    assert len(set(right.values())) == last and all(right.values())
+    files = sorted(path for path in folder.rglob("*") if path.is_file() and not path.name.startswith("."))
+    foreign = sorted(path for path in (directory / "foreign").rglob("*") if path.is_file() and not path.name.startswith("."))
+    newest = max(folder.glob("*/log/*"))
+    for position, path in enumerate(files):
+        whole = path.read_bytes()
+        middle = len(whole) // 2
+        for damaged in (
+            None, whole[:middle], whole[:middle] + bytes([whole[middle] ^ 1]) + whole[middle + 1:],
+            files[position - 1].read_bytes(), foreign[min(position, len(foreign) - 1)].read_bytes(),
+        ):
+            path.unlink() if damaged is None else path.write_bytes(damaged)
+            for revision in (3, last):
+                found, refusal = restore("--at-revision", revision)
+                assert found in (right[revision], ""), (path, revision)
+                is_end_lost = damaged is None and path == newest
+                assert found or "000001/" in refusal or is_end_lost and "ends before" in refusal, (path, refusal)
+                if offer := re.search(r"is revision (\d+) .*use (--line .*)", refusal):
+                    assert restore(*offer[2].split())[0] == right[int(offer[1])]
+            if damaged is not None:
+                assert path.name in utl("backup", "verify", url, "--scratch-dir", directory).stdout, path
+            path.write_bytes(whole)
+
+
+@pytest.mark.parametrize(("flags", "message"), [
+    (["--at-time", "14:03"], "needs a date, a time and a zone"),
+    (["--at-revision", "0"], "at least 1"),
+    (["--at-revision", "3", "--at-index", "3"], "only one of"),
+    (["--follow", "--at-revision", "3"], "--follow goes with neither"),
+    (["--key-file", "/dev/null"], "cannot use the key file"),
+    (["--follow"], "no backup at this URL"),
+    ([], "no backup at this URL"),
+])
+def test_what_cannot_be_restored_is_refused(directory, flags, message):
+    assert message in utl("backup", "restore", f"file://{directory}", "--data-dir", directory / "data", *flags).stderr
+    assert not list(directory.iterdir())

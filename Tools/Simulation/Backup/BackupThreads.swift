@@ -1,0 +1,88 @@
+import EtcdBackup
+import EtcdDisk
+import EtcdMemberCore
+
+/// What the server's `ContinuousBackup` does for one process. Only the events that it has planned hold it.
+final class BackupThreads {
+    let journal: BackupJournal
+    private let process: MemberProcess
+    private unowned let backup: SimulatedBackup
+    private var shipper: Shipper
+    private var upkeep: Upkeep
+
+    init(_ process: MemberProcess, _ backup: SimulatedBackup) {
+        (self.process, self.backup) = (process, backup)
+        let early: Int64 = process.makes(.datesBackupEarly) ? 1_500_000_000 : 0
+        nonisolated(unsafe) let clock = { [unowned process] in process.timeOfDay - early }
+        journal = BackupJournal(pace: backup.pace, now: process.now) { clock() }
+        var random = process.random.fork()
+        shipper = Shipper(journal: journal, pace: backup.pace, clusterID: process.opened.clusterID, suffix: "") {
+            random.next()
+        }
+        upkeep = Upkeep(pace: backup.pace, baseInterval: backup.baseInterval, retention: backup.retention)
+        process.core.backupJournal = journal
+        rest(then: ship)
+        rest(then: keepUp)
+    }
+
+    private func rest(then body: @escaping () -> Void) { process.later(backup.pace.interval * 250, body) }
+
+    private func ship() {
+        let action = shipper.next(now: process.now)
+        backup.note(shipper.takeNotes(), on: process)
+        backup.noteSafe(revision: shipper.safeRevision)
+        let finish = { [self] (outcome: Shipper.Outcome) in
+            shipper.finish(outcome, now: process.now)
+            process.later(10, ship)
+        }
+        switch action {
+        case nil: rest(then: ship)
+        case .confirm: process.ask({ .backup(.confirm($0)) }) { finish(.confirmed($0)) }
+        case .store(let request):
+            backup.call(from: process, { $0.perform(request) }) { [process] outcome in
+                if process.makes(.trustsLostResponse), case .append = request,
+                    case .failed(SimulatedStore.lostResponse) = outcome
+                {
+                    return finish(.created(1))
+                }
+                finish(outcome)
+            }
+        }
+    }
+
+    private func keepUp() {
+        backup.note(upkeep.takeNotes(), on: process)
+        let finish = { [self] (outcome: Upkeep.Outcome) in
+            upkeep.finish(outcome, now: process.now)
+            process.later(10, keepUp)
+        }
+        switch upkeep.next(shipper.position, now: process.now, timeOfDay: process.timeOfDay) {
+        case nil: rest(then: keepUp)
+        case .saveBase(let line):
+            process.ask({ .backup(.base($0)) }) { [self] source in
+                guard process.isAlive else { return }
+                do {
+                    let base = try process.machine.withoutFaults { try spool(source.get(), for: line) }
+                    backup.call(from: process, { $0.save(base, in: line) }, finish)
+                } catch {
+                    finish(.failed("\(error)"))
+                }
+            }
+        case .store(let request):
+            backup.call(from: process, { $0.perform(request) }) { [self] outcome in
+                guard case .merge(let line, let inputs, _, _) = request else { return finish(outcome) }
+                if case .done = outcome { process.world.recorder.note(.backupMerged, process.machine.number) }
+                guard process.makes(.removesUnmergedFiles), case .failed = outcome else { return finish(outcome) }
+                backup.call(from: process, { $0.perform(.remove(line, inputs)) }) { _ in finish(outcome) }
+            }
+        }
+    }
+
+    private func spool(_ source: BaseSource, for line: BackupLine) throws -> SpooledBase {
+        let disk = MemoryDisk()
+        try disk.createDirectory("spool")
+        return try SpooledBase(source, of: line, codec: PlainCodec(), on: disk, directory: "spool", reserve: 0) {
+            false
+        }
+    }
+}

@@ -1,0 +1,89 @@
+import EtcdBackup
+import EtcdDisk
+import EtcdLease
+
+/// Restores from the backup of a run, and compares the result with the model.
+struct RestoreCheck {
+    unowned let world: World
+    let archive: BackupArchive
+    var random: SimulationRandom
+
+    private func require(_ condition: Bool, _ text: @autoclosure () -> String) throws {
+        if !condition { throw SweepViolation(description: text()) }
+    }
+
+    private func restore(_ target: RestoreTarget, line: Int) throws -> Replay {
+        let disk = MemoryDisk()
+        try disk.createDirectory("restore")
+        let replay = try BackupRestoration(archive, target: target, line: line).replay(to: "restore/db", on: disk)
+            .replay
+        try compare(replay)
+        world.recorder.note(.backupReplayed, 0, UInt64(line), replay.moment.index)
+        return replay
+    }
+
+    /// The state must be the model's after the same entry.
+    func compare(_ replay: Replay) throws {
+        let (applier, index) = (replay.applier, Int(replay.moment.index))
+        try require(index <= world.observer.committed.count, "it has entry \(index), which is not committed")
+        var model = KeyValueModel()
+        for entry in world.observer.committed.prefix(index) { model.apply(entry) }
+        let leases = try applier.backend.all(.lease).map { try LeaseRecord(key: $0.key, value: $0.value).id }
+        let differences = [
+            ("revision", applier.store.currentRevision == model.revision),
+            ("compacted revision", applier.store.compactedRevision == model.compactedRevision),
+            ("keys", try applier.store.contents() == model.contents(at: model.revision)),
+            ("leases", Set(leases) == Set(model.leases.keys)),
+            ("users", model.permissions.agrees(with: applier.auth.state)),
+            ("alarms", applier.raisedAlarms == model.alarms.sorted()),
+        ].filter { !$0.1 }.map(\.0)
+        try require(differences.isEmpty, "at \(replay.moment) it differs from the model in \(differences)")
+    }
+
+    /// Every moment that `backup list` offers can be restored.
+    mutating func restoreAnyMoment() throws {
+        let lines = try BackupCatalog(archive).lines.filter { $0.span != nil }
+        guard !lines.isEmpty, case let contents = random.pick(lines), let (from, to) = contents.span else { return }
+        let line = contents.line.number
+        if random.one(in: 2) {
+            let revision = random.within(from.revision...max(from.revision, to.revision))
+            let found = try restore(.revision(revision), line: line).moment
+            return try require(found.revision == revision, "revision \(revision) is restored as \(found)")
+        }
+        guard from.time < contents.end.end.time else { return }
+        let time = random.within(from.time...contents.end.end.time - 1)
+        let found: Moment
+        do {
+            found = try restore(.time(time), line: line).moment
+        } catch BackupError.refused where contents.bases.last?.end.index == contents.end.end.index {
+            // By another member's clock, a base with all entries may be older than they are.
+            return
+        }
+        // By the slowest clock.
+        let committed = world.observer.commitTimes[Int(found.index)] + (world.machines.map(\.clockOffset).min() ?? 0)
+        try require(
+            MemberProcess.epoch + committed * 1_000 <= time,
+            "a restore to \(time) has entry \(found.index), which was committed later")
+    }
+
+    /// Some line must restore `revision` or a later one.
+    func requireRestorable(revision: Int64) throws {
+        guard revision > 0 else { return }
+        let lines = try BackupCatalog(archive).lines
+        guard let best = lines.max(by: { $0.span?.to.revision ?? 0 < $1.span?.to.revision ?? 0 }) else {
+            return try require(false, "it is empty")
+        }
+        let found = try restore(.newest, line: best.line.number).moment
+        try require(found.revision >= revision, "it ends at \(found), and members report revision \(revision) as safe")
+    }
+
+    func verifyAll() throws {
+        for contents in try BackupCatalog(archive).lines where !contents.bases.isEmpty {
+            let disk = MemoryDisk()
+            try disk.createDirectory("verify")
+            let result = try BackupVerification(contents, in: archive, directory: "verify", on: disk)
+            try require(result.problems.isEmpty, "line \(contents.line.number): \(result.problems)")
+            world.recorder.note(.backupVerified, 0, UInt64(result.bases), UInt64(result.comparedWrites))
+        }
+    }
+}

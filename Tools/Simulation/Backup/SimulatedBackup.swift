@@ -1,0 +1,182 @@
+import EtcdBackup
+import EtcdDisk
+import EtcdObjectStore
+
+/// The continuous backup of a run: its store, the trouble with that, and a standby. ``RestoreCheck`` judges what it holds.
+final class SimulatedBackup {
+    /// How long the backup may take to be complete once nothing is broken, in microseconds.
+    private static let longestCatchingUp: Int64 = 40_000_000
+
+    private(set) var pace = BackupPace()
+    let baseInterval: Int64
+    let retention: Int64
+    private unowned let world: World
+    private var random: SimulationRandom
+    private let store: SimulatedStore
+    private let archive: BackupArchive
+    private let latency: Int64
+    /// A machine without the flag, as one that runs upstream etcd.
+    private let abstaining: Int?
+    /// The machine that cannot reach the store.
+    private var cutOff: Int?
+    private var isHealed = false
+    /// Requests on their way to the store, any of which may also be served between two calls of another.
+    private var requests: [(id: Int, run: () -> Void)] = []
+    private var lastRequest = 0
+    private var isNested = false
+    /// The newest revision that a member has reported as restorable.
+    private var safeRevision: Int64 = 0
+    private let standbyDisk = MemoryDisk()
+    private var standby: Standby?
+
+    init(world: World) {
+        self.world = world
+        random = world.simulator.makeRandom()
+        store = SimulatedStore(simulator: world.simulator)
+        archive = BackupArchive(store: store, codec: PlainCodec())
+        latency = random.pick([2_000, 10_000, 60_000])
+        abstaining = random.one(in: 3) ? random.below(world.settings.members) : nil
+        baseInterval = random.pick([2_000, 5_000, 3_600_000])
+        retention = random.pick([0, 3_000, 3_000, 6_000])
+        if !random.one(in: 6) {
+            pace.interval = random.pick([100, 300])
+            pace.patience = pace.interval * 3
+            pace.round = random.pick([800, 2_000])
+            pace.retry = 100
+            pace.journalBytes = random.pick([20_000, 100_000, pace.journalBytes])
+            pace.blockBytes = random.pick([1, 2_000, pace.blockBytes])
+            pace.fileBytes = random.pick([4_000, pace.fileBytes])
+            pace.mergedFiles = random.pick([2, 3, 5])
+            pace.mergedBytes = random.pick([20_000, pace.mergedBytes])
+        }
+        store.beforeCall = { [unowned self] in serveAnother() }
+        makeTrouble()
+        restoreNowAndThen()
+    }
+
+    func attach(to process: MemberProcess) {
+        if process.machine.number != abstaining { _ = BackupThreads(process, self) }
+    }
+
+    // MARK: The way to the store
+
+    /// Runs `body` at the store a little later, also if the process has ended by then, and `reply` later still.
+    func call<Outcome>(
+        from process: MemberProcess, _ body: @escaping (BackupArchive) -> Outcome, _ reply: @escaping (Outcome) -> Void
+    ) {
+        lastRequest += 1
+        let id = lastRequest
+        let machine = process.machine.number
+        let run = { [unowned self, weak process] in
+            let wasAway = store.isAway
+            store.isAway = wasAway || machine == cutOff
+            let outcome = body(archive)
+            store.isAway = wasAway
+            process?.later(delay) { reply(outcome) }
+        }
+        requests.append((id, run))
+        world.simulator.after(delay) { [unowned self] in
+            if let position = requests.firstIndex(where: { $0.id == id }) { requests.remove(at: position).run() }
+        }
+    }
+
+    private var delay: Int64 {
+        !isHealed && random.one(in: 60) ? random.within(500_000...3_000_000) : random.delay(around: latency)
+    }
+
+    private func serveAnother() {
+        guard !isNested, !requests.isEmpty, random.one(in: 6) else { return }
+        isNested = true
+        defer { isNested = false }
+        requests.remove(at: random.below(requests.count)).run()
+    }
+
+    private func makeTrouble() {
+        guard !isHealed else { return }
+        store.isAway = random.one(in: 8)
+        store.failsOneIn = random.pick([0, 0, 8, 30])
+        cutOff = random.one(in: 4) ? random.below(world.settings.members) : nil
+        world.simulator.after(random.within(300_000...2_500_000)) { [unowned self] in makeTrouble() }
+    }
+
+    func heal() { (isHealed, store.isAway, store.failsOneIn, cutOff) = (true, false, 0, nil) }
+
+    // MARK: What members report
+
+    func noteSafe(revision: Int64) { safeRevision = max(safeRevision, revision) }
+
+    func note(_ notes: [BackupNote], on process: MemberProcess) {
+        let (recorder, machine) = (world.recorder, process.machine.number)
+        for note in notes {
+            switch note {
+            case .beganLine(let number, let moment, _):
+                recorder.note(.backupLineBegun, machine, UInt64(number), moment.index)
+            case .duty(true): recorder.note(.backupDutyTaken, machine)
+            case .savedBase(let name, let moment): recorder.note(.backupBaseSaved, machine, moment.index, 0, 0, name)
+            case .removed(let files): recorder.note(.backupFilesRemoved, machine, UInt64(files))
+            case .failed(let reason): recorder.note(.backupFailed, machine, 0, 0, 0, reason)
+            case .unusable(let error): recorder.note(.backupFailed, machine, 1, 0, 0, "\(error)")
+            case .joinedLine, .duty, .wrote: break
+            }
+        }
+    }
+
+    // MARK: Checks
+
+    /// Runs `body` with a store that answers. With `amongOthers`, members go on merging and removing files meanwhile.
+    private func checking(amongOthers: Bool = false, _ body: (inout RestoreCheck) throws -> Void) {
+        let before = (store.isAway, store.failsOneIn)
+        (store.isAway, store.failsOneIn, isNested) = (false, 0, !amongOthers)
+        defer { (store.isAway, store.failsOneIn, isNested) = (before.0, before.1, false) }
+        var check = RestoreCheck(world: world, archive: archive, random: random.fork())
+        do { try body(&check) } catch { world.recorder.violate("the backup fails: \(error)") }
+    }
+
+    private func restoreNowAndThen() {
+        world.simulator.after(random.within(2_000_000...6_000_000)) { [unowned self] in
+            guard !isHealed else { return }
+            // Expiry may take away what a restore has chosen; merging must not.
+            checking(amongOthers: retention == 0) { try $0.restoreAnyMoment() }
+            checking { check in try followWithStandby(&check) }
+            restoreNowAndThen()
+        }
+    }
+
+    private func followWithStandby(_ check: inout RestoreCheck) throws {
+        if random.one(in: 3) {
+            standby = nil
+            standbyDisk.crash(random: &random)
+        }
+        try standbyDisk.createDirectory("standby")
+        try standbyDisk.synchronizeDirectory(".")
+        let standby = try standby ?? Standby(archive, line: nil, directory: "standby", on: standbyDisk)
+        self.standby = standby
+        do {
+            try standby.catchUp(surveys: random.one(in: 2))
+        } catch BackupError.refused {
+            // No line has a base yet, or two are written side by side.
+        }
+        guard let replay = standby.replay else { return }
+        try check.compare(replay)
+        world.recorder.note(.standbyCompared, 0, replay.moment.index)
+    }
+
+    /// With the cluster at rest, the backup must become complete, and all of it must be restorable.
+    func finish() {
+        checking { try $0.requireRestorable(revision: safeRevision) }
+        let journals = world.members.compactMap { machine in machine.process?.core.backupJournal.map { ($0, machine) } }
+        guard !journals.isEmpty else { return }
+        let end = world.simulator.now + Self.longestCatchingUp + pace.round * 1_000
+        while world.recorder.violation == nil, !journals.allSatisfy({ $0.age(now: $1.clock) == 0 }) {
+            guard world.simulator.now < end else {
+                return world.recorder.violate(
+                    "the backup does not catch up: its ages are \(journals.map { $0.age(now: $1.clock) })")
+            }
+            world.simulator.run(until: world.simulator.now + 20_000)
+        }
+        checking { check in
+            try check.requireRestorable(revision: world.observer.model.revision)
+            try check.verifyAll()
+        }
+    }
+}
