@@ -89,6 +89,16 @@ struct S3FailureTests {
         }
     }
 
+    @Test func aCancelledUploadIsAbortedWithoutWaitingForAFrozenServer() async throws {
+        let script = [taken, begun, part, taken, deleted, begun]
+        let requests = try await play(script, timeout: .seconds(3600)) { store, server throws in
+            server.append(.freeze { store.cancel() }, .freeze())
+            #expect(throws: ObjectStoreError.cancelled) { try store.upload("a").write(largeObject[...]) }
+            server.waitForTheEnd()
+        }
+        #expect(requests.last?.line == "DELETE /b/p/a?uploadId=u%2B1")
+    }
+
     @Test func aServerThatIgnoresConditionsIsRefused() async throws {
         try await play([.respond(200), .respond(200), taken, begun, part, completed]) { store, _ throws in
             let put = #expect(throws: ObjectStoreError.self) { try store.create("a", []) }
@@ -105,7 +115,7 @@ struct S3FailureTests {
                 #expect(throws: ObjectStoreError.self) { try store.delete("a") }?.description.contains("timeout")
                     == true)
             // A busy machine's server may take the requests after the client has given up.
-            while server.stepsLeft > 0 { usleep(1000) }
+            server.waitForTheEnd()
         }
         try await play([taken], timeout: .seconds(3600)) { store, server throws in
             server.append(.freeze { store.cancel() })
@@ -117,7 +127,9 @@ struct S3FailureTests {
         try await play([taken, .respond(200, "", ["connection": "close"])]) { store, server throws in
             #expect(try store.create("a", []) == .created)
             try server.close()
-            #expect(outcome { try store.create("b", []) } == "transient")
+            let error = #expect(throws: ObjectStoreError.self) { try store.create("b", []) }
+            #expect(
+                error == ObjectStoreError(.transient, "PUT s3://b/p/b: 127.0.0.1:\(server.port): Connection refused"))
         }
     }
 

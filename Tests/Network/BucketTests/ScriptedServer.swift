@@ -1,3 +1,4 @@
+import Glibc
 import NIOConcurrencyHelpers
 import NIOCore
 import NIOHTTP1
@@ -47,6 +48,11 @@ final class ScriptedServer: Sendable {
     deinit { channel.close(promise: nil) }
 
     func close() throws { try channel.close().wait() }
+
+    /// Waits, for a minute at most, until all steps are taken.
+    func waitForTheEnd() {
+        for _ in 0..<60_000 where stepsLeft > 0 { usleep(1000) }
+    }
 
     func append(_ steps: Step...) { state.withLockedValue { $0.script += steps } }
 

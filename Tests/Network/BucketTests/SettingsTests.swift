@@ -55,10 +55,18 @@ struct SettingsTests {
         }
     }
 
+    @Test func aHomeThatCannotBeReadIsNoObstacle() throws {
+        let found = try S3Settings(environment: keys.merging(["HOME": "/h"]) { $1 }) { path throws(ObjectStoreError) in
+            throw ObjectStoreError(.permanent, "cannot open \(path)")
+        }
+        #expect(found.identity == .keys(Credentials(keyID: "id", secret: "hunter2")))
+    }
+
     @Test func refusals() {
         let table: [([String: String], String?, String)] = [
             ([:], nil, "no credentials"),
             (["AWS_SECRET_ACCESS_KEY": "hunter2"], nil, "need both"),
+            (["AWS_CONFIG_FILE": "/typo"], nil, "/typo, which does not exist"),
             (["AWS_PROFILE": "typo"], "[default]", "neither of AWS's files"),
             ([:], "[default]\nhunter2", "line 2 of /h/.aws/config"),
             ([:], "[default]\ncredential_process = hunter2", "credential_process is not supported"),

@@ -1,5 +1,6 @@
 import EtcdObjectStore
 import EtcdTLS
+import Glibc
 import NIOCore
 import NIOHTTP1
 import NIOPosix
@@ -21,7 +22,19 @@ struct HTTPFailure: Error {
                 isSetting ? .permanent : .transient,
                 "\(endpoint.authority): \(failure)" + (isSetting ? "; check the endpoint and AWS_CA_BUNDLE" : ""))
         } else {
-            error = ObjectStoreError(.transient, "\(endpoint.authority): \(cause)")
+            error = ObjectStoreError(.transient, "\(endpoint.authority): \(Self.reason(cause))")
+        }
+    }
+
+    private static func reason(_ error: any Error) -> String {
+        switch error {
+        case let error as NIOConnectionError:
+            error.connectionErrors.first.map { reason($0.error) } ?? "the host's name cannot be resolved"
+        case let error as IOError: String(cString: strerror(error.errnoCode))
+        case ChannelError.connectTimeout: "timeout while connecting"
+        case HTTPParserError.invalidEOFState: "the server closed the connection within a response"
+        case is HTTPParserError: "the response is not HTTP; check the endpoint's scheme and port"
+        default: "\(error)"
         }
     }
 }

@@ -147,10 +147,11 @@ final class MultipartUpload {
 
     func abort() {
         guard !isComplete else { return }
+        let request = S3Request(
+            method: .DELETE, key: key, permission: "s3:AbortMultipartUpload", query: ["uploadId": id], attempts: 2)
+        guard (try? client.perform(request)) == nil, client.cancellation.isCancelled else { return }
         let limit = Cancellation()
         Cancellation.loop.scheduleTask(in: Self.abortTimeout) { limit.cancel() }
-        _ = try? client.perform(
-            S3Request(method: .DELETE, key: key, permission: "s3:AbortMultipartUpload", query: ["uploadId": id]),
-            until: limit)
+        _ = try? client.perform(request, until: limit)
     }
 }

@@ -35,8 +35,14 @@ struct S3Settings: Sendable {
                 guard let home = variables["HOME"] else { return ProfileFile() }
                 path = home + path.dropFirst()
             }
-            guard let bytes = try read(path) else { return ProfileFile() }
-            return try ProfileFile(bytes, path: path)
+            // A service may be barred from its home directory, and have all that it needs in variables.
+            let bytes = if variables[variable] == nil { try? read(path) } else { try read(path) }
+            if let bytes { return try ProfileFile(bytes, path: path) }
+            // Without the file's endpoint, requests would silently go to Amazon.
+            guard variable != "AWS_CONFIG_FILE" || variables[variable] == nil else {
+                throw ObjectStoreError(.permanent, "AWS_CONFIG_FILE names \(path), which does not exist")
+            }
+            return ProfileFile()
         }
         let config = try file("AWS_CONFIG_FILE", "~/.aws/config").sections
         let keys = try file("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials").sections
