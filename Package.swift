@@ -204,7 +204,7 @@ let memberTargets = group(
             ]),
     ],
     tests: [
-        tests("BackupTests", ["EtcdBackup", "EtcdObjectStore", "EtcdRaftMessages", "TestSupport"]),
+        tests("BackupTests", ["EtcdBackup", "EtcdObjectStore", "EtcdRaftMessages"]),
         tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat", "TestSupport"]),
         tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2", "TestSupport"]),
         tests("ConfigurationTests", ["EtcdConfiguration", "EtcdFlags", "EtcdGoText"]),

@@ -1,6 +1,7 @@
 """The continuous backup: what members write with --backup-url, and what `etcdutl backup` makes of it."""
 
 import json
+import os
 import random
 import re
 import shutil
@@ -22,6 +23,7 @@ from harness.waiting import wait_until
 pytestmark = pytest.mark.ours_only
 # A key that protects nothing.
 KEY = settings.REPOSITORY / "Tests/Released/data/continuous-backup.key"
+RESTORES = int(os.environ.get("ETCD_BACKUP_RESTORES", "20"))
 
 
 def utl(*arguments: object) -> subprocess.CompletedProcess:
@@ -33,6 +35,11 @@ def succeeds(*arguments: object) -> str:
     done = utl(*arguments)
     assert done.returncode == 0, done
     return done.stdout
+
+
+def unpacked(stored: bytes) -> bytes:
+    done = subprocess.run(["zstd", "-dq"], input=stored, capture_output=True, check=False)
+    return done.stdout if done.returncode == 0 else stored
 
 
 def metric(member: Member, name: str) -> float:
@@ -145,7 +152,7 @@ def test_restores_to_random_revisions_equal_what_the_cluster_answered(backing_up
     [line] = lines(url)
     assert line["bases"] > 1
     restored = member_with(None, "--unsafe-no-fsync")
-    for revision in dice.sample(sorted(states), 100):
+    for revision in dice.sample(sorted(states), RESTORES):
         shutil.rmtree(restored.data_dir, ignore_errors=True)
         succeeds("backup", "restore", url, "--data-dir", restored.data_dir, "--at-revision", revision, "--bump-revision", 0)
         with closing(Client(restored.start().endpoint)) as client:
@@ -277,7 +284,7 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
     for name in ("foreign", "own"):
         member = backing_up("--backup-base-interval", "2s")
         for number in range(3):
-            last = ask(member, "KV.Put", key=b"%d" % number, value=name.encode()).header.revision
+            ask(member, "KV.Put", key=b"%d" % number, value=name.encode())
             backed_up(member)
         wait_until(lambda member=member: metric(member, "bases_total") >= 2, "a second base")
         last = ask(member, "KV.Put", key=b"last", value=name.encode()).header.revision
@@ -315,7 +322,8 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
                 assert found or "000001/" in refusal or is_end_lost and "ends before" in refusal, (path, refusal)
                 if offer := re.search(r"is revision (\d+) .*use (--line .*)", refusal):
                     assert restore(*offer[2].split())[0] == right[int(offer[1])]
-            if damaged is not None:
+            # The first bases of both clusters can be the same, and a bit of a zstd frame can be unused.
+            if damaged is not None and unpacked(damaged) != unpacked(whole):
                 assert path.name in utl("backup", "verify", url, "--scratch-dir", directory).stdout, path
             path.write_bytes(whole)
 

@@ -125,6 +125,16 @@ def test_a_backup_is_restored_whole(member, name):
     check_over_restarts(member, expectation(name))
 
 
+@pytest.mark.parametrize("name", named("-continuous.tar"))
+def test_a_continuous_backup_is_restored_whole(member, name):
+    with tarfile.open(DATA / f"{name}-continuous.tar") as packed:
+        packed.extractall(member.directory / "backup")
+    backup = [f"file://{member.directory}/backup", "--key-file", DATA / "continuous-backup.key"]
+    tool(settings.ETCDUTL_UNDER_TEST, "backup", "verify", *backup, "--scratch-dir", member.directory)
+    tool(settings.ETCDUTL_UNDER_TEST, "backup", "restore", *backup, "--data-dir", member.data_dir, "--bump-revision", 0)
+    check_over_restarts(member, expectation(name))
+
+
 @pytest.mark.parametrize("name", named("-export.jsonl"))
 def test_an_export_is_imported_whole(member, name):
     export = (DATA / f"{name}-export.jsonl").read_bytes()

@@ -1,1 +1,112 @@
 import Testing
+
+@testable import EtcdBackup
+
+/// Who writes what, where histories part. The simulator has only one history, and covers the rest.
+@Suite struct ShippingTests {
+    let site = Site()
+
+    /// A leader and a follower with the line "1:bc".
+    private func pair() -> (Site.Member, Site.Member) {
+        let (leader, follower) = (site.member(leads: true), site.member())
+        site.apply("a", on: leader, follower)
+        site.run(1, leader, follower)
+        site.apply("bc", on: leader, follower)
+        site.run(2, leader, follower)
+        return (leader, follower)
+    }
+
+    @Test func anIdleClusterWritesNothing() {
+        let (leader, follower) = pair()
+        let before = site.store.creations
+        site.run(300, leader, follower)
+        #expect(site.store.creations == before)
+    }
+
+    @Test func aFollowerWritesWhatTheLeaderDoesNotAndStopsWhenItDoes() throws {
+        let (leader, follower) = pair()
+        site.apply("d", on: leader, follower)
+        site.run(2, follower)
+        #expect(try site.lines() == ["1:bc"])
+        site.run(2, follower)
+        #expect(try site.lines() == ["1:bcd"])
+        site.apply("e", on: leader, follower)
+        site.run(2, leader)
+        site.run(2, follower)
+        #expect(try site.lines() == ["1:bcde"])
+        #expect(follower.shipper.position?.isOnDuty == false)
+    }
+
+    @Test func lostResponsesLeaveNeitherGapNorOverlap() throws {
+        let (leader, _) = pair()
+        site.store.losesResponses = true
+        for letter in ["d", "e", "f"] {
+            site.apply(letter, on: leader)
+            site.run(2, leader)
+        }
+        #expect(try site.lines() == ["1:bcdef"])
+    }
+
+    /// As after `--force-new-cluster`: the same ID, terms and past.
+    @Test func aHistoryThatPartsGetsALineOfItsOwn() throws {
+        let (old, forced) = pair()
+        forced.isLeader = true
+        for (one, other) in [("d", "X"), ("e", "Y")] {
+            site.apply(one, on: old)
+            site.apply(other, on: forced)
+            site.run(70, old, forced)
+        }
+        #expect(try site.lines() == ["1:bcde", "4:Y"])
+    }
+
+    @Test func aMemberThatIsCutOffBeginsNoLine() throws {
+        let (leader, _) = pair()
+        let deposed = site.member(leads: true)
+        deposed.hasQuorum = false
+        site.apply("ab", on: deposed)
+        site.run(30, leader, deposed)
+        #expect(try site.lines() == ["1:bc"])
+    }
+
+    @Test func aLateWriterUnderAFreedNameSpoilsNothing() throws {
+        let (leader, late) = pair()
+        late.isLeader = true
+        site.run(1, late)
+        site.apply("X", on: late)
+        site.run(1)
+        var action = late.shipper.next(now: site.now)
+        while let look = action, case .store(.look) = look {
+            site.perform(look, of: late)
+            action = late.shipper.next(now: site.now)
+        }
+        for letter in ["d", "e", "f"] {
+            site.apply(letter, on: leader)
+            site.run(30, leader)
+        }
+        let line = try site.archive.line(1)
+        let inputs: [BackupFile] = [.log(first: 4), .log(first: 5)]
+        _ = site.archive.perform(.merge(line, inputs, next: .log(first: 6), into: .merged(first: 4, last: 5, level: 1)))
+        _ = site.archive.perform(.remove(line, inputs))
+        site.perform(try #require(action), of: late)
+        #expect(site.store.objects[line.name(of: .log(first: 4))] != nil)
+        site.apply("YZ", on: late)
+        site.run(2, late)
+        #expect(try site.lines() == ["1:bcdef", "6:"])
+    }
+
+    @Test func anOutageThatOutlastsTheJournalLeavesAGapAndNoMoreMemory() throws {
+        site.pace.journalBytes = 2_000
+        site.pace.blockBytes = 200
+        let (leader, _) = pair()
+        site.store.isAway = true
+        site.apply(String(repeating: "x", count: 1_000), on: leader)
+        site.run(10, leader)
+        #expect(leader.journal.blocks(from: nil, through: 1_003)?.joined().count ?? 0 <= 2_000)
+        #expect(leader.journal.age(now: site.now) >= 10_000)
+        site.store.isAway = false
+        site.run(8, leader)
+        site.apply("d", on: leader)
+        site.run(2, leader)
+        #expect(try site.lines() == ["1:bc", "1003:d"])
+    }
+}

@@ -64,6 +64,12 @@ extension RestoreBackup {
     func takeOver(check: () throws -> Void, progress: @escaping (Int, Int) throws -> Void, endProgress: () -> Void)
         throws
     {
+        switch target {
+        case .newest, .index: break
+        case .time, .revision:
+            throw CommandFailure(
+                .error, "\(directory.path) is a standby, which has only the newest state; use another directory")
+        }
         let disk = POSIXDisk()
         let lock = try openLock()
         defer { lock.close() }
@@ -84,6 +90,9 @@ extension RestoreBackup {
         endProgress()
         guard let state = standby.replay.map(State.init), let origin = standby.origin else {
             throw CommandFailure(.error, "the standby has no state yet")
+        }
+        guard target == .newest || target == .index(state.moment.index) else {
+            throw CommandFailure(.error, "the standby is at \(state.moment), not at --at-index")
         }
         standby.close()
         try write(

@@ -49,7 +49,7 @@ struct RestoreBackup {
     let line: Int?
     let directory: RestoreDirectory
     private let invocation: Invocation
-    private let target: RestoreTarget
+    let target: RestoreTarget
     private var member: RestoredMember
 
     private init(_ invocation: Invocation) throws {
@@ -110,10 +110,6 @@ struct RestoreBackup {
         }
         if invocation[Self.follow] { return try follow(check: check, progress: progress) { line.finish() } }
         if directory.hasStandby, !invocation[Self.dryRun] {
-            guard target == .newest else {
-                throw CommandFailure(
-                    .error, "\(directory.path) is a standby, which has only the newest state; use another directory")
-            }
             return try takeOver(check: check, progress: progress) { line.finish() }
         }
         if !invocation[Self.dryRun] { try directory.checkEmpty() }

@@ -20,6 +20,8 @@ final class ContinuousBackup: Sendable {
     private static let pollInterval = 50
     /// How long a stopping member tries to write its last entries, in milliseconds.
     private static let flushLimit = 2_000
+    /// How long it then waits for the threads. Nothing interrupts a call to a file server that hangs.
+    private static let stopLimit = 5_000
 
     private let archive: BackupArchive
     private let settings: BackupSettings
@@ -34,6 +36,7 @@ final class ContinuousBackup: Sendable {
     private let isFlushing = Atomic(false)
     private let isStopped = Atomic(false)
     private let hasFlushed = Atomic(false)
+    private let endedThreads = Atomic(0)
     private let threads = Mutex<[ServiceThread]>([])
 
     /// The archive, if `settings` name one.
@@ -69,7 +72,15 @@ final class ContinuousBackup: Sendable {
         }
         isStopped.store(true, ordering: .releasing)
         archive.store.cancel()
-        for thread in threads.withLock({ $0 }) { thread.join() }
+        let threads = threads.withLock { $0 }
+        for _ in 0..<Self.stopLimit / 10 {
+            if endedThreads.load(ordering: .acquiring) == threads.count {
+                for thread in threads { thread.join() }
+                return
+            }
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+        logger.warning("stopping although a call of the backup has not returned")
     }
 
     private var goesOn: Bool { !isStopped.load(ordering: .acquiring) }
@@ -77,6 +88,7 @@ final class ContinuousBackup: Sendable {
     private func rest() { usleep(UInt32(Self.pollInterval) * 1000) }
 
     private func ship() {
+        defer { endedThreads.add(1, ordering: .releasing) }
         var shipper = Shipper(
             journal: journal, pace: pace, clusterID: clusterID, suffix: archive.codec.suffix,
             random: { .random(in: 1 ... .max) })
@@ -100,6 +112,7 @@ final class ContinuousBackup: Sendable {
     }
 
     private func keepUp() {
+        defer { endedThreads.add(1, ordering: .releasing) }
         var upkeep = Upkeep(pace: pace, baseInterval: settings.baseInterval, retention: settings.retention)
         var log = BackupLog(logger, metrics)
         while goesOn {
