@@ -17,6 +17,14 @@ package struct BackupVerification {
     ) throws {
         problems = contents.problems
         let line = contents.line
+        // No replay needs these, but a member that continues or merges them does.
+        for span in contents.files.merged + contents.files.logs where span.last <= contents.bases.first?.end.index ?? 0
+        {
+            guard case .unusable(let error) = archive.perform(.check(line, span.file)), case .damaged = error else {
+                continue
+            }
+            problems.append(error)
+        }
         var current: (replay: Replay, walk: LogWalk, path: String)?
         for base in contents.bases.map(Optional.some) + [nil] {
             if var running = current.take() {
