@@ -77,6 +77,7 @@ let cTargets = group(
         .systemLibrary(name: "CEtcdNGHTTP2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
         .systemLibrary(name: "CEtcdYAML", pkgConfig: "yaml-0.1", providers: [.apt(["libyaml-dev"])]),
         .systemLibrary(name: "CEtcdZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+        .systemLibrary(name: "CEtcdZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
         .systemLibrary(name: "CEtcdCrypt", providers: [.apt(["libcrypt-dev"])]),
         .target(name: "CEtcdChecksum"),
         .target(name: "CEtcdResolver"),
@@ -96,6 +97,9 @@ let baseTargets = group(
         library("EtcdDisk", ["EtcdInvariants"]),
         library("EtcdMetrics", ["EtcdInvariants"]),
         library("EtcdFlags", ["EtcdGoText", "EtcdInvariants"]),
+        library("EtcdObjectStore"),
+        library("EtcdZstd", ["CEtcdZstd", "EtcdObjectStore"]),
+        library("EtcdAge", ["EtcdFileText", "EtcdGoText", "EtcdObjectStore", crypto]),
     ],
     tests: [
         tests("ChecksumTests", ["EtcdChecksum"]),
@@ -104,6 +108,7 @@ let baseTargets = group(
         tests("GoTextTests", ["EtcdGoText"]),
         tests("WireFormatTests", ["EtcdWireFormat"]),
         tests("DiskTests", ["EtcdDisk", "TestSupport"]),
+        tests("PackingTests", ["EtcdAge", "EtcdObjectStore", "EtcdZstd", "TestSupport"]),
         tests("MetricsTests", ["EtcdMetrics"]),
     ])
 
@@ -183,8 +188,16 @@ let memberTargets = group(
                 "EtcdWriteAheadLog", crypto,
             ]),
         library(
+            "EtcdBackup",
+            [
+                "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdChecksum", "EtcdConfiguration", "EtcdDataDirectory",
+                "EtcdDisk", "EtcdGoText", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdObjectStore",
+                "EtcdRaftMessages", "EtcdWireFormat", crypto,
+            ]),
+        library(
             "EtcdMemberCore",
             [
+                "EtcdBackup", "EtcdBolt",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDataDirectory",
                 "EtcdChecksum",
                 "EtcdDisk", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdRaft",
@@ -192,6 +205,7 @@ let memberTargets = group(
             ]),
     ],
     tests: [
+        tests("BackupTests", ["EtcdBackup", "EtcdObjectStore", "EtcdRaftMessages"]),
         tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat", "TestSupport"]),
         tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2", "TestSupport"]),
         tests("ConfigurationTests", ["EtcdConfiguration", "EtcdFlags", "EtcdGoText"]),
@@ -230,6 +244,7 @@ let networkTargets = group(
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
         library("EtcdSockets", ["EtcdThreads"] + nio),
+        library("EtcdBucket", ["EtcdFileText", "EtcdGoText", "EtcdObjectStore", "EtcdTLS", crypto] + nio),
         library(
             "EtcdRPC",
             ["CEtcdNGHTTP2", "CEtcdZlib", "EtcdGoText", "EtcdInvariants", "EtcdSockets", "EtcdTLS", "EtcdWireFormat"]
@@ -251,6 +266,7 @@ let networkTargets = group(
                 .product(name: "SwiftASN1", package: "swift-asn1"),
                 .product(name: "X509", package: "swift-certificates"),
             ] + nio),
+        tests("BucketTests", ["EtcdBucket", "EtcdObjectStore", "TestSupport"] + nio),
         tests("SocketsTests", ["EtcdSockets"] + nio),
         tests("GRPCTests", ["CEtcdNGHTTP2", "EtcdRPC", "EtcdWireFormat", "TestSupport", nioEmbedded] + nio),
         tests(
@@ -312,6 +328,8 @@ let serverTargets = group(
                 .product(name: "CryptoExtras", package: "swift-crypto"),
                 .product(name: "X509", package: "swift-certificates"),
             ]),
+        library(
+            "EtcdBackupStorage", ["EtcdAge", "EtcdBackup", "EtcdBucket", "EtcdDisk", "EtcdObjectStore", "EtcdZstd"]),
         library("EtcdCoordination", ["EtcdAPI", "EtcdRPC", protobuf] + nio),
         library("EtcdAuditLog", ["EtcdAPI", "EtcdGoText", "EtcdWireFormat", crypto, protobuf]),
         library("EtcdJSONGateway", ["EtcdGoText", "EtcdInvariants", "EtcdJSONMapping", "EtcdRPC"] + nio),
@@ -325,6 +343,7 @@ let serverTargets = group(
         library(
             "EtcdServer",
             [
+                "EtcdBackup", "EtcdObjectStore",
                 "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth", "EtcdAuthToken", "EtcdBackend",
                 "EtcdClient", "EtcdConfiguration", "EtcdCoordination", "EtcdDataDirectory", "EtcdDiscovery",
                 "EtcdDisk", "EtcdFlags", "EtcdGoText", "EtcdInvariants", "EtcdJSONGateway", "EtcdJSONMapping",
@@ -395,6 +414,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcd",
             [
+                "EtcdBackup", "EtcdBackupStorage",
                 "EtcdCommandLine", "EtcdConfiguration", "EtcdFileText", "EtcdFlags", "EtcdGateway", "EtcdInvariants",
                 "EtcdLogOutput", "EtcdProxy", "EtcdServer", "EtcdSockets", log,
             ],
@@ -411,6 +431,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcdutl",
             [
+                "EtcdBackup", "EtcdBackupStorage", "EtcdObjectStore",
                 "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
                 "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdGoText",
                 "EtcdMembership", "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",
@@ -453,6 +474,7 @@ let toolTargets = place(
         library(
             "Simulation",
             [
+                "EtcdBackup", "EtcdObjectStore",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdClient", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMessages",
                 "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat",

@@ -63,6 +63,12 @@ package enum Mistake: String, CaseIterable, Sendable {
     case promotesEveryLearner
     /// The autopilot disarms NOSPACE by the leader's size alone.
     case disarmsWithoutRoom
+    /// Takes a log file of the backup for written when the store's response is lost.
+    case trustsLostResponse
+    /// Dates entries in the backup by a time from before they were committed.
+    case datesBackupEarly
+    /// Removes files of the backup although merging them has failed.
+    case removesUnmergedFiles
 
     /// Without this workload the mistake shows late or never.
     package var workload: Workload? {
@@ -76,6 +82,7 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .hidesDefragmentation, .defragmentsLeaderFirst, .ignoresRetention, .promotesEveryLearner,
             .disarmsWithoutRoom:
             .autopilot
+        case .trustsLostResponse, .datesBackupEarly, .removesUnmergedFiles: .backup
         default: nil
         }
     }

@@ -21,6 +21,8 @@ final class Recorder {
         case autopilotCompacted, autopilotDefragments, autopilotDisarms, autopilotPromoted, autopilotThrottled
         case failedOver
         case clientLog, lockTaken
+        case backupLineBegun, backupDutyTaken, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed
+        case backupReplayed, backupVerified, standbyCompared
     }
 
     /// One happening; the numbers mean what the kind says.

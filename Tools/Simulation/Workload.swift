@@ -26,6 +26,8 @@ package enum Workload: String, CaseIterable, Sendable {
     case injuries
     /// A small quota, more writes than it holds, and learners, all left to the autopilot.
     case autopilot
+    /// A continuous backup to a store that is slow, fails and loses responses, and restores from it.
+    case backup
 }
 
 extension World {

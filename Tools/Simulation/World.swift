@@ -30,6 +30,7 @@ final class World {
     private(set) lazy var injuries = Injuries(world: self)
     /// Whether the trouble is over.
     var isHealed = false
+    private(set) lazy var backup = workloads.contains(.backup) ? SimulatedBackup(world: self) : nil
     private(set) var machines: [SimulatedMachine] = []
     private var numbers: [UInt64: Int] = [:]
     /// The newest revision that any client was told of: whoever asks from now on must be told no older one.

@@ -1,3 +1,5 @@
+import EtcdBackup
+import EtcdBackupStorage
 import EtcdCommandLine
 import EtcdConfiguration
 import EtcdFileText
@@ -42,6 +44,7 @@ struct Etcd {
         Task.detached {
             var events = MemberSupervisor.Events(removed: { signals.interrupt() })
             events.willServe = { signals.arm() }
+            events.openBackup = { try BackupArchive(url: $0.url, keyFile: $0.keyFile, access: .write) }
             let member: MemberSupervisor
             do {
                 member = try await MemberSupervisor(starting: configuration, logger: logger, events: events)

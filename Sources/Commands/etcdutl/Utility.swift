@@ -22,6 +22,7 @@ enum Utility {
                 Defragment.command, SnapshotFile.command, HashHistory.command, Migrate.command, versionCommand,
                 CheckDirectory.command.with { $0.isAddition = true },
                 SalvageDatabase.command.with { $0.isAddition = true },
+                BackupCommands.command.with { $0.isAddition = true },
             ]
         ).with { $0.sharedFlags = [lockTimeout.definition, form.definition] })
 

@@ -79,6 +79,7 @@ package struct MemberConfiguration: Sendable {
     package var logging: LoggingSettings
     package var audit: AuditSettings
     package var autopilot: AutopilotSettings
+    package var backup: BackupSettings
     /// Notes for the log about where the configuration came from.
     package var notes: [ConfigurationNote]
 
@@ -213,6 +214,7 @@ package struct MemberConfiguration: Sendable {
         logging = LoggingSettings(settings)
         audit = AuditSettings(settings)
         autopilot = AutopilotSettings(settings)
+        backup = BackupSettings(settings)
         notes = []
         initialClusterText = settings.text("initial-cluster")
         if initialClusterText.isEmpty && !discovery.isUsed {

@@ -14,6 +14,7 @@ extension MemberConfiguration {
         ("Logging", loggingFlags),
         ("Audit log", auditFlags),
         ("Autopilot", autopilotFlags),
+        ("Continuous backup", backupFlags),
         ("v2 API and proxy", legacyFlags),
         ("Unsafe features", unsafeFlags),
         ("Other", commandFlags),

@@ -24,6 +24,7 @@ package enum MemberRequest: Sendable {
     case defragment(Reply<EtcdError?>)
     /// For the leader's autopilot.
     case condition(defragmenting: UInt64?, Reply<MemberCondition>)
+    case backup(BackupRequest)
 
     case changeMembers(MemberChange, Reply<Members>)
     /// For a client that cannot authenticate. The reply is nil if v2 or v3 auth is enabled.
@@ -102,6 +103,7 @@ extension MemberLoop {
         case .database(let reply): afterNextCommit { [unowned self] in answer(reply, databaseCopy()) }
         case .defragment(let reply): defragment(answering(reply))
         case .condition(let ticket, let reply): answer(reply, condition(defragmenting: ticket))
+        case .backup(let request): take(backup: request)
         case .changeMembers(let change, let reply): changeMembers(change, answering(reply))
         case .changeMembersAnonymously(let change, let reply):
             if core.applier.auth.state.isEnabled || core.applier.keyTree.asksForUsers { return answer(reply, nil) }

@@ -9,7 +9,7 @@ import Synchronization
 /// Keeps a member running. When its database is damaged, at the start or later, the member is shut down inside the process, repaired
 /// by a ``RepairRun``, and started again.
 package final class MemberSupervisor: Sendable {
-    /// What the member's owner is told.
+    /// What the member's owner is told and asked.
     package struct Events: Sendable {
         /// Called before the first client is answered, also after a repair.
         package var willServe: @Sendable () -> Void = {}
@@ -19,6 +19,8 @@ package final class MemberSupervisor: Sendable {
         package var removed: @Sendable () -> Void
         /// The member cannot go on. Unless this ends the process, ``stop(abandoning:)`` is next.
         package var ended: @Sendable (_ reason: String) -> Void = MemberEnd.ofProcess
+        /// Opens what `--backup-url` names, also after a repair.
+        package var openBackup: BackupOpener?
 
         package init(removed: @escaping @Sendable () -> Void) {
             self.removed = removed

@@ -41,6 +41,7 @@ final class RunningMember: @unchecked Sendable {
     /// What the member's thread works with.
     private let parts: MemberThread.Parts
     private var auditThread: ServiceThread?
+    private var backup: ContinuousBackup?
     /// Sends the spans of traced calls.
     private var exporter: SpanExporter?
     /// Whether the event loops end with the member, since the process is its own.
@@ -69,6 +70,7 @@ final class RunningMember: @unchecked Sendable {
         let tokens = try TokenProviders(configuration.auth, logger: logger)
         let observation = Observation(configuration, logger: logger)
         let audit = try AuditTrail.open(configuration.audit, metrics: observation.metrics.audit, logger: logger)
+        let archive = try ContinuousBackup.archive(configuration.backup, events.openBackup)
         DirectoryPermission.check(MemberPaths(configuration), logger)
         let bootstrap = try await Bootstrap.prepare(
             configuration, tls, isKnownToBeNew: isKnownToBeNew, logger: logger)
@@ -102,7 +104,11 @@ final class RunningMember: @unchecked Sendable {
         for socket in peerSockets {
             try await member.peers.accept(from: socket.take(), tls: tls.forPeers(socket.url))
         }
+        member.backup = archive.map {
+            ContinuousBackup($0, configuration.backup, opened, member.threads.member, observation.metrics, logger)
+        }
         member.startThreads(opened)
+        member.backup?.start()
         try await listeners.serveMonitoring(member.clients, member.http, tls, logger: logger)
         await run.ready.wait()
         guard run.servesClients else { return member }
@@ -265,6 +271,7 @@ final class RunningMember: @unchecked Sendable {
     private func close(within limit: TimeAmount, isLost: Bool) async {
         try? await clients.shutdown(limit: limit)
         ListeningSocket.removeFiles(of: configuration)
+        await backup?.stop(flushes: !isLost)
         certificates.stop()
         await peers.stop()
         hashes.stop()
