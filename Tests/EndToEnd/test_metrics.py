@@ -312,7 +312,9 @@ def test_every_alert_is_tested():
 
 @pytest.mark.ours_only
 def test_promtool_reads_the_metrics_and_the_dashboard_and_alerts_name_none_that_is_not_there(directory):
-    cluster = Cluster(directory, ["ours"] * 3, metrics="extensive", enable_distributed_tracing="true", auto_tls="true").start()
+    cluster = Cluster(
+        directory, ["ours"] * 3, metrics="extensive", enable_distributed_tracing="true", auto_tls="true",
+        backup_url=f"file://{directory}/backup").start()
     try:
         member = cluster.leader()
         member.put("k", "v")
@@ -327,6 +329,8 @@ def test_promtool_reads_the_metrics_and_the_dashboard_and_alerts_name_none_that_
     done = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, text=True, timeout=60)
     assert "error while linting" not in done.stderr, done.stderr
     there = {name for metric in metrics.parse(text).values() for name, _ in metric.samples}
+    # These appear only once the autopilot has acted, or was blocked.
+    there |= {"swift_etcd_autopilot_actions_total", "swift_etcd_autopilot_blocked"}
     dashboard = json.loads((MONITORING / "dashboard.json").read_text())
     panels = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
     rules = re.findall(r"expr: \|?(.*?)\n +(?:for|labels):", (MONITORING / "alerts.yml").read_text(), re.S)
@@ -334,4 +338,4 @@ def test_promtool_reads_the_metrics_and_the_dashboard_and_alerts_name_none_that_
     named = {name for text in [*panels, *rules] for name in re.findall(
         r"\b(?:etcd|swift_etcd|grpc_server|process|os)_[a-z_]+", text)} - {"grpc_service", "grpc_method"}
     assert len(named) > 30
-    assert not named - there
+    assert sorted(named - there) == []

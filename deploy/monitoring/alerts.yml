@@ -191,3 +191,109 @@ groups:
         annotations:
           summary: A certificate of an etcd member expires within two weeks.
           description: 'Replace {{ $labels.path }} at {{ $labels.instance }}.'
+
+      # Clusters of one or two members never have any.
+      - alert: etcdNoFailureTolerance
+        expr: |
+          max by (job) (swift_etcd_failure_tolerance{job=~".*etcd.*"}) < 1
+            and count by (job) (up{job=~".*etcd.*"}) >= 3
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: An etcd cluster cannot lose another member.
+          description: '{{ $labels.job }} has no voter to spare for its quorum.'
+
+      - alert: etcdRepairStuck
+        expr: swift_etcd_repair_in_progress{job=~".*etcd.*"} == 1
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: A damaged member of etcd is not repaired yet.
+          description: '{{ $labels.instance }} has not served for ten minutes. Its log says what the repair waits for.'
+
+      - alert: etcdMemberRepaired
+        expr: increase(swift_etcd_repairs_total{job=~".*etcd.*"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A member of etcd has replaced a damaged database.
+          description: '{{ $labels.instance }} serves again. Check its disk and memory.'
+
+      - alert: etcdMemberRepairedOften
+        expr: round(increase(swift_etcd_repairs_total{job=~".*etcd.*"}[1d])) >= 3
+        labels: {severity: critical}
+        annotations:
+          summary: The database of a member of etcd is damaged again and again.
+          description: '{{ $labels.instance }} was repaired {{ $value }} times in a day.'
+
+      - alert: etcdMemberOutvoted
+        expr: increase(swift_etcd_hash_comparisons_total{job=~".*etcd.*", result="outvoted"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A member of etcd had other keys than the majority.
+          description: '{{ $labels.instance }} was outvoted. Keep its damaged file and its log.'
+
+      - alert: etcdDamagedFilesKept
+        expr: swift_etcd_damaged_files{job=~".*etcd.*"} > 0
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: A member of etcd keeps damaged databases.
+          description: 'Repairs have set aside {{ $value }} files at {{ $labels.instance }}.'
+
+      # The counter stays at 0 if the scrub is off.
+      - alert: etcdScrubStalled
+        expr: |
+          rate(swift_etcd_disk_backend_scrub_bytes_total{job=~".*etcd.*"}[1h]) == 0
+            and swift_etcd_disk_backend_scrub_bytes_total{job=~".*etcd.*"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A member of etcd no longer verifies its database.
+          description: 'The scrub of {{ $labels.instance }} has read nothing for an hour.'
+
+      - alert: etcdAutopilotBlocked
+        expr: swift_etcd_autopilot_blocked{job=~".*etcd.*"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The autopilot of an etcd cluster cannot do what is due.
+          description: '{{ $labels.instance }} gives the reason {{ $labels.reason }}. Its log has the remedy.'
+
+      - alert: etcdAutopilotDefragmentationFails
+        expr: increase(swift_etcd_autopilot_defragmentation_failures_total{job=~".*etcd.*"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The autopilot failed to defragment a member of etcd.
+          description: 'Check the free disk space of {{ $labels.instance }}.'
+
+      - alert: etcdAutopilotThrottlesWrites
+        expr: rate(swift_etcd_autopilot_actions_total{job=~".*etcd.*", action="throttle"}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Writes to etcd wait for compactions.
+          description: 'Writes at {{ $labels.instance }} outrun the compaction near the quota.'
+
+      # Only members with --backup-url have the metrics of the backup.
+      - alert: etcdBackupBehind
+        expr: swift_etcd_backup_age_seconds{job=~".*etcd.*"} > 60
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The backup of an etcd cluster is behind.
+          description: 'At {{ $labels.instance }}, changes of the last {{ $value }} s are not known to be restorable.'
+
+      - alert: etcdBackupFailing
+        expr: increase(swift_etcd_backup_failures_total{job=~".*etcd.*"}[1h]) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: Operations of etcd's backup fail.
+          description: '{{ $labels.instance }} had more than ten failures in an hour. Its log has the errors.'
+
+      # One new line is normal: the first, or that after a restore.
+      - alert: etcdBackupHasGaps
+        expr: round(sum by (job) (increase(swift_etcd_backup_lines_total{job=~".*etcd.*"}[1h]))) > 1
+        labels: {severity: warning}
+        annotations:
+          summary: The backup of an etcd cluster has gaps.
+          description: '{{ $labels.job }} began {{ $value }} lines of history in an hour.'

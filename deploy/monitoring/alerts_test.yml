@@ -278,3 +278,182 @@ tests:
             exp_annotations:
               summary: 'A certificate of an etcd member expires within two weeks.'
               description: 'Replace /a.crt at a:2379.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_failure_tolerance{job="etcd", instance="a:2379"}', values: '1x9 0x30'}
+      - {series: 'up{job="etcd", instance="a:2379"}', values: '1x40'}
+      - {series: 'up{job="etcd", instance="b:2379"}', values: '1x40'}
+      - {series: 'up{job="etcd", instance="c:2379"}', values: '1x9 0x30'}
+      - {series: 'swift_etcd_failure_tolerance{job="etcd-single", instance="d:2379"}', values: '0x40'}
+      - {series: 'up{job="etcd-single", instance="d:2379"}', values: '1x40'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: etcdNoFailureTolerance
+      - eval_time: 25m
+        alertname: etcdNoFailureTolerance
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd"}
+            exp_annotations:
+              summary: 'An etcd cluster cannot lose another member.'
+              description: 'etcd has no voter to spare for its quorum.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_repair_in_progress{job="etcd", instance="a:2379"}', values: '1x30'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: etcdRepairStuck
+      - eval_time: 15m
+        alertname: etcdRepairStuck
+        exp_alerts:
+          - exp_labels: {severity: "critical", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'A damaged member of etcd is not repaired yet.'
+              description: 'a:2379 has not served for ten minutes. Its log says what the repair waits for.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_repairs_total{job="etcd", instance="a:2379"}', values: '0x9 1x90'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: etcdMemberRepaired
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'A member of etcd has replaced a damaged database.'
+              description: 'a:2379 serves again. Check its disk and memory.'
+      - eval_time: 90m
+        alertname: etcdMemberRepaired
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_repairs_total{job="etcd", instance="a:2379"}', values: '0x59 1x59 2x59 3x59'}
+    alert_rule_test:
+      - eval_time: 150m
+        alertname: etcdMemberRepairedOften
+      - eval_time: 210m
+        alertname: etcdMemberRepairedOften
+        exp_alerts:
+          - exp_labels: {severity: "critical", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'The database of a member of etcd is damaged again and again.'
+              description: 'a:2379 was repaired 3 times in a day.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_hash_comparisons_total{job="etcd", instance="a:2379", result="outvoted"}', values: '0x9 1x20'}
+      - {series: 'swift_etcd_hash_comparisons_total{job="etcd", instance="a:2379", result="undecided"}', values: '0+30x30'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: etcdMemberOutvoted
+      - eval_time: 15m
+        alertname: etcdMemberOutvoted
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd", instance: "a:2379", result: "outvoted"}
+            exp_annotations:
+              summary: 'A member of etcd had other keys than the majority.'
+              description: 'a:2379 was outvoted. Keep its damaged file and its log.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_damaged_files{job="etcd", instance="a:2379"}', values: '2x90'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: etcdDamagedFilesKept
+      - eval_time: 70m
+        alertname: etcdDamagedFilesKept
+        exp_alerts:
+          - exp_labels: {severity: "info", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'A member of etcd keeps damaged databases.'
+              description: 'Repairs have set aside 2 files at a:2379.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_disk_backend_scrub_bytes_total{job="etcd", instance="a:2379"}', values: '0+4096x10 40960x90'}
+      - {series: 'swift_etcd_disk_backend_scrub_bytes_total{job="etcd", instance="b:2379"}', values: '0x100'}
+    alert_rule_test:
+      - eval_time: 60m
+        alertname: etcdScrubStalled
+      - eval_time: 90m
+        alertname: etcdScrubStalled
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'A member of etcd no longer verifies its database.'
+              description: 'The scrub of a:2379 has read nothing for an hour.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_autopilot_blocked{job="etcd", instance="a:2379", reason="full"}', values: '1x20'}
+      - {series: 'swift_etcd_autopilot_blocked{job="etcd", instance="a:2379", reason="retention"}', values: '0x20'}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: etcdAutopilotBlocked
+      - eval_time: 10m
+        alertname: etcdAutopilotBlocked
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd", instance: "a:2379", reason: "full"}
+            exp_annotations:
+              summary: 'The autopilot of an etcd cluster cannot do what is due.'
+              description: 'a:2379 gives the reason full. Its log has the remedy.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_autopilot_defragmentation_failures_total{job="etcd", instance="a:2379"}', values: '0x9 1x20'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: etcdAutopilotDefragmentationFails
+      - eval_time: 15m
+        alertname: etcdAutopilotDefragmentationFails
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'The autopilot failed to defragment a member of etcd.'
+              description: 'Check the free disk space of a:2379.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_autopilot_actions_total{job="etcd", instance="a:2379", action="throttle"}', values: '0+6x30'}
+      - {series: 'swift_etcd_autopilot_actions_total{job="etcd", instance="a:2379", action="compact"}', values: '0+6x30'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: etcdAutopilotThrottlesWrites
+      - eval_time: 25m
+        alertname: etcdAutopilotThrottlesWrites
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd", instance: "a:2379", action: "throttle"}
+            exp_annotations:
+              summary: 'Writes to etcd wait for compactions.'
+              description: 'Writes at a:2379 outrun the compaction near the quota.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_backup_age_seconds{job="etcd", instance="a:2379"}', values: '2x9 60+60x20'}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: etcdBackupBehind
+      - eval_time: 19m
+        alertname: etcdBackupBehind
+        exp_alerts:
+          - exp_labels: {severity: "critical", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'The backup of an etcd cluster is behind.'
+              description: 'At a:2379, changes of the last 600 s are not known to be restorable.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_backup_failures_total{job="etcd", instance="a:2379"}', values: '0+1x30'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: etcdBackupFailing
+      - eval_time: 20m
+        alertname: etcdBackupFailing
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'Operations of etcd''s backup fail.'
+              description: 'a:2379 had more than ten failures in an hour. Its log has the errors.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_backup_lines_total{job="etcd", instance="a:2379"}', values: '0x9 1x50'}
+      - {series: 'swift_etcd_backup_lines_total{job="etcd", instance="b:2379"}', values: '0x29 1x30'}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: etcdBackupHasGaps
+      - eval_time: 50m
+        alertname: etcdBackupHasGaps
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd"}
+            exp_annotations:
+              summary: 'The backup of an etcd cluster has gaps.'
+              description: 'etcd began 2 lines of history in an hour.'
