@@ -9,6 +9,8 @@ import signal
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from harness import settings
 from harness.member import clean_environment
 from test_cluster_script import run_with  # noqa: F401
@@ -66,7 +68,7 @@ def test_first_session(run_with):  # noqa: F811
                 continue
             # A watch ends with the person's patience.
             assert host.type(f"timeout 2 {command}" if "watch" in command else command) == output, command
-        backup = steps(blocks("README.md", "Back up and restore")[0])
+        backup = steps(blocks("README.md", "Back up and restore")[1])
         for command, output in backup[:-1]:
             assert host.type(command) == output, command
         member.send_signal(signal.SIGTERM)
@@ -79,3 +81,19 @@ def test_first_session(run_with):  # noqa: F811
     finally:
         member.kill()
         member.wait()
+
+
+def test_a_mistake_is_undone_in_five_lines(directory):
+    """The lines go to one shell, as if pasted. The member that the last one starts ends with the PID namespace."""
+    isolated = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc"]
+    if subprocess.run([*isolated, "true"], check=False).returncode != 0:
+        pytest.skip("no namespaces here")
+    lines = [command for command, _ in steps(blocks("README.md", "Back up and restore")[0])]
+    assert len(lines) == 5
+    done = subprocess.run(
+        [*isolated, "bash", "-euc", "\n".join(["ip link set lo up", *lines])], cwd=directory, capture_output=True, text=True,
+        env=clean_environment() | {"PATH": f"{TOOLS}:{os.environ['PATH']}"}, timeout=settings.COMMAND_TIMEOUT, check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert done.stdout.startswith("OK\n1\n")
+    assert done.stdout.endswith("config\nprecious\n")
