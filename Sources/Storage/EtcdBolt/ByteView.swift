@@ -51,7 +51,7 @@ struct ByteView {
     @inline(__always)
     func numbers(_ middle: ByteView, _ last: ByteView) -> (UInt64, UInt64, UInt64)? {
         guard count >= 8 else { return nil }
-        var offset = 0
+        var offset = min((number(at: 0) ^ last.number(at: 0)).leadingZeroBitCount &>> 3, count &- 8)
         while offset &+ 8 < count, byte(at: offset) == last.byte(at: offset) { offset &+= 1 }
         return (number(at: offset), middle.number(at: offset), last.number(at: offset))
     }

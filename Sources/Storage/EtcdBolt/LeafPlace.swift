@@ -79,7 +79,7 @@ public struct LeafPlace {
         while !page.isLeaf {
             depth &+= 1
             guard depth < BoltLimit.treeDepth else { throw .damagedPage(id: page.id, defect: .tooDeep) }
-            let (index, isThere) = try page.position(of: key, expectedAt: expectedIndex(of: key, among: page.count))
+            let (index, isThere) = try page.position(of: key, expectedAt: try expectedChild(for: key, in: page))
             // The last separator that does not sort after the key, or the first.
             let child = isThere ? index : max(0, index &- 1)
             lower = try page.key(child)
@@ -133,8 +133,25 @@ public struct LeafPlace {
     /// begins there touches few parts of a page, and each part may be a cache miss.
     @inline(__always)
     private func expectedIndex(of key: ByteView, among count: Int) -> Int {
+        guard let lower, let upper else { return count &>> 1 }
+        return Self.interpolate(key, from: lower, to: upper, among: count)
+    }
+
+    /// The root and the branches at the tree's end have no separators around them, so their own first and last serve.
+    @inline(__always)
+    private func expectedChild(for key: ByteView, in branch: PageView) throws(BoltError) -> Int {
+        if lower != nil && upper != nil { return expectedIndex(of: key, among: branch.count) }
+        let last = branch.count &- 1
+        let end = try branch.key(last)
+        guard last > 0, end.compare(key) > 0 else { return last }
+        return Self.interpolate(key, from: try branch.key(0), to: end, among: last)
+    }
+
+    @inline(__always)
+    private static func interpolate(_ key: ByteView, from lower: ByteView, to upper: ByteView, among count: Int) -> Int
+    {
         let middle = count &>> 1
-        guard let lower, let upper, lower.count == key.count, upper.count == key.count else { return middle }
+        guard lower.count == key.count, upper.count == key.count else { return middle }
         guard let (first, wanted, end) = lower.numbers(key, upper), first <= wanted, wanted < end else { return middle }
         return min(count &- 1, Int(Double(wanted &- first) * Double(count) / Double(end &- first)))
     }
