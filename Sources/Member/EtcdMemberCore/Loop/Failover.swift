@@ -37,14 +37,15 @@ extension MemberLoop {
     func noteTerm() {
         guard core.term != failover.term else { return }
         var waiting = requestsWithRaft
+        let asked = Set(failover.questions.keys)
         // Elections may go on for long, while requests time out.
         for index in failover.stranded.indices {
             failover.stranded[index].requests.formIntersection(waiting)
-            failover.stranded[index].errands.removeAll { failover.questions[$0] == nil }
+            failover.stranded[index].errands.removeAll { !asked.contains($0) }
             waiting.subtract(failover.stranded[index].requests)
         }
         failover.stranded.append(
-            Failover.Stranded(term: failover.term, requests: waiting, errands: failover.questions.keys.sorted()))
+            Failover.Stranded(term: failover.term, requests: waiting, errands: asked.sorted()))
         failover.stranded.removeAll { $0.requests.isEmpty && $0.errands.isEmpty }
         failover.term = core.term
         if requests.waitsForAlarm { core.proposeSpaceAlarmAgain(now: now) }
