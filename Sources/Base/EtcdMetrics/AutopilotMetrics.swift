@@ -20,5 +20,8 @@ package final class AutopilotMetrics: Sendable {
         blocked = registry.gauges(
             "swift_etcd_autopilot_blocked", "1 for the reason why the leader's autopilot leaves something undone.",
             labels: ["reason"])
+        // Prometheus sees no increase in a series that appears with its first event.
+        for action in ["compact", "throttle", "defragment", "disarm", "promote"] { _ = actions[action] }
+        for reason in ["retention", "unhealthy", "unmanaged", "full"] { _ = blocked[reason] }
     }
 }
