@@ -1,6 +1,8 @@
 """The autopilot on real members, and writes that were with a lost leader. Benchmarks/autopilot is the first at full size."""
 
 import json
+import os
+import signal
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -40,6 +42,8 @@ def overwrite(members, quotas):
 
 def test_overwrites_are_never_refused_and_a_full_cluster_recovers(cluster_with):
     cluster = cluster_with(OURS, OURS, OURS, autopilot=True, quota_backend_bytes=QUOTA)
+    counted = 'swift_etcd_autopilot_actions_total{action="disarm"} 0'
+    assert counted in urllib.request.urlopen(f"http://{cluster.members[0].endpoint}/metrics").read().decode()
     assert overwrite(cluster.members, 5) == []
     leader = cluster.leader()
     number = 0
@@ -54,6 +58,17 @@ def test_overwrites_are_never_refused_and_a_full_cluster_recovers(cluster_with):
     for name in ("swift_etcd_autopilot_defragmentation_failures_total", "swift_etcd_autopilot_blocked"):
         wait_until(lambda name=name: metric(leader, name) == 0, f"{name} is 0")
     cluster.assert_equal_hashes()
+
+
+def test_a_member_that_catches_up_stays_below_its_quota(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS, autopilot=True, quota_backend_bytes=4 * QUOTA)
+    leader, (late, other) = cluster.leader(), cluster.followers()
+    halt(late.process.pid)
+    assert overwrite([leader, other], 12) == []
+    os.kill(late.process.pid, signal.SIGCONT)
+    assert overwrite([leader, other], 4) == []
+    cluster.wait_applied(leader.put("last").header.revision)
+    assert not any("alarm raised" in member.log() for member in cluster.members)
 
 
 def test_an_upstream_member_follows_the_compactions_with_auth_enabled(cluster_with):

@@ -332,8 +332,11 @@ package final class MemberCore {
     /// Whether the last call of ``process(now:)`` left work. Then call it again, as soon as the owner has handled what
     /// has arrived since.
     package var hasMoreToApply: Bool {
-        committed.first != nil && applier.obstacle == nil || applier.lessor.isPlanning
+        committed.first != nil && applier.obstacle == nil && !waitsForCompaction || applier.lessor.isPlanning
     }
+
+    /// Set by the autopilot; nil for no limit.
+    var applyAllowance: ApplyAllowance?
 
     /// Whether requests for the log are accepted. This depends on how far this member is behind.
     package var admission: Admission {
@@ -477,7 +480,10 @@ package final class MemberCore {
     private func applyCommitted(now: Int64, _ budget: inout Int) {
         guard budget > 0, committed.first != nil, applier.obstacle == nil else { return }
         applier.beginObserving()
-        while budget > 0, let entry = committed.first, apply(misreading?(entry) ?? entry, now: now, &budget) {
+        while budget > 0, !waitsForCompaction, let entry = committed.first,
+            apply(misreading?(entry) ?? entry, now: now, &budget)
+        {
+            applyAllowance?.bytes -= entry.data.count
             let responses = committed.removeFirst()
             if !responses.isEmpty { route(responses) }
         }

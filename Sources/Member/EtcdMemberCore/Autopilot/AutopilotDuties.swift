@@ -20,6 +20,8 @@ struct AutopilotDuties {
     /// Of the last response to a leader.
     fileprivate var ticket: (number: UInt64, term: UInt64)?
     fileprivate var nextHoldNote = Int64.min
+    /// Since when applying waits for a compaction after that one.
+    fileprivate var applyWait: (since: Int64, settledRevision: Int64)?
 
     init(_ core: MemberCore, _ configuration: MemberConfiguration) {
         commits = CommitProgress(core.applier.store)
@@ -58,6 +60,7 @@ extension MemberLoop {
             lead()
         }
         limitWrites()
+        limitApplying()
     }
 
     private func measure(_ counts: OperationCounts) {
@@ -103,6 +106,20 @@ extension MemberLoop {
         guard allowance == 0, now >= autopilot.nextHoldNote else { return }
         autopilot.nextHoldNote = now + pace.autopilot.pause
         note(.autopilot(.holdsWrites))
+    }
+
+    private func limitApplying() {
+        let forecast = autopilot.forecast
+        let uncommitted = forecast.used - core.applier.backend.sizeInUse
+        let allowance = ApplyAllowance(
+            bytes: forecast.applicable(uncommitted: uncommitted), settledRevision: forecast.settledRevision)
+        // The leader holds back the writes themselves.
+        core.applyAllowance = core.isLeader || core.applier.isOutOfSpace ? nil : allowance
+        guard core.waitsForCompaction else { return autopilot.applyWait = nil }
+        let since =
+            autopilot.applyWait.flatMap { $0.settledRevision == forecast.settledRevision ? $0.since : nil } ?? now
+        autopilot.applyWait = (since, forecast.settledRevision)
+        if now - since >= pace.autopilot.longestHold { core.applyAllowance = nil }
     }
 
     /// The response to the leader's autopilot. With the `ticket` of the last response, that orders a defragmentation.

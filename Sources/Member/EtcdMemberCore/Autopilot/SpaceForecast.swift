@@ -62,6 +62,10 @@ struct SpaceForecast {
     /// Writes stop here. It leaves room above live keys, so that a compaction is due before it is reached.
     private var limit: Int { max(marks.critical, (base + marks.quota) / 2) }
 
+    /// The bytes of entries that a follower may apply during a compaction. The mark is above ``limit``, so that one that keeps up
+    /// does not reach it. What is not in pages yet counts twice, since they may be half empty.
+    func applicable(uncommitted: Int) -> Int { (limit + (marks.quota - limit) / 4 - used - uncommitted) / 2 }
+
     /// The bytes of writes that may be in flight; nil once waiting has proved useless. It is a quarter of the room, since pages
     /// may be half empty and other members accept writes too.
     func allowance(now: Int64, _ pace: AutopilotPace) -> Int? {
