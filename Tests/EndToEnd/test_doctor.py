@@ -141,6 +141,17 @@ def test_tls_and_a_user_who_is_not_root(directory, kind):
         cluster.close()
 
 
+def test_a_member_without_a_quorum_still_asks_for_a_user(cluster_with):
+    first, second = cluster_with(OURS, OURS).members
+    for words in ("user add root:secret", "auth enable"):
+        assert etcdctl([first.endpoint], *words.split()).returncode == 0
+    second.kill()
+    status = ("--command-timeout=1s", "endpoint", "status")
+    wait_until(lambda: "user name is empty" in etcdctl([first.endpoint], *status).stderr, "a refusal")
+    report = Report([first.endpoint], "--user=root:secret", "--command-timeout=1s")
+    assert report.faults == {"quorum"}, report
+
+
 @pytest.mark.parametrize("kinds", [(OURS, OURS, OURS), ("3.4", "3.5", "3.4")], ids=" ".join)
 def test_a_replacement_is_interrupted_and_goes_on(cluster_with, kinds):
     cluster = cluster_with(*kinds)

@@ -66,6 +66,8 @@ final class Authority: Sendable {
     /// Whether permissions are checked at all.
     var isEnabled: Bool { publisher.isEnabled }
 
+    var knowsLeader: Bool { status.leader.load(ordering: .relaxed) != 0 }
+
     /// The auth revision as of the last applied entry.
     var revision: UInt64 { publisher.latest.revision }
 

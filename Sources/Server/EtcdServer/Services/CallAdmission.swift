@@ -31,7 +31,13 @@ extension RequestBatchers {
         _ body: @escaping @Sendable () -> Void
     ) {
         guard authority.isEnabled else { return body() }
-        if (try? authority.permit(call, isLast: false, check)) != nil { return body() }
+        do throws(EtcdError) {
+            try authority.permit(call, isLast: false, check)
+            return body()
+        } catch {
+            // As in etcd, a caller without credentials learns that it needs some, even when there is no quorum to ask.
+            if error == .userEmpty && !authority.knowsLeader { return call.fail(Status(error)) }
+        }
         self[call.eventLoop].readLinearizably { [self] view in
             do throws(EtcdError) {
                 if case .failure(let error) = view { throw error }
