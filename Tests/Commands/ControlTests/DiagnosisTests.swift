@@ -136,10 +136,28 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
             $0.kill(3)
             $0.list(3) { ($0.name, $0.clientURLs) = ("", []) }
         },
-        Case("a learner has caught up", ["note members 4"], exit: 3, commands: ["\(all) member promote 4"]) {
+        Case("a learner has caught up", ["note members 4"], exit: 0, commands: ["\(all) member promote 4"]) {
             $0 = .healthy(4)
             $0.list(4) { $0.isLearner = true }
             $0.hash([7, 7, 7])
+        },
+        Case("a lone voter has a learner", ["note members 2"], exit: 0, commands: ["http://a:2379 member promote 2"]) {
+            $0 = .healthy(2)
+            $0.list(2) { $0.isLearner = true }
+            $0.hashes = []
+        },
+        Case(
+            "no user can log in at a learner", ["note members 4", "note lag"], exit: 0,
+            commands: ["\(all) member promote 4"]
+        ) {
+            $0 = .healthy(4)
+            $0.list(4) { $0.isLearner = true }
+            $0.hide(4, Obstacle(.access, EtcdError.notSupportedForLearner.message))
+        },
+        Case("the only endpoint is under repair", ["warning members 1"], exit: 1) {
+            $0 = .healthy(1)
+            $0.hide(1)
+            $0.metrics = ["http://a:2379": .success(MemberMetrics(state: MemberState(id: 1), isUnderRepair: true))]
         },
         Case("a member under repair", ["warning members 3", "warning quorum"], exit: 1) {
             $0.hide(3, Obstacle(.refusal, "unavailable"))
@@ -190,8 +208,30 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
                 "http://b:2379,http://c:2379,http://a:2379 defrag --command-timeout=10m", "\(all) alarm disarm",
             ]
         ) { $0.status(1, 2, 3) { $0.errors = ["memberID:2 alarm:NOSPACE "] } },
-        Case("CORRUPT", ["critical alarms 3"], exit: 2, commands: [replaceC, "\(all) alarm disarm"]) {
-            $0.status(1, 2, 3) { $0.errors = ["memberID:3  alarm:CORRUPT"] }
+        Case(
+            "NOSPACE, and nothing to compact", ["critical alarms 1"], exit: 2,
+            commands: ["http://a:2379 defrag --command-timeout=10m", "http://a:2379 alarm disarm"]
+        ) {
+            $0 = .healthy(1)
+            $0.status(1) { $0.errors = ["memberID:1 alarm:NOSPACE "] }
+            $0.metrics(1) { $0.compactedRevision = 70 }
+        },
+        Case(
+            "CORRUPT blames a sound member", ["critical alarms 2", "critical hashes 3"], exit: 2, commands: [replaceC]
+        ) {
+            $0.status(1, 2, 3) { $0.errors = ["memberID:2  alarm:CORRUPT"] }
+            $0.hash([7, 7, 8], [7, 7, 8], [7, 7, 8])
+        },
+        Case("CORRUPT, and a hash is missing", ["critical alarms"], exit: 2) {
+            $0.status(1, 2, 3) { $0.errors = ["alarm:CORRUPT"] }
+            $0.hash([7, 7])
+        },
+        Case("CORRUPT after the replacement", ["critical alarms"], exit: 2, commands: ["\(all) alarm disarm"]) {
+            $0.status(1, 2, 3) { $0.errors = ["memberID:9  alarm:CORRUPT"] }
+        },
+        Case("the autopilot reuses a large file", [], exit: 0) {
+            $0.status(2) { ($0.size, $0.sizeInUse) = (1_700_000_000, 1_400_000_000) }
+            $0.metrics(1) { $0.hasAutopilotCompacted = true }
         },
         Case(
             "near the quota", ["warning quota 2"], exit: 1,
@@ -244,6 +284,14 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
         let diagnosis = Diagnosis(changed(.healthy()) { $0.hide(3) }, commands: CommandWriter())
         // Alarms are the cluster's, and no URL has TLS.
         #expect(diagnosis.findings.filter { $0.level == .ok }.map(\.check) == [.alarms, .certificates])
+    }
+
+    @Test func aNewClusterIsNotAdvisedWhileTheOtherMembersAreUnknown() {
+        var facts = ClusterFacts.healthy(1)
+        facts.endpoints[0].read = .failure(Self.timeout)
+        facts.endpoints[0].members = .failure(Self.timeout)
+        let diagnosis = Diagnosis(facts, commands: CommandWriter())
+        #expect(diagnosis.level == .critical && !diagnosis.text.contains("--force-new-cluster"))
     }
 
     @Test func aNameStaysText() {

@@ -112,14 +112,15 @@ struct Examination {
 
     /// The members of which `value` is known, with it. The others are reported as unchecked.
     mutating func known<Value>(
-        _ what: String, hint: String = "", _ value: (MemberView) -> Value?
+        _ what: String, hint: String = "", among members: [MemberView]? = nil, _ value: (MemberView) -> Value?
     ) -> [(member: MemberView, value: Value)] {
-        let unknown = view.members.filter { value($0) == nil }
+        let members = members ?? view.members
+        let unknown = members.filter { value($0) == nil }
         if !unknown.isEmpty {
-            let advice = unknown.contains(where: \.responds) && !hint.isEmpty ? " \(hint)" : ""
+            let advice = unknown.contains { $0.responds && !$0.isUnderRepair } && !hint.isEmpty ? " \(hint)" : ""
             add(.unchecked, "No \(what) from \(Self.names(unknown)).\(advice)")
         }
-        return view.members.compactMap { member in value(member).map { (member, $0) } }
+        return members.compactMap { member in value(member).map { (member, $0) } }
     }
 
     static let metricsHint = "If /metrics is served elsewhere, give --metrics-urls."

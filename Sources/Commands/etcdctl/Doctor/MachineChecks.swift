@@ -17,7 +17,7 @@ extension Examination {
     private static let clockTolerance = 1.0
 
     mutating func disks() {
-        for (member, metrics) in known("metrics", hint: Self.metricsHint, \.metrics) {
+        for (member, metrics) in known("metrics", hint: Self.metricsHint, { $0.isUnderRepair ? nil : $0.metrics }) {
             if metrics.damagedFiles > 0 {
                 add(
                     .warning, member,

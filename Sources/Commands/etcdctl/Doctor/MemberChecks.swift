@@ -6,13 +6,18 @@ extension Examination {
         endpoints()
         if !view.isListed, !view.members.isEmpty {
             let reasons = view.endpoints.map { endpoint in
+                if isUnderRepair(endpoint) { return "\(endpoint.url): under repair" }
                 let obstacle = endpoint.members?.failure ?? endpoint.status.failure
                 return "\(endpoint.url): \(obstacle.map(Self.explained) ?? "a learner lists none")"
             }
-            add(.unchecked, "No list of the members (\(reasons.joined(separator: "; "))).")
+            add(.unchecked, "No list of the members (\(reasons.joined(separator: "; "))). Give all as --endpoints.")
         }
-        for member in view.members where view.isListed { examine(member) }
+        for member in view.members where view.isListed || member.isUnderRepair { examine(member) }
         conclude("All respond: \(Self.names(view.members)).")
+    }
+
+    private func isUnderRepair(_ endpoint: EndpointFacts) -> Bool {
+        facts.metrics[endpoint.url]?.value?.isUnderRepair == true
     }
 
     private static func explained(_ obstacle: Obstacle) -> String {
@@ -37,7 +42,7 @@ extension Examination {
                     .critical,
                     "\(endpoint.url) is \(NumberText.hex(state.id)), which the cluster does not list: it was removed, "
                         + "or is left from before a recovery. Stop it, since its clients see another store.")
-            case .failure(let obstacle) where !advertised.contains(endpoint.url):
+            case .failure(let obstacle) where !advertised.contains(endpoint.url) && !isUnderRepair(endpoint):
                 let level: Diagnosis.Level =
                     obstacle.kind == .access ? .unchecked : view.members.isEmpty ? .critical : .warning
                 add(level, "No status from \(endpoint.url): \(Self.explained(obstacle)).")
@@ -48,7 +53,7 @@ extension Examination {
 
     private mutating func examine(_ member: MemberView) {
         let (name, id) = (member.label, NumberText.hex(member.id))
-        if member.metrics?.isUnderRepair == true {
+        if member.isUnderRepair {
             return add(
                 .warning, member,
                 "\(name) has found its database damaged and is under repair. It serves again by itself if swift-etcd "
@@ -61,6 +66,12 @@ extension Examination {
                 .warning, member, "\(id) (\(urls)) was added and has not started.\(harm) Start it, or remove it.",
                 [command("member", "remove", id)])
         }
+        if member.listed.isLearner, member.isServing {
+            add(
+                .note, member,
+                "\(name) is a learner that follows the leader. If it is meant to vote, promote it; "
+                    + "under --autopilot, its flag --autopilot-promote does that.", [command("member", "promote", id)])
+        }
         guard let status = member.status else { return examineWithoutStatus(member) }
         for error in status.errors ?? [] where ActiveAlarm(error) == nil && !error.hasSuffix("no leader") {
             add(.warning, member, "\(name) reports: \(error)")
@@ -70,11 +81,6 @@ extension Examination {
                 .note, member,
                 "\(name) responds at \(member.endpoint?.url ?? ""), but from here not at the URLs that it advertises "
                     + "(\(member.listed.clientURLs.joined(separator: ","))). Options such as --cluster use those.")
-        }
-        if member.listed.isLearner, member.isServing {
-            add(
-                .note, member, "\(name) is a learner that has caught up. Promote it, if it is meant to vote.",
-                [command("member", "promote", id)])
         }
     }
 
@@ -106,7 +112,7 @@ extension Examination {
 
     mutating func quorum() {
         guard view.hasQuorum else { return missingQuorum() }
-        for member in view.members where member.metrics?.isUnderRepair != true {
+        for member in view.members where !member.isUnderRepair {
             if member.status?.hasLeader == false {
                 add(
                     .critical, member,
@@ -142,24 +148,35 @@ extension Examination {
     }
 
     private mutating func missingQuorum() {
+        guard view.isListed || !view.members.allSatisfy(\.isUnderRepair) else {
+            return add(.unchecked, "A member under repair does not know whether the others have one.")
+        }
         let hasFailed = view.endpoints.contains { ($0.read?.failure?.kind ?? .access) != .access }
         guard hasFailed || !view.members.contains(where: { $0.state?.hasLeader == true }) else {
             return add(.unchecked, "Members know a leader, but no linearizable read could be tried to confirm it.")
         }
+        let lead = "No member that responds has a quorum: writes and linearizable reads fail there."
+        // A new cluster beside a majority that works would split the data.
+        guard view.isListed else {
+            return add(.critical, "\(lead) The other members are not known, and may have one: give all as --endpoints.")
+        }
         let responding = view.voters.filter(\.responds)
         let needed = ClusterView.quorum(of: view.voters.count)
         let advice =
-            view.isListed && responding.count >= needed
+            responding.count >= needed
             ? "Enough voters run: check the network between them, their peer certificates and their disks."
             : "Start the members that are down. If a majority is lost for good, stop all, and start the member with the "
                 + "newest data once with --force-new-cluster."
-        let count =
-            view.isListed ? " \(responding.count) of \(view.voters.count) voters respond; it takes \(needed)." : ""
-        add(.critical, "No member that responds has a quorum: writes and linearizable reads fail.\(count) \(advice)")
+        add(
+            .critical,
+            "\(lead) \(responding.count) of \(view.voters.count) voters respond; it takes \(needed). \(advice)")
     }
 
     mutating func lag() {
-        for (member, behind) in known("status", { $0.endpoint?.entriesBehind }) where behind > 0 {
+        let closed = view.members.filter { $0.listed.isLearner && $0.isServing && $0.status == nil }
+        if !closed.isEmpty { add(.note, "Not known of \(Self.names(closed)): no user can log in at a learner.") }
+        let open = view.members.filter { member in !closed.contains { $0.id == member.id } }
+        for (member, behind) in known("status", among: open, { $0.endpoint?.entriesBehind }) where behind > 0 {
             add(
                 .warning, member,
                 "\(member.label) has not applied \(behind) entries that were committed seconds before. "

@@ -32,26 +32,37 @@ extension Examination {
             let lead = "The alarm \(kind) is raised" + (members.isEmpty ? "" : " for \(Self.names(members))")
             let only = members.count == 1 ? members.first : nil
             // Disarming clears all alarms, and must not let a corrupt member serve again.
-            let disarm = kind == "CORRUPT" || alarms.count == 1 ? [command("alarm", "disarm")] : []
+            let disarm = [command("alarm", "disarm")]
             switch kind {
             case "NOSPACE":
                 add(
                     .critical, only,
-                    "\(lead): puts are refused. Delete keys or raise --quota-backend-bytes if need be; "
-                        + "then drop the history, defragment and disarm.", makingRoom(view.members) + disarm)
+                    "\(lead): puts are refused. Drop the history, defragment and disarm. \(Self.lastResort)",
+                    makingRoom(view.members) + (alarms.count == 1 ? disarm : []))
+            case "CORRUPT" where haveEqualHashes:
+                add(
+                    .critical, only, "\(lead): the cluster refuses requests. The hashes are equal now: disarm it.",
+                    disarm)
             case "CORRUPT":
                 add(
                     .critical, only,
-                    "\(lead): the cluster refuses requests. Stop and replace the member whose data differs; then disarm.",
-                    (only.map(replacement(of:)) ?? []) + disarm)
+                    "\(lead): the cluster refuses requests. The alarm may name a member that only differs from a corrupt "
+                        + "leader: replace the one that the check of hashes names, and run the doctor again before you disarm."
+                )
             default: add(.critical, only, "\(lead).")
             }
         }
         if findings.isEmpty { add(.ok, "None is raised.") }
     }
 
+    /// Whether every voter is known to have the same data.
+    private var haveEqualHashes: Bool {
+        let groups = HashComparison(facts.hashes).groups
+        return view.isListed && (view.voters.count == 1 || groups.map(Set.init) == [Set(view.voters.map(\.id))])
+    }
+
     mutating func hashes() {
-        guard view.members.count > 1 else { return conclude("There is no second member to compare with.") }
+        guard view.voters.count > 1 else { return conclude("There is no second voter to compare with.") }
         let comparison = HashComparison(facts.hashes)
         let groups = comparison.groups.map { ids in view.members.filter { ids.contains($0.id) } }
         if groups.count > 1, view.isListed, groups[0].count >= ClusterView.quorum(of: view.voters.count) {
@@ -73,16 +84,15 @@ extension Examination {
                     }
                 })
         }
-        let missing = Dictionary(grouping: view.members.filter { !comparison.groups.joined().contains($0.id) }) {
+        let missing = Dictionary(grouping: view.voters.filter { !comparison.groups.joined().contains($0.id) }) {
             member in
-            if member.listed.isLearner { return "a learner reports none" }
-            return comparison.missing[member.id] ?? (member.status == nil ? "no status" : "no other voter responds")
+            comparison.missing[member.id] ?? (member.status == nil ? "no status" : "no other voter responds")
         }
         for (reason, members) in missing.sorted(by: { $0.key < $1.key }) {
             let hint = reason.hasSuffix("permission denied") ? "; it takes the role root" : ""
             add(.unchecked, "No hash of \(Self.names(members)) was compared: \(reason)\(hint).")
         }
-        conclude("All are equal at revision \(comparison.revision).")
+        conclude("Those of all voters are equal at revision \(comparison.revision).")
     }
 
     mutating func quota() {
@@ -95,11 +105,17 @@ extension Examination {
             let share = Double(state.size) / Double(quota)
             fullest = max(fullest, share)
             guard share >= Self.nearlyFull else { continue }
+            // It lets the file grow to 90 % and reuses the pages.
+            if view.members.contains(where: { $0.metrics?.hasAutopilotCompacted == true }), share < Self.full,
+                Double(state.sizeInUse) < Double(quota) * Self.nearlyFull
+            {
+                continue
+            }
             let isMostlyFree = Double(state.sizeInUse) < Double(quota) * Self.nearlyFull * Self.nearlyFull
             let advice =
                 isMostlyFree
                 ? "Only \(NumberText.size(state.sizeInUse)) are in use: defragment it."
-                : "Drop the history and defragment; if that is not enough, delete keys or raise --quota-backend-bytes."
+                : "Drop the history and defragment. \(Self.lastResort)"
             add(
                 share >= Self.full ? .critical : .warning, member,
                 "The database of \(member.label) takes \(Self.percent(share)) of its quota of "
@@ -130,8 +146,15 @@ extension Examination {
 
     private func makingRoom(_ members: [MemberView]) -> [String] {
         let revision = view.members.compactMap(\.state?.revision).max() ?? 0
-        return [command("compact", "--physical", "\(revision)", Self.longTimeout)] + defragmenting(members)
+        // A second compaction at one revision fails, and would end a script.
+        let isCompacted = view.members.contains { $0.metrics?.compactedRevision ?? 0 >= revision }
+        let compact = isCompacted ? [] : [command("compact", "--physical", "\(revision)", Self.longTimeout)]
+        return compact + defragmenting(members)
     }
+
+    /// The printed compaction does not reach deletes that come after it was printed.
+    private static let lastResort =
+        "If that is not enough, raise --quota-backend-bytes, or delete keys and run the doctor again."
 
     /// `defrag` takes its endpoints one after the other: the leader is last.
     private func defragmenting(_ members: [MemberView]) -> [String] {

@@ -79,8 +79,9 @@ struct MemberView {
     var id: UInt64 { listed.id }
     var label: String { listed.name.isEmpty ? NumberText.hex(id) : listed.name }
     var status: MemberState? { endpoint?.status.value }
-    /// Metrics need no login, which is impossible on a learner or without a quorum.
-    var state: MemberState? { status ?? metrics?.state }
+    /// Metrics need no login, which is impossible on a learner or without a quorum. Under repair they only name the member.
+    var state: MemberState? { status ?? (isUnderRepair ? nil : metrics?.state) }
+    var isUnderRepair: Bool { metrics?.isUnderRepair == true }
     fileprivate var term: UInt64 { state?.term ?? 0 }
 
     /// Why there is no status, if its own URLs say so.
@@ -90,7 +91,7 @@ struct MemberView {
     }
 
     /// Whether it said anything at all to this machine.
-    var responds: Bool { state != nil || (obstacle?.kind ?? .silence) != .silence }
+    var responds: Bool { state != nil || isUnderRepair || (obstacle?.kind ?? .silence) != .silence }
 
     /// Whether it is seen to work: a voter by a linearizable read, a learner by following the leader. A learner cannot log
     /// anyone in, but even to refuse it must have caught up once.

@@ -27,6 +27,9 @@ struct MemberMetrics: Equatable, Sendable {
     var isUnderRepair = false
     /// How many files repairs have set aside.
     var damagedFiles = 0
+    var compactedRevision = 0
+    /// Whether its autopilot has compacted since it started.
+    var hasAutopilotCompacted = false
     /// The seconds by which its clock may be ahead of this machine's.
     var clockOffset: ClosedRange<Double>?
 }
@@ -63,6 +66,9 @@ extension MemberMetrics {
         case "swift_etcd_certificate_expiry_timestamp_seconds": certificates[sample.labels["path"] ?? ""] = sample.value
         case "swift_etcd_repair_in_progress": isUnderRepair = whole > 0
         case "swift_etcd_damaged_files": damagedFiles = whole
+        case "etcd_debugging_mvcc_compact_revision": compactedRevision = whole
+        case "swift_etcd_autopilot_actions_total" where sample.labels["action"] == "compact":
+            hasAutopilotCompacted = whole > 0
         default: break
         }
     }
