@@ -61,17 +61,15 @@ def restored(member_with, snapshot):
     return contents(member.start())
 
 
-@pytest.mark.parametrize("injury", ["byte", "truncate", "remove"])
+@pytest.mark.parametrize("injury", ["byte", "truncate"])
 def test_the_scrub_finds_what_happens_to_the_file_of_a_running_member(member_with, injury):
     member = member_with(None, "--scrub-interval", "200ms").start()
     write(member, (b"balance", b"amount=1000"))
     assert contents(member) == {b"balance": b"amount=1000"}
     if injury == "byte":
         overwrite(member, b"amount=1000", b"9", skip=7)
-    elif injury == "truncate":
-        os.truncate(database(member), 0)
     else:
-        database(member).unlink()
+        os.truncate(database(member), 0)
     answer = ask(member, "KV.Range", key=b"balance", serializable=True)
     assert isinstance(answer, Failure) or answer.kvs[0].value == b"amount=1000"
     wait_until(lambda: "damaged" in member.log() or "corrupt" in member.log(), "the member to report it")

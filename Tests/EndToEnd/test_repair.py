@@ -1,5 +1,6 @@
 """A member with a damaged database gets another from its cluster, in the same process and under the same id."""
 
+import shutil
 import signal
 import urllib.error
 import urllib.request
@@ -162,3 +163,34 @@ def test_among_members_of_etcd_it_stops_serving_and_harms_nobody(cluster_with):
     wait_until(lambda: "etcdctl member replace" in member.log(), "the member to say what to do")
     wait_until(lambda: not isinstance(first.call("KV.Put", key=b"after", value=b"1"), Failure), "a write")
     assert second.get("after") == "1" and not member.is_healthy()
+
+
+@pytest.mark.parametrize("witness", [OURS, GO])
+def test_an_idle_cluster_that_is_compacted_at_its_revision_repairs(cluster_with, witness):
+    cluster = filled(cluster_with, OURS, OURS, witness)
+    leader, member, _ = cluster.members
+    cluster.move_leader(leader)
+    leader.ask("KV.DeleteRange", key=b"k59")
+    leader.ask("KV.Compact", revision=cluster.revision(), physical=True)
+    injure(member)
+    assert_repaired(cluster, member)
+
+
+def test_a_file_that_is_removed_under_a_member_is_written_back(cluster_with):
+    (member,) = filled(cluster_with, OURS).members
+    database(member).unlink()
+    wait_until(database(member).exists, "the file to be written back")
+    member.stop()
+    member.start()
+    assert member.get("k20").startswith(MARK.decode())
+
+
+def test_a_directory_that_is_put_in_place_of_a_running_members_is_left_alone(cluster_with):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    for member in cluster.members:
+        (member.data_dir / "member").rename(member.data_dir / "earlier")
+        shutil.copytree(member.data_dir / "earlier", member.data_dir / "member")
+    for member in cluster.members:
+        wait_until(lambda member=member: "goes on with the open file" in member.log(), f"{member} to notice")
+        assert member.get("k20").startswith(MARK.decode())
+        assert not (member.data_dir / "member/repair").exists()

@@ -28,7 +28,9 @@ extension MemberProcess {
     private func scrubLater() {
         guard let due = backendWork.work.scrub?.nextStep else { return }
         later(min(max(1, due - now), 1_000) * 1_000) { [self] in
-            _ = backendWork.work.scrub?.step(at: now)
+            if backendWork.work.scrub?.step(at: now).absence == .file {
+                send(.perform { $0.loop.take(.databaseRemoved) })
+            }
             scrubLater()
         }
     }

@@ -146,8 +146,11 @@ extension MemberProcess {
     private func carryOut(_ orders: WatchLoop.Orders) {
         for (id, reason) in orders.ended {
             guard let stream = watch.streams.removeValue(forKey: id) else { continue }
-            world.recorder.check(stream.refused != nil, "m\(machine.number) ends a stream of watches: \(reason)")
-            stream.refused?(reason)
+            // A member that meets damage sends its watchers to the others.
+            if !(core.isDamaged && reason.code == .unavailable) {
+                world.recorder.check(stream.refused != nil, "m\(machine.number) ends a stream of watches: \(reason)")
+                stream.refused?(reason)
+            }
             stream.deliver(nil)
         }
         for (id, count) in orders.taken {

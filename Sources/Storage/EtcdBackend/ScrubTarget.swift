@@ -7,20 +7,32 @@ package struct ScrubTarget: Sendable {
     fileprivate let disk: any Disk
     fileprivate let path: String
 
+    /// What the next start would miss. None of it is damage: the open file is intact, and may be the last copy.
+    package enum Absence: Sendable {
+        /// The file was removed from a directory that is still this backend's.
+        case file
+        /// Another file has its name, or the directory was moved or removed, as for a restore.
+        case place
+        /// The file of checksums could not be written.
+        case checksums
+    }
+
     package var fileSize: Int { current.database.fileSize }
+
+    package var absence: Absence? {
+        let database = current.database
+        guard (try? database.isNamed(path, on: disk)) == false else {
+            return database.storesChecksums ? nil : .checksums
+        }
+        return disk.exists(path) || database.hasLostChecksumFile ? .place : .file
+    }
 
     /// Verifies about `bytes` from byte `offset` on, and returns where it stopped; nil once the backend's ``DamageRecord``
     /// has an entry, which is where its findings go.
     package func verify(from offset: Int, bytes: Int) -> Int? {
         guard current.damage.first == nil else { return nil }
-        let database = current.database
-        // The open file is still intact then, but the next start would not find it.
-        if (try? database.isNamed(path, on: disk)) == false {
-            current.damage.note(BackendError.corrupt(path: path, what: "the file was removed or replaced"))
-            return nil
-        }
         do {
-            return try database.scrub(from: offset, bytes: bytes)
+            return try current.database.scrub(from: offset, bytes: bytes)
         } catch {
             _ = current.damage.noting(.bolt(error))
             return nil

@@ -70,6 +70,10 @@ final class DatabaseChecksums {
         try store(meta, after: meta, synchronizes: true)
     }
 
+    var hasFile: Bool { journal != nil }
+
+    var hasLostFile: Bool { (try? journal?.file.isNamed(place.path, on: place.disk)) == false }
+
     /// Notes pages on their way into the database.
     func note(_ pages: UnsafeRawBufferPointer, at offset: Int) { changed.append(table.note(pages, at: offset)) }
 
@@ -136,6 +140,12 @@ final class DatabaseChecksums {
 extension Database {
     /// Nil if the database was opened without a ``ChecksumFile``.
     package var checksumOrigin: ChecksumOrigin? { file.checksums?.origin }
+
+    /// False while the checksums are in memory alone. For the writer.
+    package var storesChecksums: Bool { file.checksums?.hasFile ?? true }
+
+    /// Whether another program has moved, removed or replaced the file of checksums. For the writer.
+    package var hasLostChecksumFile: Bool { file.checksums?.hasLostFile ?? false }
 
     /// Whether the checksums were made from the file as it was found, so that they vouch for nothing before that.
     package var hasNewChecksums: Bool { !options.readOnly && checksumOrigin ?? .stored != .stored }

@@ -18,9 +18,26 @@ import Testing
             // It lags, or has compacted elsewhere.
             (report(9, 4), nil), (report(10, 5, hash: 8, base: 2), nil),
             // One of the two has left out an entry.
-            (report(10, 4), .fewerRevisions), (report(10, 6, hash: 7), .moreRevisions),
+            (report(10, 4), .otherRevision(4, index: 10)), (report(10, 6, hash: 7), .otherRevision(6, index: 10)),
         ]
         for (other, expected) in cases { #expect(own.testimony(of: other) == expected, "\(other)") }
+    }
+
+    @Test func membersThatDifferFromEachOtherOutvoteNobody() {
+        let own = report(10, 5, hash: 7)
+        let cases: [([HistoryReport], HistoryVerdict)] = [
+            ([report(10, 6, hash: 7), report(10, 6, hash: 7)], .outvoted),
+            ([report(14, 4), report(11, 3)], .outvoted),
+            ([report(10, 6, hash: 7), report(10, 7, hash: 7)], .undecided),
+            ([report(10, 4), report(10, 3)], .undecided), ([report(10, 4), report(10, 6, hash: 7)], .undecided),
+            ([report(10, 4), report(11, 3)], .undecided), ([report(11, 4), report(10, 2)], .undecided),
+            ([report(10, 6, hash: 8), report(10, 6, hash: 9)], .undecided),
+            ([report(10, .min), report(10, .max)], .undecided),
+        ]
+        for (others, expected) in cases {
+            let testimonies = others.compactMap(own.testimony)
+            #expect(HistoryVerdict(testimonies, others: 2, isVoter: true) == expected, "\(others)")
+        }
     }
 
     @Test func onlyAMajorityOfAllVotersWithOneHistoryOutvotes() {

@@ -37,6 +37,8 @@ package final class MemberLoop {
         /// The log has a record of this snapshot.
         case snapshotSaved(Snapshot)
         case defragmented(Defragmentation, DefragmentationOutcome)
+        /// The database's file is open, but gone from its directory. A defragmentation writes it back.
+        case databaseRemoved
         /// Messages of one other member.
         case messages([Message])
         /// A message to this member was lost.
@@ -176,6 +178,7 @@ package final class MemberLoop {
             core.snapshotSaved(snapshot)
             note(.savedSnapshot(index: snapshot.metadata.index))
         case .defragmented(let work, let outcome): finishDefragmentation(work, outcome)
+        case .databaseRemoved: if !defragmentations.isBusy { defragment { _ in } }
         case .messages(let messages):
             if let sender = messages.first?.from { core.heard(from: sender, now: now) }
             for message in messages { core.step(message) }

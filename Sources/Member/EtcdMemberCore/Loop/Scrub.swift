@@ -19,7 +19,12 @@ package struct Scrub {
         package var bytes = 0
         /// Whether all of the file has been read since the start or the last such step.
         package var completesPass = false
+        /// Reported when it begins, and then at intervals. A missing file calls for ``MemberLoop/Event/databaseRemoved``.
+        package var absence: ScrubTarget.Absence?
     }
+
+    /// How soon an absence that lasts is reported again, and so how soon a file that could not be written back is tried again.
+    private static let reminderPause: Int64 = 10_000
 
     package private(set) var nextStep: Int64
     var target: ScrubTarget
@@ -28,6 +33,7 @@ package struct Scrub {
     private var position: Int
     /// The bytes of this pass so far.
     private var covered = 0
+    private var reported: (absence: ScrubTarget.Absence, at: Int64)?
 
     /// Nil if `interval` turns the scrub off. The time of day decides where it begins, so a member that restarts often goes
     /// on about where it stopped, with nothing stored.
@@ -48,8 +54,16 @@ package struct Scrub {
         if position >= size { position = 0 }
         let bytes = min(pace.piece, Int(bytesPerMillisecond * Double(pause)) + 1)
         guard let end = target.verify(from: position, bytes: bytes) else { return Step() }
-        let step = Step(bytes: end - position, completesPass: covered + end - position >= size)
+        let step = Step(
+            bytes: end - position, completesPass: covered + end - position >= size, absence: absence(at: now))
         (position, covered) = (end, step.completesPass ? 0 : covered + step.bytes)
         return step
+    }
+
+    private mutating func absence(at now: Int64) -> ScrubTarget.Absence? {
+        let found = target.absence
+        if let reported, reported.absence == found, now < reported.at + Self.reminderPause { return nil }
+        reported = found.map { ($0, now) }
+        return found
     }
 }

@@ -116,10 +116,13 @@ extension MemberLoop {
 
     private func compareStore(at revision: Int64, without member: UInt64, _ done: @escaping (Bool) -> Void) {
         let quorum = core.confState.voters.count / 2 + 1
+        // For the revision of a compaction, members give that compaction's hash, and etcd 3.4 none. Their current one is the same
+        // as this store's unless there was a write, and then the next attempt has a later revision.
+        let asked = revision > core.applier.store.compactedRevision ? revision : 0
         let works =
             [Errand.Work.digest(HistorySpan(after: nil, through: revision))]
             + otherVoters.filter { $0.id != member }.map {
-                .ask($0, .hash(revision: revision), timeout: wholeHashTimeout)
+                .ask($0, .hash(revision: asked), timeout: wholeHashTimeout)
             }
         var (missing, own, others) = (works.count, HistoryDigest?.none, [MemberHash]())
         for work in works {

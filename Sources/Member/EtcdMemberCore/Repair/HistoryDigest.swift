@@ -57,16 +57,27 @@ package struct HistoryReport: Codable, Equatable, Sendable {
     package enum Testimony: Hashable {
         case same
         /// It has made fewer revisions of at least as many entries, or more of at most as many.
-        case fewerRevisions, moreRevisions
+        case otherRevision(Int64, index: UInt64)
         case other(HistoryDigest)
+
+        /// Whether the two members may have one history. An entry makes one revision at most.
+        func fits(_ second: Testimony) -> Bool {
+            guard case .otherRevision(let revision, let index) = self,
+                case .otherRevision(let secondRevision, let secondIndex) = second
+            else { return self == second }
+            guard index <= secondIndex else { return second.fits(self) }
+            return revision <= secondRevision && UInt64(bitPattern: secondRevision &- revision) <= secondIndex - index
+        }
     }
 
     /// Nil if `other` shows nothing: it lags, or has compacted elsewhere.
     package func testimony(of other: HistoryReport) -> Testimony? {
-        if other.index >= index && other.revision < revision { return .fewerRevisions }
-        if other.index <= index && other.revision > revision { return .moreRevisions }
-        guard let digest, let theirs = other.digest, digest.base == theirs.base else { return nil }
-        return digest == theirs ? .same : .other(theirs)
+        let theirs = other.digest.flatMap { $0.base == digest?.base ? $0 : nil }
+        if let theirs, theirs != digest { return .other(theirs) }
+        if other.index >= index && other.revision < revision || other.index <= index && other.revision > revision {
+            return .otherRevision(other.revision, index: other.index)
+        }
+        return theirs == nil ? nil : .same
     }
 }
 
@@ -84,7 +95,7 @@ package enum HistoryVerdict: String, CaseIterable, Sendable {
         let against = testimonies.filter { $0 != .same }
         if testimonies.count - against.count >= needed.toAgree {
             self = .agreed
-        } else if against.contains(where: { one in against.count { $0 == one } >= needed.toOutvote }) {
+        } else if against.contains(where: { one in against.count(where: one.fits) >= needed.toOutvote }) {
             self = .outvoted
         } else {
             self = .undecided

@@ -131,6 +131,8 @@ final class BackendThread: Sendable {
             guard now >= work.scrub?.nextStep ?? .max, let step = work.scrub?.step(at: now) else { return }
             thread.metrics.disk.scrubbedBytes.add(step.bytes)
             if step.completesPass { thread.metrics.disk.scrubPasses.add(1) }
+            if let absence = step.absence { thread.note(absence) }
+            if step.absence == .file { thread.tell(.databaseRemoved) }
         }
 
         private mutating func giveBackIfDue() {
@@ -186,6 +188,20 @@ final class BackendThread: Sendable {
                 pace = nil
                 thread.tell(.defragmented(defragmentation, .failed(error)))
             }
+        }
+    }
+
+    private func note(_ absence: ScrubTarget.Absence) {
+        switch absence {
+        case .file: logger.error("the database file was removed; writing it back from the open file")
+        case .place:
+            logger.error(
+                "the database file or its directory was moved, removed or replaced; this member goes on with the open file",
+                metadata: ["advice": "unless that was meant, run `etcdctl snapshot save` before this member stops"])
+        case .checksums:
+            logger.warning(
+                "failed to write the checksums of the backend; they stay in force in memory",
+                metadata: ["advice": "make room on the disk; the file is written again within 100 commits"])
         }
     }
 
