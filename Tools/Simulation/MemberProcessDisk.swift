@@ -29,7 +29,7 @@ extension MemberProcess {
         guard let due = backendWork.work.scrub?.nextStep else { return }
         later(min(max(1, due - now), 1_000) * 1_000) { [self] in
             if backendWork.work.scrub?.step(at: now).absence == .file {
-                send(.perform { $0.loop.take(.databaseRemoved) })
+                send(.loop(.databaseRemoved))
             }
             scrubLater()
         }

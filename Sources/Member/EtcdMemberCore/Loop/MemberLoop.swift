@@ -172,6 +172,7 @@ package final class MemberLoop {
         case .committed(let job, let snapshot): finishCommit(job, snapshot)
         case .restored(let state):
             tellWritten(schedule.finishRestoration(), restored: state)
+            compareWholeStoreSoon()
             takeWritten()
         case .snapshotSaved(let snapshot):
             schedule.snapshotSaved()

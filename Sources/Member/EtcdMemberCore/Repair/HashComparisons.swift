@@ -4,7 +4,7 @@ import EtcdMembership
 /// Each member compares its history with that of the voters, and takes itself for damaged if a majority has another.
 ///
 /// It compares the revisions since its last comparison, so the work follows the writes and an idle cluster has none. All that the
-/// store keeps is compared after a start, once a day, and when revisions were skipped.
+/// store keeps is compared after a start or a leader's snapshot, once a day, and when revisions were skipped.
 struct HashComparisons {
     /// Milliseconds between two comparisons of new revisions. With ``lead`` and two timeouts that is within ten seconds.
     static let usualPause: Int64 = 2_000
@@ -40,6 +40,8 @@ private final class Comparison {
     let store: Store
     var own: HistoryReport
     var reports: [(member: UInt64, report: HistoryReport)] = []
+    /// How long the slowest hash took, in milliseconds. Waiting for a member that never answers is no work.
+    var work: Int64 = 0
 
     init(_ span: HistorySpan, own: HistoryReport, of store: Store) {
         self.span = span
@@ -55,6 +57,9 @@ extension MemberLoop {
         comparisons.revision = core.applier.store.currentRevision
         awaitComparison()
     }
+
+    /// A leader's snapshot had no checksums between its arrival and its installation.
+    func compareWholeStoreSoon() { comparisons.wholeIsDue = .min }
 
     /// Answers another member's comparison.
     func report(_ span: HistorySpan, _ done: @escaping (HistoryReport?) -> Void) {
@@ -129,7 +134,6 @@ extension MemberLoop {
     }
 
     private func compareWhole(_ own: HistoryReport, of store: Store) {
-        let start = now
         comparisons.wholeMayBegin = .max
         comparisons.wholeIsDue = now + HashComparisons.day
         let comparison = Comparison(HistorySpan(after: nil, through: own.revision), own: own, of: store)
@@ -137,7 +141,7 @@ extension MemberLoop {
             comparisons.wholeFailures = verdict == .agreed ? 0 : min(comparisons.wholeFailures + 1, 10)
             if verdict != .agreed { comparisons.wholeIsDue = .min }
             let backoff = pace.comparisonPause << comparisons.wholeFailures / 2
-            comparisons.wholeMayBegin = now + max(backoff, (now - start) * HashComparisons.wholeShare)
+            comparisons.wholeMayBegin = now + max(backoff, comparison.work * HashComparisons.wholeShare)
         }
     }
 
@@ -170,10 +174,15 @@ extension MemberLoop {
         if withOwn { works.append((core.settings.memberID, .digest(comparison.span))) }
         var missing = works.count
         if missing == 0 { return done() }
+        let start = now
         for (member, work) in works {
-            order(work) { outcome in
+            order(work) { [unowned self] outcome in
                 if case .history(let report) = outcome { comparison.reports.append((member, report)) }
                 if case .digest(let digest) = outcome { comparison.own.digest = digest }
+                switch outcome {
+                case .history, .digest: comparison.work = max(comparison.work, now - start)
+                default: break
+                }
                 missing -= 1
                 if missing == 0 { done() }
             }
