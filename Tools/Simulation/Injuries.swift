@@ -54,7 +54,10 @@ final class Injuries {
     }
 
     func damageRunning(_ machine: SimulatedMachine) {
-        if begin(.bytes, on: machine) { flipBit(on: machine) }
+        guard begin(.bytes, on: machine) else { return }
+        // Only the scrub notices a removal, and has the file written back.
+        guard machine.process?.backendWork.work.scrub != nil, random.one(in: 4) else { return flipBit(on: machine) }
+        machine.withoutFaults { try? machine.disk.remove(MemberPaths(machine.configuration).database) }
     }
 
     func damageStopped(_ machine: SimulatedMachine) {
@@ -124,6 +127,7 @@ final class Injuries {
             scrub(machine, number)
             guard let process = machine.process, machine.beforeStart == nil else { return }
             process.core.misreading = nil
+            guard machine.disk.exists(MemberPaths(machine.configuration).database) else { return }
             process.ask({ .database($0) }) { [self] copy in
                 let isWhole = (try? machine.withoutFaults { try copy.snapshot.get().check() }) != nil
                 guard isWhole, kind == .bytes || !hasMisapplied(process), open[machine.number]?.number == number else {

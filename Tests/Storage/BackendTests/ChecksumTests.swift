@@ -132,7 +132,7 @@ struct BackendChecksumTests {
             index += 1
             try commit(index)
         }
-        #expect(!disk.exists("sums"))
+        #expect(!disk.exists("sums") && backend.scrubTarget.absence == .checksums)
         disk.faults.spaceLimit = nil
         for later in index + 1...index + 101 { try commit(later) }
         disk.endProcess()
