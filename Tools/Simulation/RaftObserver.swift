@@ -265,8 +265,11 @@ final class RaftObserver {
     private func checkRevision(_ process: MemberProcess) {
         let core = process.core
         let index = Int(max(core.appliedIndex, core.applier.backend.consistentIndex))
-        let revision = core.applier.store.currentRevision
-        guard index < revisions.count else { return }
+        // Damage may stop a member halfway through an entry, which nobody must see.
+        let store = core.applier.store
+        let isHalfway = core.isDamaged && core.applier.obstacle != nil
+        let revision = isHalfway ? store.publisher.latest().currentRevision : store.currentRevision
+        guard index < revisions.count, !isHalfway || revision > revisions[index] else { return }
         recorder.check(
             revision == revisions[index],
             "m\(process.machine.number) is at revision \(revision) after entry \(index), the model at \(revisions[index])"
