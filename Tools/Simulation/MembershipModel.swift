@@ -49,6 +49,8 @@ struct MembershipModel: Equatable {
         let isAhead = core.applier.backend.consistentIndex > core.appliedIndex
         return listed == members && cluster.removed == removed && core.confState.voters.sorted() == voters
             && core.confState.learners.sorted() == learners
-            && (isAhead || core.applier.storedMembers.sorted { $0.id < $1.id } == cluster.sortedMembers)
+            && (isAhead || core.applier.storedMembers.sorted { $0.id < $1.id } == cluster.sortedMembers
+                // Reading them may have met damage, which ends the member.
+                || core.isDamaged)
     }
 }
