@@ -329,8 +329,6 @@ def test_promtool_reads_the_metrics_and_the_dashboard_and_alerts_name_none_that_
     done = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, text=True, timeout=60)
     assert "error while linting" not in done.stderr, done.stderr
     there = {name for metric in metrics.parse(text).values() for name, _ in metric.samples}
-    # These appear only once the autopilot has acted, or was blocked.
-    there |= {"swift_etcd_autopilot_actions_total", "swift_etcd_autopilot_blocked"}
     dashboard = json.loads((MONITORING / "dashboard.json").read_text())
     panels = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
     rules = re.findall(r"expr: \|?(.*?)\n +(?:for|labels):", (MONITORING / "alerts.yml").read_text(), re.S)
