@@ -43,7 +43,7 @@ def unpacked(stored: bytes) -> bytes:
 
 
 def metric(member: Member, name: str) -> float:
-    return metrics.scrape(f"http://{member.endpoint}")[f"etcd_backup_{name}"].value()
+    return metrics.scrape(f"http://{member.endpoint}")[f"swift_etcd_backup_{name}"].value()
 
 
 def backed_up(member: Member) -> None:

@@ -11,7 +11,7 @@ struct BackupMetrics: Sendable {
     let writtenBytes: Counter
 
     init(_ registry: Registry, _ journal: BackupJournal) {
-        let name = "etcd_backup_"
+        let name = "swift_etcd_backup_"
         // Read at the scrape, so that it grows while a call to the store hangs.
         registry.observed(
             name + "age_seconds", "The age of the oldest change that is not known to be restorable; 0 if there is none."
