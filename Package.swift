@@ -190,9 +190,9 @@ let memberTargets = group(
         library(
             "EtcdBackup",
             [
-                "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdChecksum", "EtcdConfiguration", "EtcdDataDirectory",
-                "EtcdDisk", "EtcdGoText", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdObjectStore",
-                "EtcdRaftMessages", "EtcdWireFormat", crypto,
+                "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdConfiguration",
+                "EtcdDataDirectory", "EtcdDisk", "EtcdGoText", "EtcdLease", "EtcdMembership", "EtcdMVCC",
+                "EtcdObjectStore", "EtcdRaftMessages", "EtcdWireFormat", crypto,
             ]),
         library(
             "EtcdMemberCore",
@@ -431,7 +431,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcdutl",
             [
-                "EtcdBackup", "EtcdBackupStorage", "EtcdObjectStore",
+                "EtcdBackup", "EtcdBackupStorage", "EtcdObjectStore", "EtcdThreads",
                 "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
                 "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdGoText",
                 "EtcdMembership", "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",

@@ -5,8 +5,9 @@ import os
 import random
 import re
 import shutil
+import socket
 import subprocess
-from contextlib import closing
+from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from harness.auth import User, log_in, permission
 from harness.cluster import Cluster
 from harness.load import Load
 from harness.member import Member, clean_environment
+from harness.s3 import S3Server
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.ours_only
@@ -276,6 +278,112 @@ def test_a_standby_follows_and_takes_over_without_the_store(backing_up, member_w
     finally:
         follower.kill()
     assert keys(standby.start()) == {b"a": b"a", b"b": b"b"}
+
+
+@contextmanager
+def following(url: str, standby: Path, environment: dict[str, str] | None = None):
+    """Runs a follower, and yields a function that waits until it has said something."""
+    said = standby.with_suffix(".log")
+    with said.open("w") as output:
+        follower = subprocess.Popen(
+            [settings.ETCDUTL_UNDER_TEST, "backup", "restore", url, "--data-dir", standby, "--follow"],
+            stdout=output, stderr=output, env=clean_environment() | (environment or {}))
+    try:
+        yield lambda text: wait_until(lambda: text in said.read_text(), f"the standby to say {text!r}")
+    finally:
+        follower.kill()
+        follower.wait()
+
+
+@pytest.fixture
+def with_standby(backing_up, url, directory) -> Member:
+    """A member at revision 2, and the directory `standby` there, which nobody follows any more."""
+    member = backing_up()
+    ask(member, "KV.Put", key=b"a", value=b"precious")
+    backed_up(member)
+    with following(url, directory / "standby") as says:
+        says("at revision 2 ")
+    return member
+
+
+@pytest.mark.parametrize("flags", [[], ["--backup-key-file", str(KEY), "--initial-cluster-token", "other"]])
+def test_another_cluster_at_the_url_hides_nothing_of_a_line(with_standby, backing_up, url, directory, flags):
+    for key in (b"b", b"c"):
+        ask(with_standby, "KV.Put", key=key, value=key)
+        backed_up(with_standby)
+    with_standby.stop()
+    backing_up(*flags).stop()
+    assert "line 1 at revision 4 " in succeeds("backup", "restore", url, "--dry-run", "--line", 1)
+    assert "restored line 1 at revision 4 " in succeeds("backup", "restore", url, "--data-dir", directory / "standby")
+    max((directory / "backup/000001/log").iterdir()).write_bytes(b"damaged")
+    assert "choose one with --line" in utl("backup", "restore", url, "--dry-run", "--key-file", KEY).stderr
+
+
+def test_a_damaged_standby_does_not_take_over(with_standby, url, directory):
+    [database] = (directory / "standby/standby").glob("db-*[0-9]")
+    database.write_bytes(database.read_bytes().replace(b"precious", b"spurious"))
+    done = utl("backup", "restore", url, "--data-dir", directory / "standby")
+    assert done.returncode == 1 and "checksum" in done.stderr, done
+
+
+def test_a_store_that_hangs_does_not_hold_up_a_takeover(with_standby, directory):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        silent.settimeout(60)
+        server = S3Server(directory, silent.getsockname()[1])
+        with following(server.url(), directory / "standby", server.environment) as says, silent.accept()[0]:
+            done = subprocess.run(
+                [settings.ETCDUTL_UNDER_TEST, "backup", "restore", server.url(), "--data-dir", directory / "standby"],
+                capture_output=True, text=True, env=clean_environment() | server.environment, timeout=60, check=True)
+            says("stopped for a takeover")
+    assert "has not responded" in done.stderr and "restored line 1 at revision 2 " in done.stdout
+
+
+def falsify_last_effect(path: Path) -> None:
+    """Makes a log file say that its last entry wrote something else, as a member does that applied it wrongly."""
+    plain, checksum = bytearray(unpacked(path.read_bytes())), 0xFFFFFFFF
+    plain[-6] ^= 1
+    position, length, is_length = 8, 4, True
+    while position < len(plain):
+        part = plain[position:position + length]
+        for byte in part:
+            checksum ^= byte
+            for _ in range(8):
+                checksum = checksum >> 1 ^ 0x82F63B78 * (checksum & 1)
+        plain[position + length:position + length + 4] = (checksum ^ 0xFFFFFFFF).to_bytes(4, "big")
+        position += length + 4
+        length, is_length = int.from_bytes(part, "big") if is_length else 4, not is_length
+    path.write_bytes(subprocess.run(["zstd", "-q"], input=plain, capture_output=True, check=True).stdout)
+
+
+def test_an_entry_with_another_result_stops_a_standby_just_before_it(with_standby, url, directory):
+    for key in (b"b", b"c"):
+        ask(with_standby, "KV.Put", key=key, value=key)
+    with_standby.stop()
+    falsify_last_effect(max((directory / "backup/000001/log").iterdir()))
+    assert "--skip-hash-check" in utl("backup", "restore", url, "--data-dir", directory / "new").stderr
+    with following(url, directory / "standby") as says:
+        says("following line 1 at revision 3 ")
+    shutil.copytree(directory / "standby", directory / "other")
+    assert "at revision 3 " in succeeds("backup", "restore", url, "--data-dir", directory / "standby")
+    assert "at revision 4 " in succeeds("backup", "restore", url, "--data-dir", directory / "other", "--skip-hash-check")
+
+
+def test_a_repaired_member_saves_a_base_and_a_standby_begins_anew_from_it(cluster_with, url, directory):
+    cluster = cluster_with("ours", "ours", "ours", backup_url=url)
+    leader, member = cluster.leader(), cluster.followers()[0]
+    leader.put("a", "1")
+    backed_up(leader)
+    with following(url, directory / "standby") as says:
+        says("at revision 2 ")
+    [before] = (directory / "standby/standby").glob("db-*[0-9]")
+    member.stop()
+    (member.data_dir / "member/snap/db").write_bytes(b"damaged" * 4096)
+    member.launch()
+    wait_until(lambda: "saved a base" in member.log().partition("repaired this member")[2], "a base after the repair")
+    succeeds("backup", "verify", url, "--scratch-dir", directory)
+    with following(url, directory / "standby") as says:
+        says("at revision 2 ")
+    assert not before.exists() and len(lines(url)) == 1
 
 
 def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, url, directory):

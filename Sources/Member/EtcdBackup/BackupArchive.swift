@@ -26,6 +26,10 @@ package struct LineEnd: Equatable, Sendable {
     /// The header of its newest log file, which is never merged, or else of its opening. Nil if that cannot be read.
     package var head: BackupHeader?
     package var hasBase = false
+    /// Without `head`: the newest moment that another file shows.
+    var reached: Moment?
+    /// The log files that were listed to find the end.
+    var logFiles = 0
 
     package init(line: BackupLine, head: BackupHeader?, hasBase: Bool) {
         (self.line, self.head, self.hasBase) = (line, head, hasBase)
@@ -35,7 +39,7 @@ package struct LineEnd: Equatable, Sendable {
     private static let handover: Int64 = 120_000_000_000
 
     package var start: Moment { line.opening.end }
-    package var end: Moment { head?.end ?? start }
+    package var end: Moment { head?.end ?? reached ?? start }
 
     /// Whether this line took the place of `earlier`, as after a gap or a restore. If not, they are of two clusters that share the
     /// URL, or this one has lost what the other had.
@@ -50,7 +54,7 @@ package struct LineEnd: Equatable, Sendable {
 ///
 /// It has no state, and its calls block as long as the store's do. They throw `ObjectStoreError` or ``BackupError``.
 package struct BackupArchive: Sendable {
-    /// The most files in a line: twelve days of log files that nobody merged.
+    /// The most files in a line, far above ``BackupPace/unmergedFiles``.
     private static let fileLimit = 1 << 20
 
     package let store: any ObjectStore
@@ -73,7 +77,8 @@ package struct BackupArchive: Sendable {
         {
             let number = BackupLine.number(of: name)
             if let number, number != numbers.last { numbers.append(number) }
-            after = max(name, number.map { BackupLine.folder($0) + "~" } ?? name)
+            // Past the whole folder, also if it is somebody else's.
+            after = max(name, name.firstIndex(of: "/").map { name[...$0] + "~" } ?? name)
         }
         return numbers
     }
@@ -137,12 +142,15 @@ package struct BackupArchive: Sendable {
         let hasBase = try known?.hasBase == true || !list(line.number, part: "base/").files.bases.isEmpty
         let knownFirst = known?.head.flatMap { $0 == line.opening ? nil : $0.first }
         let after = knownFirst.map { line.name(of: .log(first: $0 - 1)) }
-        guard let newest = try list(line.number, part: "log/", after: after).files.logs.last else {
+        let logs = try list(line.number, part: "log/", after: after).files.logs
+        guard let newest = logs.last else {
             return LineEnd(line: line, head: knownFirst == nil ? line.opening : nil, hasBase: hasBase)
         }
         if newest.first == knownFirst { return LineEnd(line: line, head: known?.head, hasBase: hasBase) }
         do {
-            return LineEnd(line: line, head: try open(newest.file, of: line).header, hasBase: hasBase)
+            var end = LineEnd(line: line, head: try open(newest.file, of: line).header, hasBase: hasBase)
+            end.logFiles = logs.count
+            return end
         } catch BackupError.missing(let name) {
             throw ObjectStoreError(.transient, "\(name) was removed while the backup was listed")
         } catch is BackupError {

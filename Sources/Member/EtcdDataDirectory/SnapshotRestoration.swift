@@ -20,6 +20,8 @@ package struct SnapshotRestoration {
     /// How far the store's revision is raised. Clients that saw later revisions than the snapshot's then never see one
     /// go back. What is older counts as compacted, so that their watches end and their caches are reloaded.
     package var revisionBump: Int64 = 0
+    /// The store's revision, if the caller knows it. A compaction may have dropped the changes that show it.
+    package var knownRevision: Int64 = 0
     /// How names among the peer URLs are resolved.
     package var comparison = URLComparison()
     /// Called with the bytes copied so far and the total.
@@ -163,7 +165,7 @@ package struct SnapshotRestoration {
         }
         Applier.save(place.confState, in: backend)
         if revisionBump > 0 {
-            let newest = try backend.newestStoredRevision()
+            let newest = max(try backend.newestStoredRevision(), knownRevision)
             guard newest <= Self.highestRevision - revisionBump else {
                 throw StartError(
                     "--bump-revision is too large: the revision \(newest) may be raised to \(Self.highestRevision) at most"

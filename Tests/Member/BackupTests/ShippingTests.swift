@@ -94,6 +94,47 @@ import Testing
         #expect(try site.lines() == ["1:bcdef", "6:"])
     }
 
+    @Test func aLineThatNobodyMergesIsFollowedByAnother() throws {
+        site.pace.unmergedFiles = 3
+        let (leader, _) = pair()
+        for letter in ["d", "e", "f"] {
+            site.apply(letter, on: leader)
+            site.run(letter == "e" ? 70 : 2, leader)
+        }
+        #expect(try site.lines() == ["1:bcde", "5:f"])
+    }
+
+    /// An hour in a store that refuses to remove files, as without `s3:DeleteObject`.
+    @Test func basesGoOnWhileRemovalsFail() {
+        var upkeep = Upkeep(pace: site.pace, baseInterval: 600_000, retention: 0)
+        let line = BackupLine(number: 1, opening: BackupHeader())
+        var files = LineFiles()
+        files.sizes = [.merged(first: 1, last: 2, level: 1): 1, .log(first: 1): 1, .log(first: 3): 1]
+        var removals = 0
+        for now in stride(from: Int64(0), to: 3_600_000, by: 500) {
+            let moment = Moment(index: UInt64(now + 3), time: now * 1_000_000)
+            var header = BackupHeader()
+            header.end = moment
+            switch upkeep.next(.init(line: line, end: moment, isOnDuty: true), now: now, timeOfDay: moment.time) {
+            case nil: break
+            case .saveBase: upkeep.finish(.saved(header, bytes: 1), now: now)
+            case .store(.list): upkeep.finish(.listed(files), now: now)
+            case .store(.remove):
+                removals += 1
+                upkeep.finish(.failed("denied"), now: now)
+            case .store(let request):
+                if case .publish(_, let saved) = request {
+                    for file in [BackupFile.info(.init(saved.end)), .database(.init(saved.end))] {
+                        files.sizes[file] = 1
+                    }
+                }
+                upkeep.finish(.done(1), now: now)
+            }
+        }
+        #expect(files.bases.count == 6)
+        #expect((10...25).contains(removals))
+    }
+
     @Test func anOutageThatOutlastsTheJournalLeavesAGapAndNoMoreMemory() throws {
         site.pace.journalBytes = 2_000
         site.pace.blockBytes = 200

@@ -16,10 +16,13 @@ final class BackupThreads {
         nonisolated(unsafe) let clock = { [unowned process] in process.timeOfDay - early }
         journal = BackupJournal(pace: backup.pace, now: process.now) { clock() }
         var random = process.random.fork()
+        // The base that follows a repair must do no harm after any start.
+        let wasRepaired = random.one(in: 4)
         shipper = Shipper(journal: journal, pace: backup.pace, clusterID: process.opened.clusterID, suffix: "") {
             random.next()
         }
-        upkeep = Upkeep(pace: backup.pace, baseInterval: backup.baseInterval, retention: backup.retention)
+        upkeep = Upkeep(
+            pace: backup.pace, baseInterval: backup.baseInterval, retention: backup.retention, wasRepaired: wasRepaired)
         process.core.backupJournal = journal
         rest(then: ship)
         rest(then: keepUp)

@@ -48,6 +48,7 @@ final class SimulatedBackup {
             pace.fileBytes = random.pick([4_000, pace.fileBytes])
             pace.mergedFiles = random.pick([2, 3, 5])
             pace.mergedBytes = random.pick([20_000, pace.mergedBytes])
+            pace.unmergedFiles = random.pick([30, pace.unmergedFiles, pace.unmergedFiles])
         }
         store.beforeCall = { [unowned self] in serveAnother() }
         makeTrouble()

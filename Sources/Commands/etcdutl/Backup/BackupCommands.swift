@@ -60,6 +60,7 @@ enum BackupCommands {
         default: throw CommandFailure(.badFeature, "unsupported output format")
         }
         for problem in catalog.lines.flatMap(\.problems) { complain("warning: \(problem)") }
+        if catalog.lines.allSatisfy(\.isUnreadable) { throw CommandFailure(.error, "the backup cannot be read") }
     }.with {
         $0.argumentCount = 1
         $0.details = """

@@ -1,12 +1,24 @@
 import EtcdBackup
 import EtcdCommandLine
 import EtcdDisk
+import EtcdThreads
 import Glibc
+import Synchronization
 
 /// `etcdutl backup restore --follow`, and the takeover that ends it.
 extension RestoreBackup {
     /// How often a standby asks for the next file, in tenths of a second, and after how many of those it looks at all lines.
     private static let (pollTenths, pollsPerSurvey) = (5, 20)
+    /// How long a takeover waits for the store's first response, in tenths of a second. The store may have gone with the old
+    /// cluster, and its own retries take minutes.
+    private static let responseTenths = 100
+
+    private final class Latch: Sendable {
+        private let state = Atomic(false)
+        var isSet: Bool { state.load(ordering: .relaxed) }
+
+        func set() { state.store(true, ordering: .relaxed) }
+    }
 
     /// While this file exists, a takeover waits for the follower to end.
     private var request: String { directory.standby + "/takeover" }
@@ -23,7 +35,10 @@ extension RestoreBackup {
     ) throws {
         let disk = POSIXDisk()
         // A wrong URL or key shows at once, and leaves nothing behind.
-        if !directory.hasStandby { _ = try BackupRestoration(archive, target: .newest, line: line) }
+        if !directory.hasStandby {
+            let contents = try BackupRestoration(archive, target: .newest, line: line).contents
+            if contents.isUnreadable, let problem = contents.problems.first { throw problem }
+        }
         if !directory.hasMember { try directory.createStandby() }
         let lock = try openLock()
         defer { lock.close() }
@@ -31,6 +46,16 @@ extension RestoreBackup {
         if disk.exists(request) { try disk.remove(request) }
         let standby = try Standby(archive, line: line, directory: directory.standby, on: disk)
         defer { standby.close() }
+        standby.checksEffects = checksEffects
+        let hasEnded = Latch()
+        defer { hasEnded.set() }
+        // A call to a store that hangs must not hold up a takeover.
+        _ = ServiceThread.detach("takeover") { [request, archive] in
+            while !hasEnded.isSet {
+                if POSIXDisk().exists(request) { return archive.store.cancel() }
+                usleep(100_000)
+            }
+        }
         standby.progress = { [request] in
             try progress($0, $1)
             if disk.exists(request) { throw CommandFailure(.interrupted, "a takeover waits") }
@@ -79,13 +104,14 @@ extension RestoreBackup {
             usleep(50_000)
         }
         let standby = try Standby(archive, line: line, directory: directory.standby, on: disk)
-        standby.progress = progress
+        (standby.progress, standby.checksEffects) = (progress, checksEffects)
         do {
+            if standby.replay != nil { try awaitStore(check: check) }
             try standby.catchUp(surveys: true)
         } catch let error where !(error is StandbyFailure) && standby.replay != nil {
             try check()
             endProgress()
-            complain("warning: cannot catch up, so the standby is used as it is: \(error)")
+            complain("warning: there may be a newer state, but the standby is used as it is: \(error)")
         }
         endProgress()
         guard let state = standby.replay.map(State.init), let origin = standby.origin else {
@@ -99,5 +125,19 @@ extension RestoreBackup {
             state, from: standby.database, scratch: directory.standby, line: (standby.lineNumber, origin.lineID),
             highest: standby.highestRevision)
         try disk.remove(directory.standby)
+    }
+
+    private func awaitStore(check: () throws -> Void) throws {
+        let hasReturned = Latch()
+        let isAsked = ServiceThread.detach("probe") { [archive] in
+            _ = try? archive.store.list(prefix: "", after: nil, limit: 1)
+            hasReturned.set()
+        }
+        for _ in 0..<Self.responseTenths {
+            if hasReturned.isSet || !isAsked { return }
+            try check()
+            usleep(100_000)
+        }
+        throw CommandFailure(.error, "the store has not responded within \(Self.responseTenths / 10) seconds")
     }
 }

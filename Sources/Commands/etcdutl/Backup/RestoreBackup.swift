@@ -51,6 +51,7 @@ struct RestoreBackup {
     private let invocation: Invocation
     let target: RestoreTarget
     private var member: RestoredMember
+    var checksEffects: Bool { !invocation[Self.skipsCheck] }
 
     private init(_ invocation: Invocation) throws {
         self.invocation = invocation
@@ -114,7 +115,7 @@ struct RestoreBackup {
         }
         if !invocation[Self.dryRun] { try directory.checkEmpty() }
         var restoration = try BackupRestoration(archive, target: target, line: self.line)
-        restoration.checksEffects = !invocation[Self.skipsCheck]
+        restoration.checksEffects = checksEffects
         restoration.progress = progress
         restoration.warn = { complain("warning: \($0)") }
         let number = restoration.contents.line.number
@@ -156,7 +157,7 @@ struct RestoreBackup {
             ? Int64(clamping: invocation[Self.bump]) : BackupRestoration.bump(from: moment.revision, highest: highest)
         var member = member
         try member.write(
-            from: database, lineID: line.id, index: moment.index, bump: bump, scratch: scratch, on: POSIXDisk())
+            from: database, lineID: line.id, moment: moment, bump: bump, scratch: scratch, on: POSIXDisk())
         StandardOutput.write("restored line \(line.number) at \(moment) to \(directory.path)\n")
         if bump > 0 {
             StandardOutput.write(

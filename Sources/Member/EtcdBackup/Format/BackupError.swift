@@ -12,7 +12,8 @@ package enum BackupError: Error, Equatable, Sendable, CustomStringConvertible {
         case .missing(let name): "\(name) is missing"
         case .damaged(let name, let reason): "\(name) cannot be used: \(reason)"
         case .diverged(let index, let reason):
-            "entry \(index) is replayed differently than the cluster applied it: \(reason)"
+            "entry \(index) is replayed differently than the cluster applied it: \(reason); if the member that wrote it "
+                + "was damaged, restore with --skip-hash-check"
         case .refused(let text): text
         }
     }

@@ -39,6 +39,8 @@ package struct BackupHeader: Equatable, Sendable {
     /// Of a base: the member's settings on which applying an entry depends.
     package var minimumLeaseTTL: Int64 = 0
     package var persistsCheckpoints = false
+    /// Of a base: its member was just repaired, and what that wrote to the line before may be wrong.
+    package var followsRepair = false
 
     package init() {}
 
@@ -64,6 +66,7 @@ package struct BackupHeader: Equatable, Sendable {
         writer.bytes(15, databaseHash)
         writer.int64(16, minimumLeaseTTL)
         writer.bool(17, persistsCheckpoints)
+        writer.bool(18, followsRepair)
         return writer.bytes
     }
 
@@ -88,6 +91,7 @@ package struct BackupHeader: Equatable, Sendable {
             case 15: databaseHash = try reader.byteArray(tag)
             case 16: minimumLeaseTTL = Int64(try reader.bounded(tag))
             case 17: persistsCheckpoints = try reader.bool(tag)
+            case 18: followsRepair = try reader.bool(tag)
             default: try reader.skip(tag)
             }
         }

@@ -45,9 +45,12 @@ package struct LineContents {
         return (first, end.end.index > last.index ? end.end : last)
     }
 
+    /// Whether it has bases and none can be read, as without its key. Where it ends is then unknown.
+    package var isUnreadable: Bool { bases.isEmpty && !files.bases.isEmpty }
+
     package var summary: String {
         "line \(line.number) (cluster \(String(line.opening.clusterID, radix: 16))) "
-            + (span.map { "has \($0.from) to \($0.to)" } ?? "has no base")
+            + (span.map { "has \($0.from) to \($0.to)" } ?? (isUnreadable ? "cannot be read" : "has no base"))
     }
 }
 
@@ -59,7 +62,8 @@ package struct BackupCatalog {
     package init(lines: [LineContents]) { self.lines = lines }
 
     package init(_ archive: BackupArchive) throws {
-        lines = try archive.lineNumbers().map { try Self.contents(of: $0, archive) }
+        // Another program's folder may be named like a line.
+        lines = try archive.lineNumbers().map { try Self.contents(of: $0, archive) }.filter { !$0.files.sizes.isEmpty }
     }
 
     private static func contents(of number: Int, _ archive: BackupArchive) throws -> LineContents {
@@ -69,8 +73,7 @@ package struct BackupCatalog {
             do {
                 return try body()
             } catch let error as BackupError {
-                if case .refused = error { throw error }
-                problems.append(error)
+                if !problems.contains(error) { problems.append(error) }
                 return nil
             }
         }
@@ -88,8 +91,15 @@ package struct BackupCatalog {
         }
         let bases = try files.bases.compactMap { base in try noting { try archive.open(.info(base), of: line).header } }
         // Listed again after the bases, so that it is not behind them.
-        let end = try archive.end(of: line)
-        if end.head == nil, let newest = files.logs.last { _ = try noting { try archive.open(newest.file, of: line) } }
+        var end = try archive.end(of: line)
+        if end.head == nil {
+            if let newest = files.logs.last { _ = try noting { try archive.open(newest.file, of: line) } }
+            // Otherwise the line would seem to end where it began, and any later one to supersede it.
+            let others = try (files.logs.suffix(3) + files.merged.suffix(1)).compactMap { span in
+                try BackupArchive.unlessUnusable { try archive.open(span.file, of: line).header }
+            }
+            end.reached = (others + bases).map(\.end).max { $0.index < $1.index }
+        }
         return LineContents(end: end, files: files, bases: bases, problems: problems)
     }
 
@@ -115,7 +125,12 @@ package struct BackupCatalog {
         }
         guard let chosen = possible.last else { return begun.last ?? newest }
         let isClear = possible.dropLast().allSatisfy { earlier in
-            switch target {
+            if earlier.isUnreadable, earlier.line.opening.clusterID != chosen.line.opening.clusterID,
+                !chosen.isUnreadable
+            {
+                return false
+            }
+            return switch target {
             case .newest, .time: chosen.end.head == nil || chosen.end.supersedes(earlier.end)
             case .revision: chosen.end.supersedes(earlier.end) && earlier.end.end.revision <= chosen.end.start.revision
             case .index: false

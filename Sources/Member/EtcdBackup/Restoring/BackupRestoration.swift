@@ -20,8 +20,11 @@ package struct BackupRestoration {
     package var warn: (BackupError) -> Void = { _ in }
 
     package init(_ archive: BackupArchive, target: RestoreTarget, line: Int? = nil) throws {
-        (self.archive, self.target) = (archive, target)
-        catalog = try BackupCatalog(archive)
+        try self.init(archive, BackupCatalog(archive), target: target, line: line)
+    }
+
+    init(_ archive: BackupArchive, _ catalog: BackupCatalog, target: RestoreTarget, line: Int?) throws {
+        (self.archive, self.catalog, self.target) = (archive, catalog, target)
         contents = try catalog.line(for: target, number: line)
     }
 
@@ -143,15 +146,16 @@ package struct RestoredMember {
     /// The moment goes into the cluster's token, and so into its ID: members that were restored to different moments refuse each other
     /// instead of serving different data.
     package mutating func write(
-        from database: String, lineID: UInt64, index: UInt64, bump: Int64, scratch: String, on disk: any Disk
+        from database: String, lineID: UInt64, moment: Moment, bump: Int64, scratch: String, on disk: any Disk
     ) throws {
         let member = MemberPaths(configuration).member
-        configuration.initialClusterToken += "/\(String(lineID, radix: 16))/\(index)/\(bump)"
+        configuration.initialClusterToken += "/\(String(lineID, radix: 16))/\(moment.index)/\(bump)"
         var staged = configuration
         staged.dataDirectory = scratch + "/data"
         if disk.exists(staged.dataDirectory) { try disk.remove(staged.dataDirectory) }
         var restoration = SnapshotRestoration(snapshot: database)
         (restoration.checksIntegrity, restoration.revisionBump, restoration.comparison) = (false, bump, comparison)
+        restoration.knownRevision = moment.revision
         try restoration.restore(staged, on: disk)
         if disk.exists(member) { try disk.remove(member) }
         try disk.rename(MemberPaths(staged).member, to: member)

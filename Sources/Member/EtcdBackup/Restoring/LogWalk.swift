@@ -23,20 +23,21 @@ package struct LogWalk {
         _ take: (BackupRecord) throws -> Bool
     ) throws -> Bool {
         var files = listed
-        var (merged, logs) = (files.merged, files.logs)
+        var (merged, logs) = (files.merged[...], files.logs[...])
         var tried: Set<BackupFile> = []
         var (failure, listings): (BackupError?, Int) = (nil, 1)
         while index < last {
             let next = index + 1
+            (merged, logs) = (merged.drop { $0.last < next }, logs.drop { $0.last < next })
             let candidates =
-                merged.filter { $0.first <= next && next <= $0.last }.sorted { $0.last > $1.last }
-                + logs.filter { $0.first <= next && next <= $0.last }
+                merged.prefix { $0.first <= next }.filter { next <= $0.last }.sorted { $0.last > $1.last }
+                + logs.prefix { $0.first <= next }
             guard let file = candidates.first(where: { !tried.contains($0.file) })?.file else {
                 if failure == nil, files.reach < next { return true }
                 guard listings < Self.listings else { throw failure ?? .missing(missingName(files)) }
                 listings += 1
                 files = try archive.files(of: line)
-                (merged, logs) = (files.merged, files.logs)
+                (merged, logs) = (files.merged[...], files.logs[...])
                 continue
             }
             tried.insert(file)

@@ -1,6 +1,7 @@
 import EtcdApplier
 import EtcdAuth
 import EtcdBackend
+import EtcdBolt
 import EtcdDataDirectory
 import EtcdDisk
 import EtcdLease
@@ -39,10 +40,10 @@ package final class Replay {
     }
 
     /// Opens the database at `path`, which began as the base that `info` describes.
-    package init(_ path: String, on disk: any Disk, info: BackupHeader) throws {
+    package init(_ path: String, on disk: any Disk, info: BackupHeader, checksums: ChecksumFile? = nil) throws {
         var leases = LeaseConfiguration()
         (leases.minimumTTL, leases.persistsCheckpoints) = (info.minimumLeaseTTL, info.persistsCheckpoints)
-        let backend = try Backend(disk: disk, path: path)
+        let backend = try Backend(disk: disk, path: path, options: BackendOptions(checksums: checksums))
         do {
             applier = try Applier(replaying: backend, on: disk, leases: leases)
         } catch {

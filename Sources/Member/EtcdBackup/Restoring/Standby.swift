@@ -1,8 +1,12 @@
+import EtcdBolt
 import EtcdDisk
 import EtcdObjectStore
 
 /// A database that follows a backup, in a folder of its own. After a crash it goes on where it was.
 package final class Standby {
+    /// Surveys that pass before the same bases are downloaded again: some minutes.
+    private static let surveysBetweenAttempts = 30
+
     /// The header of the base that the database began as, with the moment that it has reached.
     package private(set) var origin: BackupHeader?
     package private(set) var replay: Replay?
@@ -10,6 +14,7 @@ package final class Standby {
     package private(set) var highestRevision: Int64 = 0
     /// It may throw to end the work in progress.
     package var progress: (_ done: Int, _ total: Int) throws -> Void = { _, _ in }
+    package var checksEffects = true
     package var database: String { directory + "/" + Self.fileName(origin) }
 
     private let archive: BackupArchive
@@ -17,6 +22,10 @@ package final class Standby {
     private let disk: any Disk
     private let number: Int?
     private var following: (line: BackupLine, walk: LogWalk)?
+    /// The entry before which the database stays, because it has another result than the cluster recorded.
+    private var divergence: (index: UInt64, reason: String)?
+    /// The last attempt to begin from a base.
+    private var attempt: (bases: [BackupHeader], error: BackupError?, pause: Int)?
 
     /// `line` keeps it to one line; otherwise it moves to each that supersedes its own.
     package init(_ archive: BackupArchive, line: Int?, directory: String, on disk: any Disk) throws {
@@ -26,7 +35,22 @@ package final class Standby {
         defer { file.close() }
         let header = try BackupFileReader(ArraySource(file.read(at: 0, count: 4096)), name: file.path).header
         origin = header
-        replay = try Replay(database, on: disk, info: header)
+        try open()
+    }
+
+    /// A standby may lie on its disk for months. A restore from its database finds the checksums under this name.
+    private func checksums(of database: String) -> ChecksumFile {
+        ChecksumFile(disk: disk, path: database + ".checksums")
+    }
+
+    private func open() throws {
+        close()
+        guard let origin else { return }
+        do {
+            replay = try Replay(database, on: disk, info: origin, checksums: checksums(of: database))
+        } catch {
+            throw StandbyFailure(error)
+        }
     }
 
     package static func exists(in directory: String, on disk: any Disk) -> Bool { disk.exists(directory + "/origin") }
@@ -41,31 +65,49 @@ package final class Standby {
     /// Applies what has been added since. Without `surveys` it only asks for the next log file, which is cheap but finds neither a new
     /// line nor entries that were merged meanwhile.
     package func catchUp(surveys: Bool) throws {
-        if !surveys, following != nil { return try takeNextFiles() }
-        var restoration = try BackupRestoration(archive, target: .newest, line: number)
-        restoration.progress = progress
-        highestRevision = max(highestRevision, restoration.catalog.highestRevision)
-        let contents = restoration.contents
-        if let replay, let origin, contents.line.opening.lineID != origin.lineID,
-            contents.end.end.revision < replay.moment.revision
+        if !surveys, following != nil || attempt?.bases.isEmpty == false { return try takeNextFiles() }
+        let catalog = try BackupCatalog(archive)
+        highestRevision = max(highestRevision, catalog.highestRevision)
+        // Its own line comes first, whatever else has appeared at the URL.
+        var failure: BackupError?
+        if let own = catalog.lines.first(where: isOwn), number ?? own.line.number == own.line.number,
+            let index = replay?.moment.index
         {
-            throw BackupError.refused(
-                "\(contents.summary), which is behind this standby at \(replay.moment); to follow it, begin in an empty directory"
-            )
+            following = following ?? (own.line, LogWalk(archive, own.line, after: index))
+            do { try take(own.files) } catch let error as BackupError { failure = error }
         }
-        if let replay, contents.line.opening.lineID == origin?.lineID {
-            if following == nil {
-                following = (contents.line, LogWalk(archive, contents.line, after: replay.moment.index))
-            }
-            do {
-                return try take(contents.files)
-            } catch let error as BackupError {
+        var restoration = try BackupRestoration(archive, catalog, target: .newest, line: number)
+        (restoration.progress, restoration.checksEffects) = (progress, checksEffects)
+        let contents = restoration.contents
+        if let moment = replay?.moment, let origin {
+            if !isOwn(contents) {
+                guard contents.isUnreadable || contents.end.end.revision >= moment.revision else {
+                    throw BackupError.refused(
+                        "\(contents.summary), which is behind this standby at \(moment); to follow it, begin in an empty directory"
+                    )
+                }
+            } else if let failure {
                 // A later base leads past entries that have expired or are damaged.
-                guard contents.bases.last?.end.index ?? 0 > replay.moment.index else { throw error }
+                guard contents.bases.last?.end.index ?? 0 > moment.index else { throw failure }
+            } else if !contents.bases.contains(where: { $0.followsRepair && $0.name > origin.name }) {
+                return
             }
         }
-        try begin(restoration)
+        if let last = attempt, last.bases == contents.bases, last.pause > 0, !last.bases.isEmpty {
+            attempt?.pause -= 1
+            if let error = last.error ?? failure { throw error }
+            return
+        }
+        do {
+            try begin(restoration)
+            attempt = (contents.bases, nil, Self.surveysBetweenAttempts)
+        } catch let error as BackupError {
+            attempt = (contents.bases, error, Self.surveysBetweenAttempts)
+            throw error
+        }
     }
+
+    private func isOwn(_ contents: LineContents) -> Bool { contents.line.opening.lineID == origin?.lineID }
 
     private func begin(_ restoration: BackupRestoration) throws {
         let path = directory + "/next"
@@ -77,12 +119,18 @@ package final class Standby {
             (header.end, header.first) = (replay.moment, replay.moment.index + 1)
         }
         let old = origin == nil ? nil : database
-        try disk.rename(path, to: directory + "/" + Self.fileName(header))
+        let new = directory + "/" + Self.fileName(header)
+        close()
+        divergence = nil
+        try checksums(of: new).remove()
+        try disk.rename(path, to: new)
         try disk.synchronizeDirectory(directory)
         try save(header)
-        (replay, following) = (nil, nil)
-        if let old, old != database { try disk.remove(old) }
-        replay = try Replay(database, on: disk, info: header)
+        if let old, old != new {
+            try disk.remove(old)
+            try checksums(of: old).remove()
+        }
+        try open()
         let line = restoration.contents.line
         following = (line, LogWalk(archive, line, after: header.end.index))
     }
@@ -97,11 +145,26 @@ package final class Standby {
     }
 
     private func take(_ files: LineFiles) throws {
+        guard let line = following?.line else { return }
+        do {
+            try apply(files)
+        } catch BackupError.diverged(let index, let reason) {
+            // The entry is applied but not committed: back to the last commit, and forward to the entry before it.
+            divergence = (index, reason)
+            try open()
+            following = replay.map { (line, LogWalk(archive, line, after: $0.moment.index)) }
+            try apply(files)
+        }
+        if let divergence { throw BackupError.diverged(index: divergence.index, reason: divergence.reason) }
+    }
+
+    private func apply(_ files: LineFiles) throws {
         guard let replay, var walk = following?.walk else { return }
+        replay.checksEffects = checksEffects
         defer { following?.walk = walk }
         var isInEntry = false
         let outcome = Result {
-            try walk.run(files) { record in
+            try walk.run(files, through: divergence.map { $0.index - 1 } ?? .max) { record in
                 if record.index % 256 == 0 { try progress(0, 0) }
                 isInEntry = true
                 try replay.apply(record)
@@ -109,7 +172,10 @@ package final class Standby {
                 return true
             }
         }
-        if isInEntry, case .failure(let error) = outcome { throw StandbyFailure(description: "\(error)") }
+        if isInEntry, case .failure(let error) = outcome {
+            if case BackupError.diverged = error { throw error }
+            throw StandbyFailure(error)
+        }
         if var header = origin, header.end != replay.moment {
             try replay.commit()
             header.end = replay.moment
@@ -135,7 +201,9 @@ package final class Standby {
     package func close() { (replay, following) = (nil, nil) }
 }
 
-/// An entry could not be applied. The standby must not be used further; its file has the state of its last commit.
+/// The database could not be opened, or an entry not applied. The standby must not be used further; its file has the state of its last commit.
 package struct StandbyFailure: Error, CustomStringConvertible {
     package var description: String
+
+    init(_ cause: any Error) { description = "the standby cannot go on: \(cause)" }
 }

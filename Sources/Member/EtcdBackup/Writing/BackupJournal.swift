@@ -193,6 +193,9 @@ package final class BackupJournal: Sendable {
         }
     }
 
+    /// Whether the state after `index` is known to be restorable.
+    package func isSafe(_ index: UInt64) -> Bool { state.withLock { $0.lostSince == nil && $0.safe >= index } }
+
     /// For how long the oldest change that is not known to be restorable has been applied, in milliseconds; 0 if there is none.
     package func age(now: Int64) -> Int64 {
         state.withLock { state in (state.lostSince ?? state.began(after: state.safe)).map { max(1, now - $0) } ?? 0 }

@@ -21,6 +21,8 @@ package struct BackupPace: Sendable {
     package var mergedFiles = 60
     /// Fewer are merged if they have this many bytes in the store, so that a restore skips little.
     package var mergedBytes = 256 << 20
+    /// A line with so many log files is not continued, so that listing it stays quick: half a day in a store that removes nothing.
+    package var unmergedFiles = 50_000
     /// What a base's temporary copy leaves free on the member's disk: several segments of the WAL.
     package var reservedBytes = 256 << 20
 

@@ -148,7 +148,7 @@ package struct Shipper {
         var mayBeOurs = false
         for end in survey.ends.reversed()
         where end.line.opening.clusterID == clusterID && end.line.opening.suffix == suffix {
-            guard let head = end.head else { continue }
+            guard let head = end.head, end.logFiles < pace.unmergedFiles else { continue }
             switch continuation.verdict(on: head) {
             case .continues:
                 if position?.line != end.line {

@@ -62,9 +62,14 @@ package struct Upkeep {
     private var linesExpireAt = Int64.min
     private var pausedUntil = Int64.min
     private var failures = 0
+    /// Merges and removals that failed since the last removal, and when they are tried again. They must not hold up the bases.
+    private var tidying = (failures: 0, resumesAt: Int64.min)
+    private var owesBase: Bool
     private var pending: Action?
 
-    package init(pace: BackupPace, baseInterval: Int64, retention: Int64) {
+    /// A member that `wasRepaired` saves a base whoever is on duty: it may have written wrong results or a wrong base before.
+    package init(pace: BackupPace, baseInterval: Int64, retention: Int64, wasRepaired: Bool = false) {
+        owesBase = wasRepaired
         (self.pace, self.baseInterval, self.retention) = (pace, baseInterval, retention)
     }
 
@@ -91,6 +96,7 @@ package struct Upkeep {
             // Until the line has the entries that lead to the snapshot, another history might continue it.
             return position.end.index >= unpublished.end.index ? .store(.publish(line, unpublished)) : nil
         }
+        if owesBase { return .saveBase(line) }
         guard position.isOnDuty else {
             files = nil
             return nil
@@ -99,7 +105,7 @@ package struct Upkeep {
         if !isTidy { newestBase = usableBases(files).last }
         guard let newest = newestBase, newest.index >= brokenUpTo else { return .saveBase(line) }
         // First, so that bases which take longer than their interval leave time for it.
-        if !isTidy, let request = tidy(files, line, milliseconds) { return .store(request) }
+        if !isTidy, now >= tidying.resumesAt, let request = tidy(files, line, milliseconds) { return .store(request) }
         isTidy = true
         if position.end.index > newest.index, abs(milliseconds - newest.milliseconds) >= baseInterval {
             return .saveBase(line)
@@ -175,12 +181,19 @@ package struct Upkeep {
         case (.saved(let header, let bytes), _):
             notes.append(.wrote(bytes: bytes))
             unpublished = header
+            unpublished?.followsRepair = owesBase
         case (.done(let amount), .store(let request)): finish(request, amount)
         case (.unusable(let error), .store(let request)):
             doubt(request, error)
             return pause(now)
         case (.failed(let reason), _):
             notes.append(.failed(reason))
+            switch action {
+            case .store(.merge), .store(.check), .store(.remove):
+                tidying.resumesAt = now + min(pace.retry << min(tidying.failures, 16), 5 * pace.round)
+                tidying.failures += 1
+            default: break
+            }
             files = nil
             return pause(now)
         default: files = nil
@@ -208,13 +221,14 @@ package struct Upkeep {
         case .list: break
         case .publish(let line, let header):
             notes += [.wrote(bytes: amount), .savedBase(line.name(of: .database(.init(header.end))), header.end)]
-            (unpublished, files) = (nil, nil)
+            (unpublished, files, owesBase) = (nil, nil, false)
         case .merge(_, _, _, let output):
             notes.append(.wrote(bytes: amount))
             files?.sizes[output] = amount
         case .check(_, let file): checked.insert(file)
         case .remove(_, let removed):
             for file in removed { files?.sizes[file] = nil }
+            tidying.failures = 0
             notes.append(.removed(files: amount))
         case .removeLines: if amount > 0 { notes.append(.removed(files: amount)) }
         }

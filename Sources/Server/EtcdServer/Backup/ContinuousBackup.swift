@@ -58,15 +58,19 @@ final class ContinuousBackup: Sendable {
         opened.core.backupJournal = journal
     }
 
-    func start() {
+    func start(wasRepaired: Bool) {
         threads.withLock {
-            $0 = [ServiceThread("etcd-backup") { self.ship() }, ServiceThread("etcd-upkeep") { self.keepUp() }]
+            $0 = [
+                ServiceThread("etcd-backup") { self.ship() }, ServiceThread("etcd-upkeep") { self.keepUp(wasRepaired) },
+            ]
         }
     }
 
     /// To be called while the member's thread still runs, and no client is served any more.
     func stop(flushes: Bool) async {
-        isFlushing.store(true, ordering: .releasing)
+        // Nobody else has the entries of a lone member, and after damage its backup is what the operator turns to.
+        let flushes = flushes || journal.status.isAlone
+        isFlushing.store(flushes, ordering: .releasing)
         for _ in 0..<(flushes ? Self.flushLimit / 10 : 0) where !hasFlushed.load(ordering: .acquiring) {
             try? await Task.sleep(for: .milliseconds(10))
         }
@@ -93,8 +97,12 @@ final class ContinuousBackup: Sendable {
             journal: journal, pace: pace, clusterID: clusterID, suffix: archive.codec.suffix,
             random: { .random(in: 1 ... .max) })
         var log = BackupLog(logger, metrics)
+        // What the cluster commits after the stop has begun is left to the other members.
+        var lastToFlush: UInt64?
         while goesOn {
             shipper.isFlushing = isFlushing.load(ordering: .acquiring)
+            if shipper.isFlushing { lastToFlush = lastToFlush ?? journal.status.index }
+            if let lastToFlush, journal.isSafe(lastToFlush) { return hasFlushed.store(true, ordering: .releasing) }
             let action = shipper.next(now: Clock.milliseconds)
             position.withLock { $0 = shipper.position }
             metrics.revision.set(Int(shipper.safeRevision))
@@ -103,7 +111,7 @@ final class ContinuousBackup: Sendable {
             case .confirm: shipper.finish(.confirmed(ask { .confirm($0) } ?? false), now: Clock.milliseconds)
             case .store(let request): shipper.finish(archive.perform(request), now: Clock.milliseconds)
             case nil:
-                if shipper.isFlushing, shipper.position == nil || journal.age(now: Clock.milliseconds) == 0 {
+                if shipper.isFlushing, shipper.position == nil {
                     hasFlushed.store(true, ordering: .releasing)
                 }
                 rest()
@@ -111,9 +119,10 @@ final class ContinuousBackup: Sendable {
         }
     }
 
-    private func keepUp() {
+    private func keepUp(_ wasRepaired: Bool) {
         defer { endedThreads.add(1, ordering: .releasing) }
-        var upkeep = Upkeep(pace: pace, baseInterval: settings.baseInterval, retention: settings.retention)
+        var upkeep = Upkeep(
+            pace: pace, baseInterval: settings.baseInterval, retention: settings.retention, wasRepaired: wasRepaired)
         var log = BackupLog(logger, metrics)
         while goesOn {
             log.write(upkeep.takeNotes())

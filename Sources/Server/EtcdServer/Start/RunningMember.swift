@@ -108,7 +108,7 @@ final class RunningMember: @unchecked Sendable {
             ContinuousBackup($0, configuration.backup, opened, member.threads.member, observation.metrics, logger)
         }
         member.startThreads(opened)
-        member.backup?.start()
+        member.backup?.start(wasRepaired: repairs.finished.load(ordering: .relaxed) > 0)
         try await listeners.serveMonitoring(member.clients, member.http, tls, logger: logger)
         await run.ready.wait()
         guard run.servesClients else { return member }
