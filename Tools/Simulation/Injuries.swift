@@ -11,7 +11,7 @@ final class Injuries {
         case misapplied
     }
 
-    private static let (rightValue, wrongValue) = ("as-it-was-put", "as-it-was-not")
+    static let (rightValue, wrongValue) = ("as-it-was-put", "as-it-was-not")
     /// The meta pages. A running member does not read them again, and `simulate --damage` covers them.
     private static let metaBytes = 8_192
 

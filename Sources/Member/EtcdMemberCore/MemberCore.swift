@@ -515,7 +515,8 @@ package final class MemberCore {
             if isNew { applier.save(confState) }
             applier.beginObserving()
         }
-        backupJournal?.record(entry, isNew: isNew, of: applier, now: now)
+        // As Raft committed it, so that a restore notices if it was applied otherwise.
+        backupJournal?.record(committed.first ?? entry, isNew: isNew, of: applier, now: now)
         appliedIndex = entry.index
         bytesSinceSnapshot += entry.data.count
         lastAppliedTerm = entry.term

@@ -66,6 +66,7 @@ final class BackupThreads {
                 guard process.isAlive else { return }
                 do {
                     let base = try process.machine.withoutFaults { try spool(source.get(), for: line) }
+                    if process.world.injuries.has(process.machine) { backup.noteInjuredBase(try source.get().moment) }
                     backup.call(from: process, { $0.save(base, in: line) }, finish)
                 } catch {
                     finish(.failed("\(error)"))

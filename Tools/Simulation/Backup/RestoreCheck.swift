@@ -7,6 +7,13 @@ struct RestoreCheck {
     unowned let world: World
     let archive: BackupArchive
     var random: SimulationRandom
+    /// Bases that may have a value which their member applied wrongly. Only `verify` can tell.
+    let injuredBases: Set<UInt64>
+
+    /// Whether a member was made to apply this entry wrongly, and so may have recorded a wrong result.
+    func mayBeMisapplied(_ index: UInt64) -> Bool {
+        world.observer.committed.dropFirst(Int(index) - 1).first?.data.firstRange(of: Injuries.rightValue.utf8) != nil
+    }
 
     private func require(_ condition: Bool, _ text: @autoclosure () -> String) throws {
         if !condition { throw SweepViolation(description: text()) }
@@ -15,24 +22,37 @@ struct RestoreCheck {
     private func restore(_ target: RestoreTarget, line: Int) throws -> Replay {
         let disk = MemoryDisk()
         try disk.createDirectory("restore")
-        let replay = try BackupRestoration(archive, target: target, line: line).replay(to: "restore/db", on: disk)
-            .replay
-        try compare(replay)
+        var restoration = try BackupRestoration(archive, target: target, line: line)
+        var restored: (replay: Replay, base: BackupHeader)
+        do {
+            restored = try restoration.replay(to: "restore/db", on: disk)
+        } catch BackupError.refused(let text)
+            where text.hasPrefix("entry ") && UInt64(text.split(separator: " ")[1]).map(mayBeMisapplied) == true
+        {
+            // As the refusal advises. The entry itself is right.
+            restoration.checksEffects = false
+            restored = try restoration.replay(to: "restore/db", on: disk)
+        }
+        let (replay, base) = restored
+        try compare(replay, isFromInjuredBase: injuredBases.contains(base.end.index))
         world.recorder.note(.backupReplayed, 0, UInt64(line), replay.moment.index)
         return replay
     }
 
     /// The state must be the model's after the same entry.
-    func compare(_ replay: Replay) throws {
+    func compare(_ replay: Replay, isFromInjuredBase: Bool) throws {
         let (applier, index) = (replay.applier, Int(replay.moment.index))
         try require(index <= world.observer.committed.count, "it has entry \(index), which is not committed")
         var model = KeyValueModel()
         for entry in world.observer.committed.prefix(index) { model.apply(entry) }
         let leases = try applier.backend.all(.lease).map { try LeaseRecord(key: $0.key, value: $0.value).id }
+        let keys = try applier.store.contents().mapValues {
+            isFromInjuredBase && $0 == Injuries.wrongValue ? Injuries.rightValue : $0
+        }
         let differences = [
             ("revision", applier.store.currentRevision == model.revision),
             ("compacted revision", applier.store.compactedRevision == model.compactedRevision),
-            ("keys", try applier.store.contents() == model.contents(at: model.revision)),
+            ("keys", keys == model.contents(at: model.revision)),
             ("leases", Set(leases) == Set(model.leases.keys)),
             ("users", model.permissions.agrees(with: applier.auth.state)),
             ("alarms", applier.raisedAlarms == model.alarms.sorted()),
@@ -82,7 +102,12 @@ struct RestoreCheck {
             let disk = MemoryDisk()
             try disk.createDirectory("verify")
             let result = try BackupVerification(contents, in: archive, directory: "verify", on: disk)
-            try require(result.problems.isEmpty, "line \(contents.line.number): \(result.problems)")
+            let hasInjuredBase = contents.bases.contains { injuredBases.contains($0.end.index) }
+            let problems = result.problems.filter {
+                guard case .diverged(let index, let reason) = $0 else { return true }
+                return reason.hasSuffix(" has other keys") ? !hasInjuredBase : !mayBeMisapplied(index)
+            }
+            try require(problems.isEmpty, "line \(contents.line.number): \(problems)")
             world.recorder.note(.backupVerified, 0, UInt64(result.bases), UInt64(result.comparedWrites))
         }
     }

@@ -26,6 +26,8 @@ final class SimulatedBackup {
     private var isNested = false
     /// The newest revision that a member has reported as restorable.
     private var safeRevision: Int64 = 0
+    /// The indexes of bases from members that were injured and not yet found out.
+    private var injuredBases: Set<UInt64> = []
     private let standbyDisk = MemoryDisk()
     private var standby: Standby?
 
@@ -104,6 +106,8 @@ final class SimulatedBackup {
 
     // MARK: What members report
 
+    func noteInjuredBase(_ moment: Moment) { injuredBases.insert(moment.index) }
+
     func noteSafe(revision: Int64) { safeRevision = max(safeRevision, revision) }
 
     func note(_ notes: [BackupNote], on process: MemberProcess) {
@@ -129,7 +133,7 @@ final class SimulatedBackup {
         let before = (store.isAway, store.failsOneIn)
         (store.isAway, store.failsOneIn, isNested) = (false, 0, !amongOthers)
         defer { (store.isAway, store.failsOneIn, isNested) = (before.0, before.1, false) }
-        var check = RestoreCheck(world: world, archive: archive, random: random.fork())
+        var check = RestoreCheck(world: world, archive: archive, random: random.fork(), injuredBases: injuredBases)
         do { try body(&check) } catch { world.recorder.violate("the backup fails: \(error)") }
     }
 
@@ -153,12 +157,19 @@ final class SimulatedBackup {
         let standby = try standby ?? Standby(archive, line: nil, directory: "standby", on: standbyDisk)
         self.standby = standby
         do {
-            try standby.catchUp(surveys: random.one(in: 2))
+            do {
+                try standby.catchUp(surveys: random.one(in: 2))
+            } catch BackupError.missing {
+                // Only a survey finds the base that leads past expired entries.
+                try standby.catchUp(surveys: true)
+            }
+        } catch BackupError.diverged(let index, _) where check.mayBeMisapplied(index) {
+            // It waits before that entry for a later base.
         } catch BackupError.refused {
             // No line has a base yet, or two are written side by side.
         }
         guard let replay = standby.replay else { return }
-        try check.compare(replay)
+        try check.compare(replay, isFromInjuredBase: !injuredBases.isEmpty)
         world.recorder.note(.standbyCompared, 0, replay.moment.index)
     }
 
