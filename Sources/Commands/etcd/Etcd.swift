@@ -45,9 +45,9 @@ struct Etcd {
             var events = MemberSupervisor.Events(removed: { signals.interrupt() })
             events.willServe = { signals.arm() }
             events.openBackup = { try BackupArchive(url: $0.url, keyFile: $0.keyFile, access: .write) }
-            let member: MemberSupervisor
+            let member = MemberSupervisor(configuration, logger: logger, events: events)
             do {
-                member = try await MemberSupervisor(starting: configuration, logger: logger, events: events)
+                try await member.start()
             } catch {
                 fail("\(error)", configuration.logging, logger, writer)
             }

@@ -8,7 +8,7 @@ import Testing
 
 /// Members inside a program: what another package can do with `EtcdServer` and `EtcdTesting`.
 @Suite(.serialized) struct EmbeddingTests {
-    private static func configuration() -> EtcdMember.Configuration {
+    static func configuration() -> EtcdMember.Configuration {
         var configuration = EtcdMember.Configuration(dataDirectory: "\(NSTemporaryDirectory())/embedded-\(UUID())")
         configuration.logger.logLevel = .critical
         configuration.flags = ["heartbeat-interval": "10", "election-timeout": "100"]

@@ -164,13 +164,11 @@ public final class EtcdMember: Sendable {
         var events = MemberSupervisor.Events(removed: { end.signal(.removed) })
         events.ended = { end.signal(.lost($0)) }
         events.serves = { [listener] in if let server = $0 { listener.open(server) } else { listener.interrupt() } }
-        let member: MemberSupervisor
-        do {
-            member = try await MemberSupervisor(
-                starting: configuration, logger: logger, group: group, isKnownToBeNew: isEphemeral, events: events)
-        } catch {
-            await takeDown()
-            throw Failure.start("\(error)")
+        let member = MemberSupervisor(
+            configuration, logger: logger, group: group, isKnownToBeNew: isEphemeral, events: events)
+        // A start may wait for the other members without end, and must not keep the program from stopping.
+        let start = Task {
+            do { try await member.start() } catch { end.signal(.start("\(error)")) }
         }
         let reason = await withTaskCancellationHandler {
             #if Lifecycle
@@ -186,6 +184,7 @@ public final class EtcdMember: Sendable {
             end.signal(nil)
         }
         listener.close()
+        start.cancel()
         let isLost = if case .lost = reason { true } else { false }
         await member.stop(abandoning: isLost || isEphemeral)
         await takeDown()

@@ -44,23 +44,27 @@ package final class MemberSupervisor: Sendable {
     private let state = Mutex(State())
     private let stopped = ReadySignal()
 
-    /// Starts a member, and returns when it serves clients.
     /// - Parameters:
     ///   - group: the event loops, if the member shares them with the program that embeds it.
     ///   - isKnownToBeNew: whether no other member needs to be asked if this one was there before.
     package init(
-        starting configuration: MemberConfiguration, logger: Logger, group: MultiThreadedEventLoopGroup? = nil,
+        _ configuration: MemberConfiguration, logger: Logger, group: MultiThreadedEventLoopGroup? = nil,
         isKnownToBeNew: Bool = false, events: Events
-    ) async throws {
+    ) {
         self.configuration = DefaultHost.advertise(in: configuration, logger: logger)
         self.logger = logger
         self.group = group
         self.isKnownToBeNew = isKnownToBeNew
         self.events = events
         metrics = RepairMetrics(MemberPaths(configuration))
+    }
+
+    /// Starts the member, once, and returns when it serves clients. That takes a quorum and perhaps a repair, so
+    /// ``stop(abandoning:)`` may be called meanwhile.
+    package func start() async throws {
+        defer { Task { await supervise() } }
         let first = try await start(after: nil)
         state.withLock { $0.first = first }
-        Task { await supervise() }
     }
 
     /// Stops the member in good order, or takes down what is left of it. A repair continues at the next start.
