@@ -1,5 +1,6 @@
 """The continuous backup: what members write with --backup-url, and what `etcdutl backup` makes of it."""
 
+import hashlib
 import json
 import os
 import random
@@ -340,9 +341,27 @@ def test_a_store_that_hangs_does_not_hold_up_a_takeover(with_standby, directory)
 
 def falsify_last_effect(path: Path) -> None:
     """Makes a log file say that its last entry wrote something else, as a member does that applied it wrongly."""
-    plain, checksum = bytearray(unpacked(path.read_bytes())), 0xFFFFFFFF
+    plain = bytearray(unpacked(path.read_bytes()))
     plain[-6] ^= 1
-    position, length, is_length = 8, 4, True
+    write_frames(path, plain)
+
+
+def falsify_base(path: Path, right: bytes, wrong: bytes) -> None:
+    """Makes a base whole but wrong, as a member saves it that has applied an entry wrongly."""
+    snapshot, info = unpacked(path.read_bytes()), path.with_name(path.name.replace(".db.", ".info."))
+    database = snapshot[:-32].replace(right, wrong)
+    digest = hashlib.sha256(database).digest()
+    write_packed(path, database + digest)
+    write_frames(info, bytearray(unpacked(info.read_bytes()).replace(snapshot[-32:], digest)))
+
+
+def write_packed(path: Path, plain: bytes) -> None:
+    path.write_bytes(subprocess.run(["zstd", "-q"], input=plain, capture_output=True, check=True).stdout)
+
+
+def write_frames(path: Path, plain: bytearray) -> None:
+    """With checksums that fit."""
+    position, length, is_length, checksum = 8, 4, True, 0xFFFFFFFF
     while position < len(plain):
         part = plain[position:position + length]
         for byte in part:
@@ -352,7 +371,7 @@ def falsify_last_effect(path: Path) -> None:
         plain[position + length:position + length + 4] = (checksum ^ 0xFFFFFFFF).to_bytes(4, "big")
         position += length + 4
         length, is_length = int.from_bytes(part, "big") if is_length else 4, not is_length
-    path.write_bytes(subprocess.run(["zstd", "-q"], input=plain, capture_output=True, check=True).stdout)
+    write_packed(path, bytes(plain))
 
 
 def test_an_entry_with_another_result_stops_a_standby_just_before_it(with_standby, url, directory):
@@ -384,6 +403,33 @@ def test_a_repaired_member_saves_a_base_and_a_standby_begins_anew_from_it(cluste
     with following(url, directory / "standby") as says:
         says("at revision 2 ")
     assert not before.exists() and len(lines(url)) == 1
+
+
+def test_a_restore_avoids_the_bases_of_a_member_that_was_then_repaired(cluster_with, url, directory):
+    cluster = cluster_with("ours", "ours", "ours", backup_url=url, backup_base_interval="500ms")
+    member, line = cluster.leader(), directory / "backup/000001"
+    backed_up(member)
+    member.put("a", "precious")
+
+    def bases() -> list[Path]:
+        saved = (info.with_name(info.name.replace(".info.", ".db.")) for info in line.glob("base/*.info.zst"))
+        return [base for base in saved if b"precious" in unpacked(base.read_bytes())]
+
+    wait_until(bases, "a base with the key")
+    member.put("b", "1")
+    member.stop()
+    for base in bases():
+        falsify_base(base, b"precious", b"spurious")
+    (member.data_dir / "member/snap/db").write_bytes(b"damaged" * 4096)
+    member.launch()
+    wait_until(lambda: "saved a base" in member.log().partition("repaired this member")[2], "a base after the repair")
+    cluster.kill_all()
+    restore = ["backup", "restore", url, "--at-revision", 2, "--data-dir"]
+    succeeds(*restore, directory / "right")
+    assert b"precious" in (directory / "right/member/snap/db").read_bytes()
+    next(path for path in line.glob("log/*") if b"precious" in unpacked(path.read_bytes())).write_bytes(b"damaged")
+    done = utl(*restore, directory / "doubtful", "--dry-run")
+    assert done.returncode == 0 and "may have wrong keys" in done.stderr, done
 
 
 def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, url, directory):

@@ -22,7 +22,8 @@ final class BackupThreads {
             random.next()
         }
         upkeep = Upkeep(
-            pace: backup.pace, baseInterval: backup.baseInterval, retention: backup.retention, wasRepaired: wasRepaired)
+            pace: backup.pace, baseInterval: backup.baseInterval, retention: backup.retention,
+            memberID: process.opened.memberID, wasRepaired: wasRepaired)
         process.core.backupJournal = journal
         rest(then: ship)
         rest(then: keepUp)

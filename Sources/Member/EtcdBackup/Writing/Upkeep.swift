@@ -38,6 +38,7 @@ package struct Upkeep {
     private static let removalLimit = 100
 
     private let pace: BackupPace
+    private let memberID: UInt64
     /// In milliseconds; a retention of 0 keeps everything.
     private let baseInterval: Int64
     private let retention: Int64
@@ -68,8 +69,8 @@ package struct Upkeep {
     private var pending: Action?
 
     /// A member that `wasRepaired` saves a base whoever is on duty: it may have written wrong results or a wrong base before.
-    package init(pace: BackupPace, baseInterval: Int64, retention: Int64, wasRepaired: Bool = false) {
-        owesBase = wasRepaired
+    package init(pace: BackupPace, baseInterval: Int64, retention: Int64, memberID: UInt64, wasRepaired: Bool = false) {
+        (self.memberID, owesBase) = (memberID, wasRepaired)
         (self.pace, self.baseInterval, self.retention) = (pace, baseInterval, retention)
     }
 
@@ -182,6 +183,7 @@ package struct Upkeep {
             notes.append(.wrote(bytes: bytes))
             unpublished = header
             unpublished?.followsRepair = owesBase
+            unpublished?.memberID = memberID
         case (.done(let amount), .store(let request)): finish(request, amount)
         case (.unusable(let error), .store(let request)):
             doubt(request, error)

@@ -29,6 +29,7 @@ final class ContinuousBackup: Sendable {
     private let journal: BackupJournal
     private let member: MemberThread
     private let clusterID: UInt64
+    private let memberID: UInt64
     private let directory: String
     private let metrics: BackupMetrics
     private let logger: Logger
@@ -52,7 +53,7 @@ final class ContinuousBackup: Sendable {
         _ metrics: MemberMetrics, _ logger: Logger
     ) {
         (self.archive, self.settings, self.member, self.logger) = (archive, settings, member, logger)
-        (clusterID, directory) = (opened.clusterID, opened.paths.member)
+        (clusterID, memberID, directory) = (opened.clusterID, opened.memberID, opened.paths.member)
         journal = BackupJournal(pace: pace, now: Clock.milliseconds) { Clock.unixNanoseconds }
         self.metrics = BackupMetrics(metrics.registry, journal)
         opened.core.backupJournal = journal
@@ -122,7 +123,8 @@ final class ContinuousBackup: Sendable {
     private func keepUp(_ wasRepaired: Bool) {
         defer { endedThreads.add(1, ordering: .releasing) }
         var upkeep = Upkeep(
-            pace: pace, baseInterval: settings.baseInterval, retention: settings.retention, wasRepaired: wasRepaired)
+            pace: pace, baseInterval: settings.baseInterval, retention: settings.retention, memberID: memberID,
+            wasRepaired: wasRepaired)
         var log = BackupLog(logger, metrics)
         while goesOn {
             log.write(upkeep.takeNotes())
