@@ -37,6 +37,8 @@ package struct LineEnd: Equatable, Sendable {
 
     /// How long members of one cluster may take to agree on a new line, in nanoseconds.
     private static let handover: Int64 = 120_000_000_000
+    /// How long a rolling restart may take that turns encryption on or off. Until it ends, both lines are written.
+    private static let rollingRestart: Int64 = 3_600_000_000_000
 
     package var start: Moment { line.opening.end }
     package var end: Moment { head?.end ?? reached ?? start }
@@ -44,7 +46,9 @@ package struct LineEnd: Equatable, Sendable {
     /// Whether this line took the place of `earlier`, as after a gap or a restore. If not, they are of two clusters that share the
     /// URL, or this one has lost what the other had.
     package func supersedes(_ earlier: LineEnd) -> Bool {
-        let overlap = line.opening.clusterID == earlier.line.opening.clusterID ? Self.handover : 0
+        let (own, other) = (line.opening, earlier.line.opening)
+        let overlap =
+            own.clusterID != other.clusterID ? 0 : own.suffix == other.suffix ? Self.handover : Self.rollingRestart
         return end.revision >= earlier.end.revision && earlier.end.time <= start.time &+ overlap
     }
 }

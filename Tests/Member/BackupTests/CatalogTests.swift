@@ -7,11 +7,13 @@ import Testing
     private static let hour: Int64 = 3_600_000_000_000
 
     private func chosen(
-        _ target: RestoreTarget, _ second: (cluster: UInt64, hours: ClosedRange<Int64>, revisions: ClosedRange<Int64>)
+        _ target: RestoreTarget, _ second: (cluster: UInt64, hours: ClosedRange<Int64>, revisions: ClosedRange<Int64>),
+        isEncrypted: Bool = false
     ) -> Int? {
         let lines = [(cluster: 1, hours: 1...5, revisions: 1...100), second].enumerated().map { position, line in
             var (opening, head) = (BackupHeader(), BackupHeader())
             opening.clusterID = line.cluster
+            if isEncrypted, position == 1 { opening.suffix = ".age" }
             opening.end = Moment(revision: line.revisions.lowerBound, time: line.hours.lowerBound * Self.hour)
             head.end = Moment(revision: line.revisions.upperBound, time: line.hours.upperBound * Self.hour)
             let end = LineEnd(line: BackupLine(number: position + 1, opening: opening), head: head, hasBase: true)
@@ -53,6 +55,13 @@ import Testing
         let end = LineEnd(line: BackupLine(number: 1, opening: BackupHeader()), head: nil, hasBase: true)
         let catalog = BackupCatalog(lines: bases.map { LineContents(end: end, files: LineFiles(), bases: [$0]) })
         #expect(catalog.byTrust(bases).map(\.end.index) == order)
+    }
+
+    @Test func afterARollingRestartThatTurnsEncryptionOn() {
+        #expect(chosen(.newest, (1, 4...9, 90...200), isEncrypted: true) == 2)
+        #expect(chosen(.newest, (1, 4...9, 90...200)) == nil)
+        #expect(chosen(.newest, (2, 4...9, 90...200), isEncrypted: true) == nil)
+        #expect(chosen(.newest, (1, 2...9, 20...200), isEncrypted: true) == nil)
     }
 
     @Test func besideAnotherCluster() {
