@@ -243,7 +243,7 @@ def break_root_page(database: Path) -> None:
 
 
 def test_a_leader_that_cannot_read_its_database_hands_over(cluster_with):
-    """It finds out when a member needs a snapshot, and another leads before it ends."""
+    """It finds out when a member needs a snapshot, and another leads while it is repaired."""
     cluster = cluster_with(OURS, OURS, OURS, snapshot_count=20, snapshot_catchup_entries=1)
     first, second, third = cluster.members
     cluster.move_leader(first)
@@ -262,14 +262,9 @@ def test_a_leader_that_cannot_read_its_database_hands_over(cluster_with):
     wait_until(rests, "the last commit", interval=0.25)
     break_root_page(database)
     os.kill(third.process.pid, signal.SIGCONT)
-    wait_until(lambda: first.process.poll() is not None, "the leader to end")
-    assert first.process.returncode == 1
-    first.process = None
-    log = first.log().splitlines()
-    fatal = [number for number, line in enumerate(log) if '"level":"fatal"' in line]
-    assert fatal and "failed to read the backend" in log[fatal[0]], log[-5:]
-    handover = [number for number, line in enumerate(log) if "handing over leadership since its disk has failed" in line]
-    assert handover and handover[0] < fatal[0]
+    wait_until(lambda: "repaired this member" in first.log(), "the leader to be repaired")
+    first.wait_healthy()
+    wait_until(lambda: not isinstance(first.call("Maintenance.Status"), Failure), "the client to connect again")
     # Whom it asked has led since, and brings the member that was behind up to date.
     assert cluster.leader() is second
     assert third.get("k/699") == "1"

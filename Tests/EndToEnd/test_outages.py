@@ -72,6 +72,10 @@ def test_an_idle_watch_behind_the_compaction_outlasts_a_denied_one(member, direc
                 watch.kill()
 
 
+def has_leader(member) -> bool:
+    return metrics.scrape(f"http://{member.endpoint}")["etcd_server_has_leader"].value() == 1
+
+
 def watchers(member) -> float:
     return metrics.scrape(f"http://{member.endpoint}")["etcd_debugging_mvcc_watcher_total"].value()
 
@@ -82,7 +86,8 @@ def test_a_watch_behind_a_gateway_leaves_a_member_without_a_leader(cluster_with,
     lonely[1].kill()
     # Of another cluster, so that no network has to be cut.
     Client(well.endpoint).call("KV.Put", key=b"key", value=b"there")
-    wait_until(lambda: not lonely[0].is_healthy(), "the member to lose its leader")
+    # Its health can fail earlier, and a watch that it still creates would end at the other cluster.
+    wait_until(lambda: not has_leader(lonely[0]), "the member to lose its leader")
     gateway = proxy_to("gateway", [lonely[0].endpoint, well.endpoint])
     command = [settings.ETCDCTL_UNDER_TEST, "--endpoints", gateway.endpoint, "--command-timeout=30s", "watch", "--rev=1", "key"]
     # The gateway takes its members in turn, so one of these begins at each.
