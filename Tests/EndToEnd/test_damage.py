@@ -53,6 +53,18 @@ def test_a_lone_member_stops_at_damage(cluster_with, method, fields):
     assert "etcdutl salvage" in member.log_end()
 
 
+def test_a_lone_member_that_starts_damaged_is_not_told_to_leave_its_cluster(cluster_with):
+    (member,) = cluster_with(OURS).members
+    fill(member)
+    member.stop()
+    with open(member.data_dir / "member/snap/db", "r+b") as file:
+        file.write(b"x" * 16384)
+    member.launch()
+    assert member.process.wait(30) == 1
+    member.process = None
+    assert "restore a backup" in member.log_end() and "remove this member" not in member.log_end()
+
+
 def test_a_damaged_leader_lets_another_serve_a_new_member(cluster_with):
     cluster = cluster_with(OURS, OURS, OURS, snapshot_count=10, snapshot_catchup_entries=1)
     first = cluster.leader()

@@ -44,3 +44,18 @@ def test_a_member_without_its_log_ends_with_the_reason(cluster_with, kinds, copy
     member.process = None
     cluster.replace(member, OURS)
     cluster.assert_equal_hashes()
+
+
+@pytest.mark.ours_only
+def test_a_new_member_does_not_inherit_the_marks_of_an_earlier_one(cluster_with):
+    (member,) = cluster_with(OURS).members
+    member.stop()
+    for mark in ("repair", "log-lost"):
+        (member.data_dir / "member" / mark).touch()
+    for folder in ("wal", "snap"):
+        shutil.rmtree(member.data_dir / "member" / folder)
+    member.start()
+    member.put("key", "value")
+    member.stop()
+    member.start()
+    assert member.get("key") == "value"

@@ -6,7 +6,7 @@ import EtcdStoreV2
 import EtcdWriteAheadLog
 
 /// A small file in `member` that keeps a member from starting as usual. It contains the reason.
-package enum DirectoryMark: String {
+package enum DirectoryMark: String, CaseIterable {
     /// The database is damaged. It may look whole, as one does that a majority has outvoted.
     case repair
     /// A leader has shown that the log lacks entries which this member had acknowledged.
@@ -34,6 +34,14 @@ package enum DirectoryMark: String {
             try file.synchronize()
         }
         try disk.synchronizeDirectory(paths.member)
+    }
+
+    /// For a new member: an earlier one's marks are left when only `wal` and `snap` were removed.
+    static func removeAll(_ paths: MemberPaths, on disk: any Disk) throws(DiskError) {
+        for mark in allCases where disk.exists(mark.path(paths)) {
+            try disk.remove(mark.path(paths))
+            try disk.synchronizeDirectory(paths.member)
+        }
     }
 }
 
@@ -76,15 +84,17 @@ package struct DamagedDirectory {
             let anyway = disk.exists(mark.path(paths)) ? ", or remove \(mark.path(paths)) to use it as it is" : ""
             throw StartError("\(cause); force the new cluster from a member whose database is whole\(anyway)")
         }
+        // A failed start gives advice for a member that has others, and is not repaired.
+        let advice = cause.firstRange(of: "; \(RestoredLog.replacement)")
         guard restored.members.voters != [restored.memberID], !peers.isEmpty else {
+            var cause = cause
+            if let advice { cause.replaceSubrange(advice, with: "; restore a backup") }
             let keys =
                 namesKeys
                 ? " (\(DamagedKeys.summary(ofDatabaseAt: paths.database, checksums: paths.checksums, on: disk)))" : ""
             throw StartError("\(cause)\(keys); there is no other voting member to repair this one from")
         }
-        // A failed start gives advice for a member that is not repaired.
-        let cause = String(
-            cause[..<(cause.firstRange(of: "; \(RestoredLog.replacement)")?.lowerBound ?? cause.endIndex)])
+        let cause = String(cause[..<(advice?.lowerBound ?? cause.endIndex)])
         damagedFiles = Self.damagedNumbers(paths, on: disk).count
         guard damagedFiles < Self.damagedFileLimit else {
             throw StartError(

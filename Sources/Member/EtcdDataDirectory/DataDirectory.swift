@@ -138,6 +138,7 @@ package struct DataDirectory {
         // The lock on the database keeps other processes out, so nothing will finish the unfinished files here. They
         // are deleted first, because their space may be needed from here on.
         try explaining("cannot clear \(paths.snapshots)") { _ = try snapshots.removeUnfinished() }
+        if isNew { try explaining("cannot clear \(paths.member)") { try DirectoryMark.removeAll(paths, on: disk) } }
         var restored: RestoredLog
         if !isNew {
             restored = try .open(paths, disk: disk, options: surroundings.logOptions, applied: backend.consistentIndex)
