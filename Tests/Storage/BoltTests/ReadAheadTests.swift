@@ -32,7 +32,7 @@ import Testing
         let recorder = Recorder()
         let space = PageSpace(
             base: bucket.space.base, pageSize: bucket.space.pageSize, pageCount: bucket.space.pageCount,
-            mapping: recorder)
+            mapping: recorder, sums: bucket.space.sums)
         var cursor = Cursor(space: space, owner: bucket.transaction, header: bucket.header, editing: nil)
         cursor.readAhead = bucket.scanningCursor().readAhead
 
