@@ -21,7 +21,8 @@ import Testing
         let thread = NIOThreadPool(numberOfThreads: 1)
         thread.start()
         let hashes = HashStore(
-            hashers: thread, publisher: store.publisher, logger: Logger(label: "test"), metrics: MemberMetrics().store)
+            hashers: thread, readers: thread, publisher: store.publisher, logger: Logger(label: "test"),
+            metrics: MemberMetrics().store)
         if stops { hashes.stop() }
         hashes.noteCompaction(view, at: 15)
         let expected = try view.hashByRevision(15)
