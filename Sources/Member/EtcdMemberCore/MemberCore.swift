@@ -400,8 +400,8 @@ package final class MemberCore {
             output.refusal = StartError("the database \(applier.backend.path): \(damage); \(RestoredLog.replacement)")
             return
         }
-        // An entry that could not be finished may have made half a revision. The loop ends in this turn.
-        guard applier.obstacle == nil else { return }
+        // An entry that damage has stopped may have made half a revision. The loop ends in this turn.
+        guard applier.obstacle == nil || !isDamaged else { return }
         let latest = store.publisher.latest()
         if latest.currentRevision != store.currentRevision || latest.compactedRevision != store.compactedRevision {
             store.publish()
