@@ -91,7 +91,9 @@ def test_an_upstream_member_follows_the_compactions_with_auth_enabled(cluster_wi
 
 def test_the_retention_wins_over_the_quota(cluster_with):
     [member] = cluster_with(OURS, autopilot=True, autopilot_retention="1h", quota_backend_bytes=QUOTA).members
-    assert set(map(str, overwrite([member], 2))) == {str(NO_SPACE)}
+    # The quota counts the file, which grows only at the backend's commits: a few quotas fit between two of them.
+    failures = wait_until(lambda: overwrite([member], 1), "a write to be refused", 20)
+    assert set(map(str, failures)) == {str(NO_SPACE)}
     assert member.ask("KV.Range", key=b"key/", range_end=b"key0", revision=2).count == 1
 
 
