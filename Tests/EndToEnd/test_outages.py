@@ -72,8 +72,9 @@ def test_an_idle_watch_behind_the_compaction_outlasts_a_denied_one(member, direc
                 watch.kill()
 
 
-def has_leader(member) -> bool:
-    return metrics.scrape(f"http://{member.endpoint}")["etcd_server_has_leader"].value() == 1
+def refuses_without_a_leader(client: Client) -> bool:
+    answer = client.raw("/etcdserverpb.Cluster/MemberList", metadata=(("hasleader", "true"),))
+    return answer == Failure("UNAVAILABLE", "etcdserver: no leader")
 
 
 def watchers(member) -> float:
@@ -86,8 +87,8 @@ def test_a_watch_behind_a_gateway_leaves_a_member_without_a_leader(cluster_with,
     lonely[1].kill()
     # Of another cluster, so that no network has to be cut.
     Client(well.endpoint).call("KV.Put", key=b"key", value=b"there")
-    # Its health can fail earlier, and a watch that it still creates would end at the other cluster.
-    wait_until(lambda: not has_leader(lonely[0]), "the member to lose its leader")
+    # For a while after its leader's death it still creates watches, and those would end at the other cluster.
+    wait_until(lambda: refuses_without_a_leader(lonely[0].client), "the member to refuse calls that need a leader")
     gateway = proxy_to("gateway", [lonely[0].endpoint, well.endpoint])
     command = [settings.ETCDCTL_UNDER_TEST, "--endpoints", gateway.endpoint, "--command-timeout=30s", "watch", "--rev=1", "key"]
     # The gateway takes its members in turn, so one of these begins at each.
