@@ -1,6 +1,7 @@
 import CEtcdChecksum
 
 /// The CRC-32C of 512 bytes.
+@usableFromInline
 package enum SectorChecksum {
     /// Small enough that a read verifies little more than it returns, and large enough that the checksums of a file take
     /// less than 1 % of its size.
