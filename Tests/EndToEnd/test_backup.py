@@ -442,6 +442,7 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
             backed_up(member)
         wait_until(lambda member=member: metric(member, "bases_total") >= 2, "a second base")
         last = ask(member, "KV.Put", key=b"last", value=name.encode()).header.revision
+        backed_up(member)
         member.stop()
         folder.rename(directory / name)
 
@@ -464,6 +465,8 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
     for position, path in enumerate(files):
         whole = path.read_bytes()
         middle = len(whole) // 2
+        # A member that stops between a snapshot and its description leaves a file that is no base, and that nothing reads.
+        is_unfinished = not path.with_name(path.name.replace(".db.", ".info.")).exists()
         for damaged in (
             None, whole[:middle], whole[:middle] + bytes([whole[middle] ^ 1]) + whole[middle + 1:],
             files[position - 1].read_bytes(), foreign[min(position, len(foreign) - 1)].read_bytes(),
@@ -477,7 +480,7 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
                 if offer := re.search(r"is revision (\d+) .*use (--line .*)", refusal):
                     assert restore(*offer[2].split())[0] == right[int(offer[1])]
             # The first bases of both clusters can be the same, and a bit of a zstd frame can be unused.
-            if damaged is not None and unpacked(damaged) != unpacked(whole):
+            if damaged is not None and unpacked(damaged) != unpacked(whole) and not is_unfinished:
                 assert path.name in utl("backup", "verify", url, "--scratch-dir", directory).stdout, path
             path.write_bytes(whole)
 
