@@ -1,6 +1,5 @@
 """The continuous backup: what members write with --backup-url, and what `etcdutl backup` makes of it."""
 
-import hashlib
 import json
 import os
 import random
@@ -22,6 +21,7 @@ from harness.load import Load
 from harness.member import Member, clean_environment
 from harness.s3 import S3Server
 from harness.waiting import wait_until
+from test_corruption import VALUE, cluster_with_damage
 
 pytestmark = pytest.mark.ours_only
 # A key that protects nothing.
@@ -346,15 +346,6 @@ def falsify_last_effect(path: Path) -> None:
     write_frames(path, plain)
 
 
-def falsify_base(path: Path, right: bytes, wrong: bytes) -> None:
-    """Makes a base whole but wrong, as a member saves it that has applied an entry wrongly."""
-    snapshot, info = unpacked(path.read_bytes()), path.with_name(path.name.replace(".db.", ".info."))
-    database = snapshot[:-32].replace(right, wrong)
-    digest = hashlib.sha256(database).digest()
-    write_packed(path, database + digest)
-    write_frames(info, bytearray(unpacked(info.read_bytes()).replace(snapshot[-32:], digest)))
-
-
 def write_packed(path: Path, plain: bytes) -> None:
     path.write_bytes(subprocess.run(["zstd", "-q"], input=plain, capture_output=True, check=True).stdout)
 
@@ -405,31 +396,22 @@ def test_a_repaired_member_saves_a_base_and_a_standby_begins_anew_from_it(cluste
     assert not before.exists() and len(lines(url)) == 1
 
 
-def test_a_restore_avoids_the_bases_of_a_member_that_was_then_repaired(cluster_with, url, directory):
-    cluster = cluster_with("ours", "ours", "ours", backup_url=url, backup_base_interval="500ms")
-    member, line = cluster.leader(), directory / "backup/000001"
-    backed_up(member)
-    member.put("a", "precious")
-
-    def bases() -> list[Path]:
-        saved = (info.with_name(info.name.replace(".info.", ".db.")) for info in line.glob("base/*.info.zst"))
-        return [base for base in saved if b"precious" in unpacked(base.read_bytes())]
-
-    wait_until(bases, "a base with the key")
-    member.put("b", "1")
-    member.stop()
-    for base in bases():
-        falsify_base(base, b"precious", b"spurious")
-    (member.data_dir / "member/snap/db").write_bytes(b"damaged" * 4096)
-    member.launch()
-    wait_until(lambda: "saved a base" in member.log().partition("repaired this member")[2], "a base after the repair")
-    cluster.kill_all()
-    restore = ["backup", "restore", url, "--at-revision", 2, "--data-dir"]
-    succeeds(*restore, directory / "right")
-    assert b"precious" in (directory / "right/member/snap/db").read_bytes()
-    next(path for path in line.glob("log/*") if b"precious" in unpacked(path.read_bytes())).write_bytes(b"damaged")
-    done = utl(*restore, directory / "doubtful", "--dry-run")
-    assert done.returncode == 0 and "may have wrong keys" in done.stderr, done
+def test_a_member_with_wrong_keys_saves_no_base(cluster_with, url, directory):
+    """With this flag members do not compare their hashes within the test, so the wrong one stays as it is."""
+    cluster = cluster_with_damage(cluster_with, "ours", "ours", experimental_corrupt_check_time="1h")
+    _, right, wrong = cluster.members
+    wrong.options["backup-url"] = right.options["backup-url"] = url
+    wrong.start()
+    wait_until(lambda: "no base is saved" in wrong.log(), "the others to contradict it")
+    assert not list(directory.glob("backup/*/base/*")) and metric(wrong, "age_seconds") > 0
+    wrong.stop()
+    right.stop()
+    right.start()
+    cluster.move_leader(right)
+    right.put("c", "1")
+    backed_up(right)
+    succeeds("backup", "restore", url, "--data-dir", directory / "restored")
+    assert VALUE in (directory / "restored/member/snap/db").read_bytes()
 
 
 def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, url, directory):

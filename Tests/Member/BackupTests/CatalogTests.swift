@@ -40,23 +40,6 @@ import Testing
         #expect(chosen(.time(2 * Self.hour), (1, 6...9, 1...20)) == 1)
     }
 
-    /// A letter is a base of that member, one every ten hours; a capital follows a repair. Each is in a line of its own.
-    @Test(arguments: [
-        ("aaa", [2, 1, 0]), ("aaB", [2, 1, 0]), ("aaA", [2, 0, 1]), ("aaaaA", [4, 1, 0, 2, 3]), ("baAa", [3, 2, 0, 1]),
-        ("aAaA", [3, 1, 0, 2]),
-    ])
-    func theBasesBeforeARepairComeLast(letters: String, order: [UInt64]) {
-        let bases = letters.utf8.enumerated().map { position, letter in
-            var base = BackupHeader()
-            base.end = Moment(index: UInt64(position), time: Int64(position) * 10 * Self.hour)
-            (base.memberID, base.followsRepair) = (UInt64(letter | 0x20), letter & 0x20 == 0)
-            return base
-        }
-        let end = LineEnd(line: BackupLine(number: 1, opening: BackupHeader()), head: nil, hasBase: true)
-        let catalog = BackupCatalog(lines: bases.map { LineContents(end: end, files: LineFiles(), bases: [$0]) })
-        #expect(catalog.byTrust(bases).map(\.end.index) == order)
-    }
-
     @Test func afterARollingRestartThatTurnsEncryptionOn() {
         #expect(chosen(.newest, (1, 4...9, 90...200), isEncrypted: true) == 2)
         #expect(chosen(.newest, (1, 4...9, 90...200)) == nil)

@@ -106,7 +106,7 @@ import Testing
 
     /// An hour in a store that refuses to remove files, as without `s3:DeleteObject`.
     @Test func basesGoOnWhileRemovalsFail() {
-        var upkeep = Upkeep(pace: site.pace, baseInterval: 600_000, retention: 0, memberID: 1)
+        var upkeep = Upkeep(pace: site.pace, baseInterval: 600_000, retention: 0)
         let line = BackupLine(number: 1, opening: BackupHeader())
         var files = LineFiles()
         files.sizes = [.merged(first: 1, last: 2, level: 1): 1, .log(first: 1): 1, .log(first: 3): 1]

@@ -23,7 +23,7 @@ final class BackupThreads {
         }
         upkeep = Upkeep(
             pace: backup.pace, baseInterval: backup.baseInterval, retention: backup.retention,
-            memberID: process.opened.memberID, wasRepaired: wasRepaired)
+            wasRepaired: wasRepaired)
         process.core.backupJournal = journal
         rest(then: ship)
         rest(then: keepUp)
@@ -62,23 +62,30 @@ final class BackupThreads {
         }
         switch upkeep.next(shipper.position, now: process.now, timeOfDay: process.timeOfDay) {
         case nil: rest(then: keepUp)
-        case .saveBase(let line):
-            process.ask({ .backup(.base($0)) }) { [self] source in
-                guard process.isAlive else { return }
-                do {
-                    let base = try process.machine.withoutFaults { try spool(source.get(), for: line) }
-                    if process.world.injuries.has(process.machine) { backup.noteInjuredBase(try source.get().moment) }
-                    backup.call(from: process, { $0.save(base, in: line) }, finish)
-                } catch {
-                    finish(.failed("\(error)"))
-                }
-            }
+        case .saveBase(let line): saveBase(in: line, finish)
         case .store(let request):
             backup.call(from: process, { $0.perform(request) }) { [self] outcome in
                 guard case .merge(let line, let inputs, _, _) = request else { return finish(outcome) }
                 if case .done = outcome { process.world.recorder.note(.backupMerged, process.machine.number) }
                 guard process.makes(.removesUnmergedFiles), case .failed = outcome else { return finish(outcome) }
                 backup.call(from: process, { $0.perform(.remove(line, inputs)) }) { _ in finish(outcome) }
+            }
+        }
+    }
+
+    private func saveBase(in line: BackupLine, _ finish: @escaping (Upkeep.Outcome) -> Void) {
+        var spooled: SpooledBase?
+        let confirmed = MemberProcess.reply { [self] (isConfirmed: Bool) in
+            guard process.isAlive, let base = spooled.take() else { return }
+            guard isConfirmed else { return finish(.unconfirmed) }
+            backup.call(from: process, { $0.save(base, in: line) }, finish)
+        }
+        process.ask({ .backup(.base($0, confirmed: confirmed)) }) { [self] source in
+            guard process.isAlive else { return }
+            do {
+                spooled = try process.machine.withoutFaults { try spool(source.get(), for: line) }
+            } catch {
+                finish(.failed("\(error)"))
             }
         }
     }

@@ -7,8 +7,6 @@ struct RestoreCheck {
     unowned let world: World
     let archive: BackupArchive
     var random: SimulationRandom
-    /// Bases that may have a value which their member applied wrongly. Only `verify` can tell.
-    let injuredBases: Set<UInt64>
 
     /// Whether a member was made to apply this entry wrongly, and so may have recorded a wrong result.
     func mayBeMisapplied(_ index: UInt64) -> Bool {
@@ -23,32 +21,29 @@ struct RestoreCheck {
         let disk = MemoryDisk()
         try disk.createDirectory("restore")
         var restoration = try BackupRestoration(archive, target: target, line: line)
-        var restored: (replay: Replay, base: BackupHeader)
+        var replay: Replay
         do {
-            restored = try restoration.replay(to: "restore/db", on: disk)
+            replay = try restoration.replay(to: "restore/db", on: disk).replay
         } catch BackupError.refused(let text)
             where text.hasPrefix("entry ") && UInt64(text.split(separator: " ")[1]).map(mayBeMisapplied) == true
         {
             // As the refusal advises. The entry itself is right.
             restoration.checksEffects = false
-            restored = try restoration.replay(to: "restore/db", on: disk)
+            replay = try restoration.replay(to: "restore/db", on: disk).replay
         }
-        let (replay, base) = restored
-        try compare(replay, isFromInjuredBase: injuredBases.contains(base.end.index))
+        try compare(replay)
         world.recorder.note(.backupReplayed, 0, UInt64(line), replay.moment.index)
         return replay
     }
 
     /// The state must be the model's after the same entry.
-    func compare(_ replay: Replay, isFromInjuredBase: Bool) throws {
+    func compare(_ replay: Replay) throws {
         let (applier, index) = (replay.applier, Int(replay.moment.index))
         try require(index <= world.observer.committed.count, "it has entry \(index), which is not committed")
         var model = KeyValueModel()
         for entry in world.observer.committed.prefix(index) { model.apply(entry) }
         let leases = try applier.backend.all(.lease).map { try LeaseRecord(key: $0.key, value: $0.value).id }
-        let keys = try applier.store.contents().mapValues {
-            isFromInjuredBase && $0 == Injuries.wrongValue ? Injuries.rightValue : $0
-        }
+        let keys = try applier.store.contents()
         let differences = [
             ("revision", applier.store.currentRevision == model.revision),
             ("compacted revision", applier.store.compactedRevision == model.compactedRevision),
@@ -102,10 +97,9 @@ struct RestoreCheck {
             let disk = MemoryDisk()
             try disk.createDirectory("verify")
             let result = try BackupVerification(contents, in: archive, directory: "verify", on: disk)
-            let hasInjuredBase = contents.bases.contains { injuredBases.contains($0.end.index) }
             let problems = result.problems.filter {
                 guard case .diverged(let index, let reason) = $0 else { return true }
-                return reason.hasSuffix(" has other keys") ? !hasInjuredBase : !mayBeMisapplied(index)
+                return reason.contains(" has other ") || !mayBeMisapplied(index)
             }
             try require(problems.isEmpty, "line \(contents.line.number): \(problems)")
             world.recorder.note(.backupVerified, 0, UInt64(result.bases), UInt64(result.comparedWrites))

@@ -26,8 +26,6 @@ final class SimulatedBackup {
     private var isNested = false
     /// The newest revision that a member has reported as restorable.
     private var safeRevision: Int64 = 0
-    /// The indexes of bases from members that were injured and not yet found out.
-    private var injuredBases: Set<UInt64> = []
     private let standbyDisk = MemoryDisk()
     private var standby: Standby?
 
@@ -106,8 +104,6 @@ final class SimulatedBackup {
 
     // MARK: What members report
 
-    func noteInjuredBase(_ moment: Moment) { injuredBases.insert(moment.index) }
-
     func noteSafe(revision: Int64) { safeRevision = max(safeRevision, revision) }
 
     func note(_ notes: [BackupNote], on process: MemberProcess) {
@@ -133,7 +129,7 @@ final class SimulatedBackup {
         let before = (store.isAway, store.failsOneIn)
         (store.isAway, store.failsOneIn, isNested) = (false, 0, !amongOthers)
         defer { (store.isAway, store.failsOneIn, isNested) = (before.0, before.1, false) }
-        var check = RestoreCheck(world: world, archive: archive, random: random.fork(), injuredBases: injuredBases)
+        var check = RestoreCheck(world: world, archive: archive, random: random.fork())
         do { try body(&check) } catch { world.recorder.violate("the backup fails: \(error)") }
     }
 
@@ -169,7 +165,7 @@ final class SimulatedBackup {
             // No line has a base yet, or two are written side by side.
         }
         guard let replay = standby.replay else { return }
-        try check.compare(replay, isFromInjuredBase: !injuredBases.isEmpty)
+        try check.compare(replay)
         world.recorder.note(.standbyCompared, 0, replay.moment.index)
     }
 

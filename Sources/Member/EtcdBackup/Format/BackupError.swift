@@ -4,8 +4,6 @@ package enum BackupError: Error, Equatable, Sendable, CustomStringConvertible {
     case damaged(String, reason: String)
     /// Replaying an entry had another result than in the cluster.
     case diverged(index: UInt64, reason: String)
-    /// A base whose member was repaired soon after it. Only a warning: most damage never reaches a base.
-    case doubtful(String)
     /// What was asked cannot be done; the text says what can.
     case refused(String)
 
@@ -16,9 +14,6 @@ package enum BackupError: Error, Equatable, Sendable, CustomStringConvertible {
         case .diverged(let index, let reason):
             "entry \(index) is replayed differently than the cluster applied it: \(reason); if the member that wrote it "
                 + "was damaged, restore with --skip-hash-check"
-        case .doubtful(let name):
-            "\(name) may have wrong keys: its member was repaired soon after, and no earlier base leads to this moment; "
-                + "run backup verify, or restore a moment after the repair"
         case .refused(let text): text
         }
     }

@@ -39,10 +39,8 @@ package struct BackupHeader: Equatable, Sendable {
     /// Of a base: the member's settings on which applying an entry depends.
     package var minimumLeaseTTL: Int64 = 0
     package var persistsCheckpoints = false
-    /// Of a base: its member was just repaired, and what that wrote to the line before may be wrong.
+    /// Of a base: its member was just repaired, and the results that it recorded before may be wrong.
     package var followsRepair = false
-    /// Of a base: the member that saved it; 0 if that is not known.
-    package var memberID: UInt64 = 0
 
     package init() {}
 
@@ -69,7 +67,6 @@ package struct BackupHeader: Equatable, Sendable {
         writer.int64(16, minimumLeaseTTL)
         writer.bool(17, persistsCheckpoints)
         writer.bool(18, followsRepair)
-        writer.varint(19, memberID)
         return writer.bytes
     }
 
@@ -95,7 +92,6 @@ package struct BackupHeader: Equatable, Sendable {
             case 16: minimumLeaseTTL = Int64(try reader.bounded(tag))
             case 17: persistsCheckpoints = try reader.bool(tag)
             case 18: followsRepair = try reader.bool(tag)
-            case 19: memberID = try reader.varint(tag)
             default: try reader.skip(tag)
             }
         }

@@ -4,7 +4,7 @@ import EtcdDataDirectory
 import EtcdDisk
 import EtcdMembership
 
-/// Brings a moment of a line back: the newest base before it that is not in doubt, and the entries from there on.
+/// Brings a moment of a line back: the newest base before it, and the entries from there on.
 package struct BackupRestoration {
     /// More revisions than a cluster makes in hours: it may have gone on without its backup.
     private static let revisionMargin: Int64 = 1_000_000_000
@@ -16,7 +16,7 @@ package struct BackupRestoration {
     package var checksEffects = true
     /// Called with the bytes read so far and about how many there are at most. It may throw to end the restore.
     package var progress: (_ done: Int, _ total: Int) throws -> Void = { _, _ in }
-    /// Called for a damaged file that the restore can do without, and for a doubtful base that it cannot.
+    /// Called for a damaged file that the restore can do without.
     package var warn: (BackupError) -> Void = { _ in }
 
     package init(_ archive: BackupArchive, target: RestoreTarget, line: Int? = nil) throws {
@@ -38,14 +38,9 @@ package struct BackupRestoration {
 
     /// Restores the target to a database file at `path`.
     package func replay(to path: String, on disk: any Disk) throws -> (replay: Replay, base: BackupHeader) {
-        try withBases { try replay(from: $0, to: path, on: disk) }
-    }
-
-    private func replay(from bases: [BackupHeader], to path: String, on disk: any Disk) throws -> (Replay, BackupHeader)
-    {
         var last = UInt64.max
         while true {
-            let base = try firstUsable(of: bases) { base, total in
+            let base = try newestUsableBase { base, total in
                 try Replay.download(base, of: line, from: archive, to: path, on: disk) {
                     try progress(min($0, total.base), total.all)
                 }
@@ -67,10 +62,8 @@ package struct BackupRestoration {
 
     /// Reads and checks all that a restore would, and writes nothing. Returns where it would end; after a restart of the cluster's
     /// only member, the revision and the index may be approximate.
-    package func rehearse() throws -> (moment: Moment, base: BackupHeader) { try withBases(rehearse) }
-
-    private func rehearse(from bases: [BackupHeader]) throws -> (Moment, BackupHeader) {
-        let base = try firstUsable(of: bases) { base, total in
+    package func rehearse() throws -> (moment: Moment, base: BackupHeader) {
+        let base = try newestUsableBase { base, total in
             var done = 0
             try archive.readDatabase(base, of: line) {
                 done += $0.count
@@ -84,40 +77,14 @@ package struct BackupRestoration {
         return (moment, base)
     }
 
-    /// A log file that a walk needs is missing or damaged.
-    private struct Gap: Error {
-        var cause: BackupError
-        var reached: Moment
-    }
-
-    /// Calls `body` with the bases to try, and again with the doubtful ones beyond a gap if it cannot get there.
-    private func withBases<Value>(_ body: ([BackupHeader]) throws -> (Value, BackupHeader)) throws -> (
-        Value, BackupHeader
-    ) {
-        var bases = catalog.byTrust(contents.bases.filter { target.admits($0.end) })
-        while true {
-            do {
-                let (value, base) = try body(bases)
-                if catalog.doubts(base) { warn(.doubtful(line.name(of: .database(.init(base.end))))) }
-                return (value, base)
-            } catch let gap as Gap {
-                bases.removeAll { $0.end.index <= gap.reached.index || !catalog.doubts($0) }
-                guard !bases.isEmpty else { throw BackupError.refused("\(gap.cause)\n\(offer(gap.reached))") }
-                warn(gap.cause)
-            }
-        }
-    }
-
     private func bytes(from base: BackupHeader) -> (base: Int, all: Int) {
         let spans = (contents.files.merged + contents.files.logs).filter { $0.last > base.end.index }
         return (base.databaseSize, spans.reduce(base.databaseSize) { $0 + (contents.files.sizes[$1.file] ?? 0) })
     }
 
-    private func firstUsable(of bases: [BackupHeader], _ read: (BackupHeader, (base: Int, all: Int)) throws -> Void)
-        throws -> BackupHeader
-    {
+    private func newestUsableBase(_ read: (BackupHeader, (base: Int, all: Int)) throws -> Void) throws -> BackupHeader {
         var problems = contents.problems
-        for base in bases {
+        for base in contents.bases.reversed() where target.admits(base.end) {
             do {
                 try read(base, bytes(from: base))
                 problems.forEach(warn)
@@ -150,10 +117,7 @@ package struct BackupRestoration {
                 return target.admits(moment())
             }
         } catch let error as BackupError {
-            switch error {
-            case .missing, .damaged: throw Gap(cause: error, reached: moment())
-            default: throw BackupError.refused("\(error)\n\(offer(moment()))")
-            }
+            throw BackupError.refused("\(error)\n\(offer(moment()))")
         }
         guard isAtEnd else { return }
         switch target {

@@ -6,7 +6,7 @@
 /// Its owner repeats: ``next(_:now:timeOfDay:)``, carry that out, ``finish(_:now:)``.
 package struct Upkeep {
     package enum Action: Sendable {
-        /// Copy the member's database, and pass it as a ``SpooledBase`` to ``BackupArchive/save(_:in:)``.
+        /// Copy the member's database to a ``SpooledBase``, and pass that to ``BackupArchive/save(_:in:)`` if the cluster confirms it.
         case saveBase(BackupLine)
         case store(Request)
     }
@@ -32,13 +32,15 @@ package struct Upkeep {
         case done(Int)
         case unusable(BackupError)
         case failed(String)
+
+        package static let unconfirmed = Outcome.failed(
+            "no base is saved until other members confirm this one's keys; they are down, lag, or have another hash")
     }
 
     /// Files that one request removes: a few seconds' work.
     private static let removalLimit = 100
 
     private let pace: BackupPace
-    private let memberID: UInt64
     /// In milliseconds; a retention of 0 keeps everything.
     private let baseInterval: Int64
     private let retention: Int64
@@ -68,9 +70,9 @@ package struct Upkeep {
     private var owesBase: Bool
     private var pending: Action?
 
-    /// A member that `wasRepaired` saves a base whoever is on duty: it may have written wrong results or a wrong base before.
-    package init(pace: BackupPace, baseInterval: Int64, retention: Int64, memberID: UInt64, wasRepaired: Bool = false) {
-        (self.memberID, owesBase) = (memberID, wasRepaired)
+    /// A member that `wasRepaired` saves a base whoever is on duty: it may have written wrong results before, at which a standby waits.
+    package init(pace: BackupPace, baseInterval: Int64, retention: Int64, wasRepaired: Bool = false) {
+        owesBase = wasRepaired
         (self.pace, self.baseInterval, self.retention) = (pace, baseInterval, retention)
     }
 
@@ -183,7 +185,6 @@ package struct Upkeep {
             notes.append(.wrote(bytes: bytes))
             unpublished = header
             unpublished?.followsRepair = owesBase
-            unpublished?.memberID = memberID
         case (.done(let amount), .store(let request)): finish(request, amount)
         case (.unusable(let error), .store(let request)):
             doubt(request, error)

@@ -10,8 +10,9 @@ import EtcdRaftMessages
 package enum BackupRequest: Sendable {
     /// The reply says whether the member has applied all that its cluster had committed.
     case confirm(MemberRequest.Reply<Bool>)
-    /// The database with everything that is applied by now.
-    case base(MemberRequest.Reply<Result<BaseSource, any Error>>)
+    /// The database with everything that is applied by now. If that succeeds, `confirmed` says later whether the cluster has the
+    /// same keys.
+    case base(MemberRequest.Reply<Result<BaseSource, any Error>>, confirmed: MemberRequest.Reply<Bool>)
 }
 
 extension MemberLoop {
@@ -19,12 +20,20 @@ extension MemberLoop {
         switch request {
         case .confirm(let reply):
             whenCurrent(timeout: core.settings.requestTimeout) { [unowned self] in answer(reply, $0 == nil) }
-        case .base(let reply): afterNextCommit { [unowned self] in answer(reply, Result { try baseSource() }) }
+        case .base(let reply, let confirmed):
+            afterNextCommit { [unowned self] in
+                let result = Result { try baseSource() }
+                answer(reply, result.map(\.source))
+                guard case .success(let (source, compacted)) = result else { return }
+                confirmBase(revision: source.moment.revision, compacted: compacted) { [unowned self] in
+                    answer(confirmed, $0)
+                }
+            }
         }
     }
 
     /// Called between two commits, so both transactions see the same one.
-    private func baseSource() throws -> BaseSource {
+    private func baseSource() throws -> (source: BaseSource, compacted: Int64) {
         let backend = core.applier.backend
         let snapshot = try backend.snapshot()
         let transaction = try backend.database.beginRead()
@@ -32,16 +41,13 @@ extension MemberLoop {
         let meta = try transaction.bucket(BackendBucket.meta.name)
         let index = try meta?.get(MetaKey.consistentIndex)?.reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
         var cursor = try transaction.bucket(BackendBucket.key.name)?.cursor()
+        let compacted = try [MetaKey.scheduledCompactRevision, MetaKey.finishedCompactRevision].reduce(Int64(0)) {
+            max($0, try meta?.get($1).flatMap { RevisionKey($0) }?.main ?? 0)
+        }
         // A compaction may have dropped the newest changes.
-        let marks = [
-            try cursor?.last().flatMap { RevisionKey($0.key) },
-            try meta?.get(MetaKey.scheduledCompactRevision).flatMap { RevisionKey($0) },
-            try meta?.get(MetaKey.finishedCompactRevision).flatMap { RevisionKey($0) },
-        ]
-        let revision = marks.reduce(1) { max($0, $1?.main ?? 1) }
-        return BaseSource(
-            snapshot: snapshot, moment: Moment(index: index ?? 0, revision: revision, time: timeOfDay()),
-            leases: core.applier.lessor.configuration)
+        let revision = max(1, compacted, try cursor?.last().flatMap { RevisionKey($0.key) }?.main ?? 0)
+        let moment = Moment(index: index ?? 0, revision: revision, time: timeOfDay())
+        return (BaseSource(snapshot: snapshot, moment: moment, leases: core.applier.lessor.configuration), compacted)
     }
 }
 

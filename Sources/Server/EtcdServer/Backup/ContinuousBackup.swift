@@ -29,7 +29,6 @@ final class ContinuousBackup: Sendable {
     private let journal: BackupJournal
     private let member: MemberThread
     private let clusterID: UInt64
-    private let memberID: UInt64
     private let directory: String
     private let metrics: BackupMetrics
     private let logger: Logger
@@ -53,7 +52,7 @@ final class ContinuousBackup: Sendable {
         _ metrics: MemberMetrics, _ logger: Logger
     ) {
         (self.archive, self.settings, self.member, self.logger) = (archive, settings, member, logger)
-        (clusterID, memberID, directory) = (opened.clusterID, opened.memberID, opened.paths.member)
+        (clusterID, directory) = (opened.clusterID, opened.paths.member)
         journal = BackupJournal(pace: pace, now: Clock.milliseconds) { Clock.unixNanoseconds }
         self.metrics = BackupMetrics(metrics.registry, journal)
         opened.core.backupJournal = journal
@@ -123,8 +122,7 @@ final class ContinuousBackup: Sendable {
     private func keepUp(_ wasRepaired: Bool) {
         defer { endedThreads.add(1, ordering: .releasing) }
         var upkeep = Upkeep(
-            pace: pace, baseInterval: settings.baseInterval, retention: settings.retention, memberID: memberID,
-            wasRepaired: wasRepaired)
+            pace: pace, baseInterval: settings.baseInterval, retention: settings.retention, wasRepaired: wasRepaired)
         var log = BackupLog(logger, metrics)
         while goesOn {
             log.write(upkeep.takeNotes())
@@ -138,15 +136,17 @@ final class ContinuousBackup: Sendable {
 
     private func saveBase(in line: BackupLine) -> Upkeep.Outcome {
         do {
-            return archive.save(try spool(for: line), in: line)
+            let verdicts = Mailbox<Bool>()
+            let base = try spool(for: line) { verdicts.send($0) }
+            return first(in: verdicts) == true ? archive.save(base, in: line) : .unconfirmed
         } catch {
             return .failed("cannot copy the database: \(error)")
         }
     }
 
     /// The snapshot is released when this returns.
-    private func spool(for line: BackupLine) throws -> SpooledBase {
-        guard let source = try ask({ .base($0) })?.get() else { throw ObjectStoreError.cancelled }
+    private func spool(for line: BackupLine, confirmed: @escaping MemberRequest.Reply<Bool>) throws -> SpooledBase {
+        guard let source = try ask({ .base($0, confirmed: confirmed) })?.get() else { throw ObjectStoreError.cancelled }
         return try SpooledBase(
             source, of: line, codec: archive.codec, on: POSIXDisk(), directory: directory, reserve: pace.reservedBytes,
             isCancelled: { !goesOn })
@@ -156,6 +156,10 @@ final class ContinuousBackup: Sendable {
     private func ask<Value: Sendable>(_ request: (@escaping MemberRequest.Reply<Value>) -> BackupRequest) -> Value? {
         let replies = Mailbox<Value>()
         member.ask(.backup(request { replies.send($0) }))
+        return first(in: replies)
+    }
+
+    private func first<Value: Sendable>(in replies: Mailbox<Value>) -> Value? {
         var taken: [Value] = []
         while taken.isEmpty, goesOn {
             replies.receive(into: &taken, until: Clock.milliseconds + Int64(Self.pollInterval))
