@@ -134,6 +134,7 @@ def test_a_mistake_is_undone_and_clients_do_not_keep_their_caches(backing_up, me
         assert watch.next().compact_revision > seen
     backed_up(restored)
     assert [line["note"] for line in lines(url)] == ["", "a new cluster after line 1"]
+    assert (restored.data_dir / "member/restored-from").read_text() == lines(url)[0]["cluster"]
     assert "would restore line 2 " in succeeds("backup", "restore", url, "--dry-run")
     assert "would restore line 1 " in succeeds("backup", "restore", url, "--dry-run", "--at-revision", 2)
 

@@ -96,7 +96,7 @@ package struct BackupArchive: Sendable {
             for object in page.objects {
                 guard let found = BackupFile.parse(object.name.dropFirst(folder.count)) else { continue }
                 files.sizes[found.file] = object.size
-                if found.file != .line { suffix = found.suffix }
+                if found.file.isEncoded { suffix = found.suffix }
             }
             guard files.sizes.count <= Self.fileLimit else {
                 throw BackupError.refused("\(folder) has more than \(Self.fileLimit) files")
@@ -194,7 +194,7 @@ package struct BackupArchive: Sendable {
         return try Self.isCreated(upload.commit()) ? size : nil
     }
 
-    private static func isCreated(_ creation: Creation) throws -> Bool {
+    static func isCreated(_ creation: Creation) throws -> Bool {
         if case .unknown(let error) = creation { throw error }
         return creation == .created
     }

@@ -122,7 +122,7 @@ extension RestoreBackup {
         }
         standby.close()
         try write(
-            state, from: standby.database, scratch: directory.standby, line: (standby.lineNumber, origin.lineID),
+            state, from: standby.database, scratch: directory.standby, line: (standby.lineNumber, origin),
             highest: standby.highestRevision)
         try disk.remove(directory.standby)
     }

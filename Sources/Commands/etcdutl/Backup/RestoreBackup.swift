@@ -134,7 +134,7 @@ struct RestoreBackup {
             line.finish()
             try check()
             try write(
-                state, from: database, scratch: scratch, line: (number, restoration.contents.line.opening.lineID),
+                state, from: database, scratch: scratch, line: (number, restoration.contents.line.opening),
                 highest: restoration.catalog.highestRevision)
         }
     }
@@ -148,7 +148,10 @@ struct RestoreBackup {
     }
 
     /// Makes the member's directory, and says how to make the others.
-    func write(_ state: State, from database: String, scratch: String, line: (number: Int, id: UInt64), highest: Int64)
+    func write(
+        _ state: State, from database: String, scratch: String, line: (number: Int, origin: BackupHeader),
+        highest: Int64
+    )
         throws
     {
         let moment = state.moment
@@ -157,7 +160,7 @@ struct RestoreBackup {
             ? Int64(clamping: invocation[Self.bump]) : BackupRestoration.bump(from: moment.revision, highest: highest)
         var member = member
         try member.write(
-            from: database, lineID: line.id, moment: moment, bump: bump, scratch: scratch, on: POSIXDisk())
+            from: database, origin: line.origin, moment: moment, bump: bump, scratch: scratch, on: POSIXDisk())
         StandardOutput.write("restored line \(line.number) at \(moment) to \(directory.path)\n")
         if bump > 0 {
             StandardOutput.write(

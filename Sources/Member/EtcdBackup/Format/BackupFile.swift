@@ -2,6 +2,8 @@
 package enum BackupFile: Hashable, Sendable {
     /// Opens the line. It is neither compressed nor encrypted.
     case line
+    /// Takes the place of a line that was removed. Only its name counts.
+    case expired
     /// Entries from `first` on.
     case log(first: UInt64)
     /// Level 1 is made of log files, level 2 of level 1.
@@ -25,10 +27,14 @@ package enum BackupFile: Hashable, Sendable {
         }
     }
 
+    /// Whether it is compressed, perhaps encrypted, and has the line's suffix.
+    var isEncoded: Bool { self != .line && self != .expired }
+
     /// The name in the line's folder, without the suffix.
     var stem: String {
         switch self {
         case .line: "line"
+        case .expired: "expired"
         case .log(let first): "log/\(Self.padded(first))"
         case .merged(let first, let last, let level): "merged/\(Self.padded(first))-\(Self.padded(last))-\(level)"
         case .database(let base): "base/\(Self.padded(base.index))-\(base.milliseconds).db"
@@ -38,7 +44,7 @@ package enum BackupFile: Hashable, Sendable {
 
     /// The file that a name in a line's folder stands for, and its suffix; nil for a name that is not ours.
     static func parse(_ name: Substring) -> (file: BackupFile, suffix: String)? {
-        if name == "line" { return (.line, "") }
+        if let file = [BackupFile.line, .expired].first(where: { name == $0.stem }) { return (file, "") }
         let numbers = name.drop { $0 != "/" }.dropFirst().prefix { $0 != "." }.split(separator: "-").compactMap {
             UInt64($0).flatMap { $0 <= BackupHeader.largestNumber ? $0 : nil }
         }
@@ -86,7 +92,7 @@ package struct BackupLine: Equatable, Sendable {
         Int(name.prefix(digits)).flatMap { $0 > 0 && name.hasPrefix(folder($0)) ? $0 : nil }
     }
 
-    package func name(of file: BackupFile) -> String { folder + file.stem + (file == .line ? "" : opening.suffix) }
+    package func name(of file: BackupFile) -> String { folder + file.stem + (file.isEncoded ? opening.suffix : "") }
 
     /// A header for `file` with what all files of the line have.
     func header(for file: BackupFile, writer: UInt64) -> BackupHeader {

@@ -41,6 +41,8 @@ package struct BackupHeader: Equatable, Sendable {
     package var persistsCheckpoints = false
     /// Of a base: its member was just repaired, and the results that it recorded before may be wrong.
     package var followsRepair = false
+    /// Of a line: the cluster that this one was restored from; 0 if that is not known.
+    package var restoredFrom: UInt64 = 0
 
     package init() {}
 
@@ -67,6 +69,7 @@ package struct BackupHeader: Equatable, Sendable {
         writer.int64(16, minimumLeaseTTL)
         writer.bool(17, persistsCheckpoints)
         writer.bool(18, followsRepair)
+        writer.varint(20, restoredFrom)
         return writer.bytes
     }
 
@@ -92,6 +95,7 @@ package struct BackupHeader: Equatable, Sendable {
             case 16: minimumLeaseTTL = Int64(try reader.bounded(tag))
             case 17: persistsCheckpoints = try reader.bool(tag)
             case 18: followsRepair = try reader.bool(tag)
+            case 20: restoredFrom = try reader.varint(tag)
             default: try reader.skip(tag)
             }
         }

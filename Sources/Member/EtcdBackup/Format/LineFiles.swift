@@ -14,6 +14,8 @@ package struct LineFiles: Equatable, Sendable {
 
     package init() {}
 
+    var hasExpired: Bool { sizes[.expired] != nil }
+
     /// The complete bases, oldest first.
     package var bases: [BackupFile.Base] {
         sizes.keys.compactMap { if case .info(let base) = $0 { base } else { nil } }.sorted()

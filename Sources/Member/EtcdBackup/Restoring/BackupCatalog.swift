@@ -62,12 +62,13 @@ package struct BackupCatalog {
     package init(lines: [LineContents]) { self.lines = lines }
 
     package init(_ archive: BackupArchive) throws {
-        // Another program's folder may be named like a line.
-        lines = try archive.lineNumbers().map { try Self.contents(of: $0, archive) }.filter { !$0.files.sizes.isEmpty }
+        lines = try archive.lineNumbers().compactMap { try Self.contents(of: $0, archive) }
     }
 
-    private static func contents(of number: Int, _ archive: BackupArchive) throws -> LineContents {
+    private static func contents(of number: Int, _ archive: BackupArchive) throws -> LineContents? {
         let (files, suffix) = try archive.list(number)
+        // Another program's folder may be named like a line.
+        guard !files.sizes.isEmpty, !files.hasExpired else { return nil }
         var problems: [BackupError] = []
         func noting<Value>(_ body: () throws -> Value) throws -> Value? {
             do {

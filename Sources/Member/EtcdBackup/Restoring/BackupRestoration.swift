@@ -141,15 +141,15 @@ package struct RestoredMember {
 
     package init(_ configuration: MemberConfiguration) { self.configuration = configuration }
 
-    /// Makes it in `scratch`, a folder of the data directory, and then moves it into place.
+    /// Makes it in `scratch`, a folder of the data directory, and then moves it into place. `origin` is any header of the line.
     ///
     /// The moment goes into the cluster's token, and so into its ID: members that were restored to different moments refuse each other
     /// instead of serving different data.
     package mutating func write(
-        from database: String, lineID: UInt64, moment: Moment, bump: Int64, scratch: String, on disk: any Disk
+        from database: String, origin: BackupHeader, moment: Moment, bump: Int64, scratch: String, on disk: any Disk
     ) throws {
         let member = MemberPaths(configuration).member
-        configuration.initialClusterToken += "/\(String(lineID, radix: 16))/\(moment.index)/\(bump)"
+        configuration.initialClusterToken += "/\(String(origin.lineID, radix: 16))/\(moment.index)/\(bump)"
         var staged = configuration
         staged.dataDirectory = scratch + "/data"
         if disk.exists(staged.dataDirectory) { try disk.remove(staged.dataDirectory) }
@@ -157,6 +157,7 @@ package struct RestoredMember {
         (restoration.checksIntegrity, restoration.revisionBump, restoration.comparison) = (false, bump, comparison)
         restoration.knownRevision = moment.revision
         try restoration.restore(staged, on: disk)
+        try RestoreMark.write(origin.clusterID, in: MemberPaths(staged).member, on: disk)
         if disk.exists(member) { try disk.remove(member) }
         try disk.rename(MemberPaths(staged).member, to: member)
         try disk.synchronizeDirectory(configuration.dataDirectory)

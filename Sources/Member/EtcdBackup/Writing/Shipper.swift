@@ -49,6 +49,8 @@ package struct Shipper {
 
     /// Whether entries are written without delay, because the member stops.
     package var isFlushing = false
+    /// The cluster that this one was restored from, for the openings of its lines.
+    package var restoredFrom: UInt64 = 0
     package private(set) var position: Position?
     /// The newest revision that is known to be restorable.
     package private(set) var safeRevision: Int64 = 0
@@ -182,8 +184,9 @@ package struct Shipper {
         }
         guard survey.isConfirmed else { return .confirm }
         isAfterGap = mayBeOurs
-        return .store(
-            .begin(continuation.opening(number: survey.next, id: random(), clusterID: clusterID, suffix: suffix)))
+        var line = continuation.opening(number: survey.next, id: random(), clusterID: clusterID, suffix: suffix)
+        line.opening.restoredFrom = restoredFrom
+        return .store(.begin(line))
     }
 
     package mutating func finish(_ outcome: Outcome, now: Int64) {

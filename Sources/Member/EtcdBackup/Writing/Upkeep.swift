@@ -21,8 +21,8 @@ package struct Upkeep {
         /// Reads a file, or both files of a base, to the end.
         case check(BackupLine, BackupFile)
         case remove(BackupLine, [BackupFile])
-        /// Removes the lines of this line's cluster that were superseded before a time.
-        case removeLines(before: Int64, BackupLine)
+        /// Removes the lines before this one that have expired.
+        case removeLines(BackupLine, Retention, now: Int64, latest: Int64)
     }
 
     package enum Outcome: Sendable {
@@ -41,9 +41,7 @@ package struct Upkeep {
     private static let removalLimit = 100
 
     private let pace: BackupPace
-    /// In milliseconds; a retention of 0 keeps everything.
-    private let baseInterval: Int64
-    private let retention: Int64
+    private let retention: Retention
     private var notes: [BackupNote] = []
 
     private var line: BackupLine?
@@ -71,9 +69,10 @@ package struct Upkeep {
     private var pending: Action?
 
     /// A member that `wasRepaired` saves a base whoever is on duty: it may have written wrong results before, at which a standby waits.
+    /// The durations are in milliseconds; a retention of 0 keeps everything.
     package init(pace: BackupPace, baseInterval: Int64, retention: Int64, wasRepaired: Bool = false) {
         owesBase = wasRepaired
-        (self.pace, self.baseInterval, self.retention) = (pace, baseInterval, retention)
+        (self.pace, self.retention) = (pace, Retention(length: retention, baseInterval: baseInterval))
     }
 
     package mutating func takeNotes() -> [BackupNote] {
@@ -110,12 +109,13 @@ package struct Upkeep {
         // First, so that bases which take longer than their interval leave time for it.
         if !isTidy, now >= tidying.resumesAt, let request = tidy(files, line, milliseconds) { return .store(request) }
         isTidy = true
-        if position.end.index > newest.index, abs(milliseconds - newest.milliseconds) >= baseInterval {
+        if position.end.index > newest.index, abs(milliseconds - newest.milliseconds) >= retention.baseInterval {
             return .saveBase(line)
         }
-        guard retention > 0, now >= linesExpireAt, line.number > 1 else { return nil }
-        linesExpireAt = now + max(pace.round, retention / 100)
-        return .store(.removeLines(before: max(0, milliseconds - retention) * 1_000_000, line))
+        guard retention.length > 0, now >= linesExpireAt, line.number > 1 else { return nil }
+        linesExpireAt = now + max(pace.round, retention.length / 100)
+        // However short the retention is: a member may write to a line for a round before it finds the next.
+        return .store(.removeLines(line, retention, now: milliseconds, latest: milliseconds - 2 * pace.round))
     }
 
     private func usableBases(_ files: LineFiles) -> [BackupFile.Base] {
@@ -139,7 +139,8 @@ package struct Upkeep {
     /// The newest base that is older than the retention, and what only leads up to it: bases first, so that none stays without its
     /// entries.
     private func expired(_ files: LineFiles, _ milliseconds: Int64) -> (BackupFile, [BackupFile])? {
-        guard retention > 0, let kept = usableBases(files).last(where: { $0.milliseconds <= milliseconds - retention })
+        let cutoff = retention.cutoff(bases: files.bases, now: milliseconds)
+        guard retention.length > 0, let kept = usableBases(files).last(where: { $0.milliseconds <= cutoff })
         else { return nil }
         var needless = files.bases.filter { $0.index < kept.index }.flatMap { [BackupFile.info($0), .database($0)] }
         needless += files.unfinishedBases.filter { $0.index < kept.index }.map { .database($0) }

@@ -91,7 +91,8 @@ extension BackupArchive {
             case .remove(let line, let files):
                 for file in files { try store.delete(line.name(of: file)) }
                 return .done(files.count)
-            case .removeLines(let time, let line): return .done(try removeLines(before: time, of: line))
+            case .removeLines(let line, let retention, let now, let latest):
+                return .done(try removeLines(before: line, retention, now: now, latest: latest))
             }
         } catch let error as BackupError {
             return .unusable(error)
@@ -132,27 +133,6 @@ extension BackupArchive {
             }
             try write(encoder.finish())
         }
-    }
-
-    private func removeLines(before time: Int64, of own: BackupLine) throws -> Int {
-        let ends = try survey().ends.filter { $0.line.opening.clusterID == own.opening.clusterID }
-        var count = 0
-        for old in ends where old.line.number < own.number && old.head != nil {
-            let successor = ends.last {
-                $0.line.number > old.line.number && $0.hasBase && $0.start.time <= time && $0.supersedes(old)
-            }
-            guard let successor, let base = try files(of: successor.line).bases.last else { continue }
-            try readDatabase(open(.info(base), of: successor.line).header, of: successor.line) { _ in }
-            let files = try files(of: old.line)
-            let bases =
-                files.bases.flatMap { [BackupFile.info($0), .database($0)] }
-                + files.unfinishedBases.map { .database($0) }
-            for file in bases + (files.merged + files.logs).map(\.file) + [.line] {
-                try store.delete(old.line.name(of: file))
-                count += 1
-            }
-        }
-        return count
     }
 
     /// Passes the database of the base that `info` describes to `sink`. Only a return without an error shows that it is whole.

@@ -96,6 +96,7 @@ final class ContinuousBackup: Sendable {
         var shipper = Shipper(
             journal: journal, pace: pace, clusterID: clusterID, suffix: archive.codec.suffix,
             random: { .random(in: 1 ... .max) })
+        shipper.restoredFrom = RestoreMark.clusterID(in: directory, on: POSIXDisk())
         var log = BackupLog(logger, metrics)
         // What the cluster commits after the stop has begun is left to the other members.
         var lastToFlush: UInt64?
