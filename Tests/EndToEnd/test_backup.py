@@ -275,7 +275,8 @@ def test_a_standby_follows_and_takes_over_without_the_store(backing_up, member_w
         shutil.rmtree(directory / "backup")
         assert standby.launch().process.wait(timeout=60) != 0, "a member must not start on a standby"
         standby.close()
-        assert "the standby is used as it is" in utl(*restore).stderr
+        offer = utl(*restore).stderr.partition("take over at ")[2].split(" with ")[1].split()
+        assert "the standby is used as it is" in utl(*restore, *offer).stderr
         assert follower.wait(timeout=60) == 0
     finally:
         follower.kill()
@@ -283,12 +284,12 @@ def test_a_standby_follows_and_takes_over_without_the_store(backing_up, member_w
 
 
 @contextmanager
-def following(url: str, standby: Path, environment: dict[str, str] | None = None):
+def following(url: str, standby: Path, *flags: object, environment: dict[str, str] | None = None):
     """Runs a follower, and yields a function that waits until it has said something."""
     said = standby.with_suffix(".log")
     with said.open("w") as output:
         follower = subprocess.Popen(
-            [settings.ETCDUTL_UNDER_TEST, "backup", "restore", url, "--data-dir", standby, "--follow"],
+            [settings.ETCDUTL_UNDER_TEST, "backup", "restore", url, "--data-dir", standby, "--follow", *map(str, flags)],
             stdout=output, stderr=output, env=clean_environment() | (environment or {}))
     try:
         yield lambda text: wait_until(lambda: text in said.read_text(), f"the standby to say {text!r}")
@@ -321,6 +322,19 @@ def test_another_cluster_at_the_url_hides_nothing_of_a_line(with_standby, backin
     assert "choose one with --line" in utl("backup", "restore", url, "--dry-run", "--key-file", KEY).stderr
 
 
+def test_a_takeover_with_a_wrong_url_or_without_the_key_is_refused(backing_up, url, directory):
+    member = backing_up("--backup-key-file", str(KEY))
+    with following(url, directory / "standby", "--key-file", KEY) as says:
+        says("at revision 1 ")
+    ask(member, "KV.Put", key=b"a", value=b"1")
+    backed_up(member)
+    restore = ["backup", "restore", "--data-dir", directory / "standby"]
+    for mistaken in ([url], [f"{url}/000001/log", "--key-file", KEY], [f"{url}-missing", "--key-file", KEY]):
+        done = utl(*restore, *mistaken)
+        assert done.returncode == 1 and "cannot catch up" in done.stderr, done
+    assert "at revision 2 " in succeeds(*restore, url, "--key-file", KEY)
+
+
 def test_a_damaged_standby_does_not_take_over(with_standby, url, directory):
     [database] = (directory / "standby/standby").glob("db-*[0-9]")
     database.write_bytes(database.read_bytes().replace(b"precious", b"spurious"))
@@ -332,7 +346,7 @@ def test_a_store_that_hangs_does_not_hold_up_a_takeover(with_standby, directory)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.settimeout(60)
         server = S3Server(directory, silent.getsockname()[1])
-        with following(server.url(), directory / "standby", server.environment) as says, silent.accept()[0]:
+        with following(server.url(), directory / "standby", environment=server.environment) as says, silent.accept()[0]:
             done = subprocess.run(
                 [settings.ETCDUTL_UNDER_TEST, "backup", "restore", server.url(), "--data-dir", directory / "standby"],
                 capture_output=True, text=True, env=clean_environment() | server.environment, timeout=60, check=True)

@@ -1,6 +1,7 @@
 import EtcdBackup
 import EtcdCommandLine
 import EtcdDisk
+import EtcdObjectStore
 import EtcdThreads
 import Glibc
 import Synchronization
@@ -111,6 +112,14 @@ extension RestoreBackup {
         } catch let error where !(error is StandbyFailure) && standby.replay != nil {
             try check()
             endProgress()
+            // The operator can mend these, and would otherwise lose writes that the backup has.
+            let isMistake = standby.missesItsLine || (error as? ObjectStoreError)?.kind == .permanent
+            if isMistake, target == .newest, let moment = standby.replay?.moment {
+                throw CommandFailure(
+                    .error,
+                    "the standby cannot catch up: \(error)\ncheck the URL, the credentials and the key, or take over at "
+                        + "\(moment) with --at-index \(moment.index)")
+            }
             complain("warning: there may be a newer state, but the standby is used as it is: \(error)")
         }
         endProgress()

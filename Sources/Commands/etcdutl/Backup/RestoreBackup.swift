@@ -41,7 +41,7 @@ struct RestoreBackup {
             clients reload their caches. --bump-revision 0 keeps the exact revision and its history.
 
             With --follow the directory becomes a standby, which stays a few seconds behind. To take over, run the same command
-            without --follow, also while the other is running or the backup is out of reach.
+            without --follow, also while the other is running or the store does not respond.
             """
     }
 

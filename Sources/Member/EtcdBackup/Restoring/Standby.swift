@@ -12,6 +12,8 @@ package final class Standby {
     package private(set) var replay: Replay?
     /// The highest revision seen in any line.
     package private(set) var highestRevision: Int64 = 0
+    /// Whether the last survey did not find this standby's line, or could not read it, as with a wrong URL or key.
+    package private(set) var missesItsLine = false
     /// It may throw to end the work in progress.
     package var progress: (_ done: Int, _ total: Int) throws -> Void = { _, _ in }
     package var checksEffects = true
@@ -68,6 +70,7 @@ package final class Standby {
         if !surveys, following != nil || attempt?.bases.isEmpty == false { return try takeNextFiles() }
         let catalog = try BackupCatalog(archive)
         highestRevision = max(highestRevision, catalog.highestRevision)
+        missesItsLine = !catalog.lines.contains { isOwn($0) && !$0.isUnreadable }
         // Its own line comes first, whatever else has appeared at the URL.
         var failure: BackupError?
         if let own = catalog.lines.first(where: isOwn), number ?? own.line.number == own.line.number,
