@@ -26,9 +26,9 @@ import Testing
     @Test func aFollowerWritesWhatTheLeaderDoesNotAndStopsWhenItDoes() throws {
         let (leader, follower) = pair()
         site.apply("d", on: leader, follower)
-        site.run(2, follower)
+        site.run(1, follower)
         #expect(try site.lines() == ["1:bc"])
-        site.run(2, follower)
+        site.run(1, follower)
         #expect(try site.lines() == ["1:bcd"])
         site.apply("e", on: leader, follower)
         site.run(2, leader)

@@ -41,6 +41,7 @@ final class SimulatedBackup {
         if !random.one(in: 6) {
             pace.interval = random.pick([100, 300])
             pace.patience = pace.interval * 3
+            pace.takeover = pace.interval * random.pick([3, 6]) / 2
             pace.round = random.pick([800, 2_000])
             pace.retry = 100
             pace.journalBytes = random.pick([20_000, 100_000, pace.journalBytes])

@@ -2,7 +2,10 @@
 package struct BackupPace: Sendable {
     /// How long an entry waits for others to share its file. With the upload, this is what a disaster loses.
     package var interval: Int64 = 900
-    /// How long a member that does not lead leaves an entry to the others. It looks at the store this often.
+    /// How long a member that does not lead leaves an entry to the others. It looks at the store this often. With a look and
+    /// an upload, this is what a disaster loses just after the writer has failed.
+    package var takeover: Int64 = 1_400
+    /// How long a member that can continue no line leaves it to better placed ones to begin the next.
     package var patience: Int64 = 3_000
     /// How often a member looks for newer lines, and the one on duty for files to merge or expire. No log file is removed sooner
     /// after it was created.

@@ -123,10 +123,10 @@ package struct Shipper {
         }
         if journal.status.isLeader || isFlushing { holdsDuty = true }
         if !holdsDuty {
-            guard now - backlog.since >= pace.patience else { return nil }
+            guard now - backlog.since >= pace.takeover else { return nil }
             guard let justRead else { return look }
-            guard !justRead.hasMoved, justRead.startedAt - backlog.since >= pace.patience else {
-                pausedUntil = now + pace.interval
+            guard !justRead.hasMoved, justRead.startedAt - backlog.since >= pace.takeover else {
+                pausedUntil = now + pace.interval / 4
                 return nil
             }
             holdsDuty = true
