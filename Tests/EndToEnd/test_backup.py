@@ -153,8 +153,8 @@ def test_restores_to_random_revisions_equal_what_the_cluster_answered(backing_up
         member.kill()
         backed_up(member.start())
     assert "writes compared" in succeeds("backup", "verify", url, "--scratch-dir", directory)
-    [line] = lines(url)
-    assert line["bases"] > 1
+    wait_until(lambda: lines(url)[0]["bases"] > 1, "a second base")
+    assert len(lines(url)) == 1
     restored = member_with(None, "--unsafe-no-fsync")
     for revision in dice.sample(sorted(states), RESTORES):
         shutil.rmtree(restored.data_dir, ignore_errors=True)
@@ -195,8 +195,9 @@ def test_the_duty_moves_without_a_gap_and_three_members_are_restored(cluster_wit
             leader.kill()
             load.wait_progress()
             leader.start()
-    expected = keys(cluster.leader())
-    backed_up(cluster.leader())
+    leader = cluster.leader()
+    expected = keys(leader)
+    backed_up(leader)
     cluster.kill_all()
     assert len(lines(url)) == 1
     succeeds("backup", "verify", url, "--scratch-dir", directory)
@@ -214,6 +215,7 @@ def test_the_duty_moves_without_a_gap_and_three_members_are_restored(cluster_wit
 def test_a_fresh_cluster_with_the_same_id_does_not_pass_for_the_lost_one(backing_up, url):
     lost = backing_up()
     ask(lost, "KV.Put", key=b"a", value=b"1")
+    backed_up(lost)
     lost.stop()
     backing_up().stop()
     first, second = lines(url)
@@ -241,6 +243,7 @@ def test_an_encrypted_backup_brings_back_users_and_their_passwords(backing_up, m
     ask(member, "Auth.UserAdd", name="root", password="word")
     ask(member, "Auth.UserGrantRole", user="root", role="root")
     ask(member, "Auth.AuthEnable")
+    backed_up(member)
     member.stop()
     assert {path.suffix for path in (directory / "backup").glob("*/*/*")} == {".age"}
     restored = member_with()
@@ -383,6 +386,7 @@ def write_frames(path: Path, plain: bytearray) -> None:
 def test_an_entry_with_another_result_stops_a_standby_just_before_it(with_standby, url, directory):
     for key in (b"b", b"c"):
         ask(with_standby, "KV.Put", key=key, value=key)
+    backed_up(with_standby)
     with_standby.stop()
     falsify_last_effect(max((directory / "backup/000001/log").iterdir()))
     assert "--skip-hash-check" in utl("backup", "restore", url, "--data-dir", directory / "new").stderr

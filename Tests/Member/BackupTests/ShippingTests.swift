@@ -59,6 +59,15 @@ import Testing
         #expect(try site.lines() == ["1:bcde", "4:Y"])
     }
 
+    @Test func aLeaderThatChangesBeforeTheFirstRequestLeavesOneLine() throws {
+        let (first, second) = (site.member(leads: true), site.member())
+        site.run(1, first, second)
+        (first.isLeader, second.isLeader) = (false, true)
+        site.apply("a", on: first, second)
+        site.run(1, second, first)
+        #expect(try site.lines() == ["1:"])
+    }
+
     @Test func aMemberThatIsCutOffBeginsNoLine() throws {
         let (leader, _) = pair()
         let deposed = site.member(leads: true)

@@ -24,6 +24,15 @@ struct Continuation {
             ? .continues : .differs
     }
 
+    /// Whether a line that began now would have an anchor that other members can match.
+    var hasRecentRequest: Bool {
+        var isFound = false
+        Self.forEach(in: journal.blocks(from: nil, through: journal.status.index) ?? []) {
+            if $0.isRequest { isFound = true }
+        }
+        return isFound
+    }
+
     /// The opening of a line that begins at the member's present state.
     func opening(number: Int, id: UInt64, clusterID: UInt64, suffix: String) -> BackupLine {
         var line = BackupLine(number: number, opening: BackupHeader())

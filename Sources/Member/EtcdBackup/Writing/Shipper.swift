@@ -177,7 +177,11 @@ package struct Shipper {
         let turns = (mayBeOurs && !status.isAlone ? 2 : 0) + (status.isLeader ? 0 : 1) * (mayBeOurs ? 2 : 1)
         let since = strandedSince ?? survey.startedAt
         strandedSince = since
-        guard survey.startedAt - since >= Int64(turns) * pace.patience, survey.next <= BackupLine.largestNumber else {
+        // Before the first request no other member could continue the line, and the next leader would begin a second.
+        let isEarly = !status.isAlone && !continuation.hasRecentRequest
+        guard survey.startedAt - since >= Int64(turns + (isEarly ? 1 : 0)) * pace.patience,
+            survey.next <= BackupLine.largestNumber
+        else {
             self.survey = nil
             pausedUntil = now + pace.interval / 4
             return nil
