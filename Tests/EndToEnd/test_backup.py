@@ -1,6 +1,5 @@
 """The continuous backup: what members write with --backup-url, and what `etcdutl backup` makes of it."""
 
-import hashlib
 import json
 import os
 import random
@@ -22,6 +21,7 @@ from harness.load import Load
 from harness.member import Member, clean_environment
 from harness.s3 import S3Server
 from harness.waiting import wait_until
+from test_corruption import VALUE, cluster_with_damage
 
 pytestmark = pytest.mark.ours_only
 # A key that protects nothing.
@@ -134,6 +134,7 @@ def test_a_mistake_is_undone_and_clients_do_not_keep_their_caches(backing_up, me
         assert watch.next().compact_revision > seen
     backed_up(restored)
     assert [line["note"] for line in lines(url)] == ["", "a new cluster after line 1"]
+    assert (restored.data_dir / "member/restored-from").read_text() == lines(url)[0]["cluster"]
     assert "would restore line 2 " in succeeds("backup", "restore", url, "--dry-run")
     assert "would restore line 1 " in succeeds("backup", "restore", url, "--dry-run", "--at-revision", 2)
 
@@ -152,8 +153,8 @@ def test_restores_to_random_revisions_equal_what_the_cluster_answered(backing_up
         member.kill()
         backed_up(member.start())
     assert "writes compared" in succeeds("backup", "verify", url, "--scratch-dir", directory)
-    [line] = lines(url)
-    assert line["bases"] > 1
+    wait_until(lambda: lines(url)[0]["bases"] > 1, "a second base")
+    assert len(lines(url)) == 1
     restored = member_with(None, "--unsafe-no-fsync")
     for revision in dice.sample(sorted(states), RESTORES):
         shutil.rmtree(restored.data_dir, ignore_errors=True)
@@ -194,8 +195,9 @@ def test_the_duty_moves_without_a_gap_and_three_members_are_restored(cluster_wit
             leader.kill()
             load.wait_progress()
             leader.start()
-    expected = keys(cluster.leader())
-    backed_up(cluster.leader())
+    leader = cluster.leader()
+    expected = keys(leader)
+    backed_up(leader)
     cluster.kill_all()
     assert len(lines(url)) == 1
     succeeds("backup", "verify", url, "--scratch-dir", directory)
@@ -213,6 +215,7 @@ def test_the_duty_moves_without_a_gap_and_three_members_are_restored(cluster_wit
 def test_a_fresh_cluster_with_the_same_id_does_not_pass_for_the_lost_one(backing_up, url):
     lost = backing_up()
     ask(lost, "KV.Put", key=b"a", value=b"1")
+    backed_up(lost)
     lost.stop()
     backing_up().stop()
     first, second = lines(url)
@@ -240,6 +243,7 @@ def test_an_encrypted_backup_brings_back_users_and_their_passwords(backing_up, m
     ask(member, "Auth.UserAdd", name="root", password="word")
     ask(member, "Auth.UserGrantRole", user="root", role="root")
     ask(member, "Auth.AuthEnable")
+    backed_up(member)
     member.stop()
     assert {path.suffix for path in (directory / "backup").glob("*/*/*")} == {".age"}
     restored = member_with()
@@ -274,7 +278,8 @@ def test_a_standby_follows_and_takes_over_without_the_store(backing_up, member_w
         shutil.rmtree(directory / "backup")
         assert standby.launch().process.wait(timeout=60) != 0, "a member must not start on a standby"
         standby.close()
-        assert "the standby is used as it is" in utl(*restore).stderr
+        offer = utl(*restore).stderr.partition("take over at ")[2].split(" with ")[1].split()
+        assert "the standby is used as it is" in utl(*restore, *offer).stderr
         assert follower.wait(timeout=60) == 0
     finally:
         follower.kill()
@@ -282,12 +287,12 @@ def test_a_standby_follows_and_takes_over_without_the_store(backing_up, member_w
 
 
 @contextmanager
-def following(url: str, standby: Path, environment: dict[str, str] | None = None):
+def following(url: str, standby: Path, *flags: object, environment: dict[str, str] | None = None):
     """Runs a follower, and yields a function that waits until it has said something."""
     said = standby.with_suffix(".log")
     with said.open("w") as output:
         follower = subprocess.Popen(
-            [settings.ETCDUTL_UNDER_TEST, "backup", "restore", url, "--data-dir", standby, "--follow"],
+            [settings.ETCDUTL_UNDER_TEST, "backup", "restore", url, "--data-dir", standby, "--follow", *map(str, flags)],
             stdout=output, stderr=output, env=clean_environment() | (environment or {}))
     try:
         yield lambda text: wait_until(lambda: text in said.read_text(), f"the standby to say {text!r}")
@@ -320,6 +325,19 @@ def test_another_cluster_at_the_url_hides_nothing_of_a_line(with_standby, backin
     assert "choose one with --line" in utl("backup", "restore", url, "--dry-run", "--key-file", KEY).stderr
 
 
+def test_a_takeover_with_a_wrong_url_or_without_the_key_is_refused(backing_up, url, directory):
+    member = backing_up("--backup-key-file", str(KEY))
+    with following(url, directory / "standby", "--key-file", KEY) as says:
+        says("at revision 1 ")
+    ask(member, "KV.Put", key=b"a", value=b"1")
+    backed_up(member)
+    restore = ["backup", "restore", "--data-dir", directory / "standby"]
+    for mistaken in ([url], [f"{url}/000001/log", "--key-file", KEY], [f"{url}-missing", "--key-file", KEY]):
+        done = utl(*restore, *mistaken)
+        assert done.returncode == 1 and "cannot catch up" in done.stderr, done
+    assert "at revision 2 " in succeeds(*restore, url, "--key-file", KEY)
+
+
 def test_a_damaged_standby_does_not_take_over(with_standby, url, directory):
     [database] = (directory / "standby/standby").glob("db-*[0-9]")
     database.write_bytes(database.read_bytes().replace(b"precious", b"spurious"))
@@ -331,7 +349,7 @@ def test_a_store_that_hangs_does_not_hold_up_a_takeover(with_standby, directory)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.settimeout(60)
         server = S3Server(directory, silent.getsockname()[1])
-        with following(server.url(), directory / "standby", server.environment) as says, silent.accept()[0]:
+        with following(server.url(), directory / "standby", environment=server.environment) as says, silent.accept()[0]:
             done = subprocess.run(
                 [settings.ETCDUTL_UNDER_TEST, "backup", "restore", server.url(), "--data-dir", directory / "standby"],
                 capture_output=True, text=True, env=clean_environment() | server.environment, timeout=60, check=True)
@@ -344,15 +362,6 @@ def falsify_last_effect(path: Path) -> None:
     plain = bytearray(unpacked(path.read_bytes()))
     plain[-6] ^= 1
     write_frames(path, plain)
-
-
-def falsify_base(path: Path, right: bytes, wrong: bytes) -> None:
-    """Makes a base whole but wrong, as a member saves it that has applied an entry wrongly."""
-    snapshot, info = unpacked(path.read_bytes()), path.with_name(path.name.replace(".db.", ".info."))
-    database = snapshot[:-32].replace(right, wrong)
-    digest = hashlib.sha256(database).digest()
-    write_packed(path, database + digest)
-    write_frames(info, bytearray(unpacked(info.read_bytes()).replace(snapshot[-32:], digest)))
 
 
 def write_packed(path: Path, plain: bytes) -> None:
@@ -377,6 +386,7 @@ def write_frames(path: Path, plain: bytearray) -> None:
 def test_an_entry_with_another_result_stops_a_standby_just_before_it(with_standby, url, directory):
     for key in (b"b", b"c"):
         ask(with_standby, "KV.Put", key=key, value=key)
+    backed_up(with_standby)
     with_standby.stop()
     falsify_last_effect(max((directory / "backup/000001/log").iterdir()))
     assert "--skip-hash-check" in utl("backup", "restore", url, "--data-dir", directory / "new").stderr
@@ -405,31 +415,22 @@ def test_a_repaired_member_saves_a_base_and_a_standby_begins_anew_from_it(cluste
     assert not before.exists() and len(lines(url)) == 1
 
 
-def test_a_restore_avoids_the_bases_of_a_member_that_was_then_repaired(cluster_with, url, directory):
-    cluster = cluster_with("ours", "ours", "ours", backup_url=url, backup_base_interval="500ms")
-    member, line = cluster.leader(), directory / "backup/000001"
-    backed_up(member)
-    member.put("a", "precious")
-
-    def bases() -> list[Path]:
-        saved = (info.with_name(info.name.replace(".info.", ".db.")) for info in line.glob("base/*.info.zst"))
-        return [base for base in saved if b"precious" in unpacked(base.read_bytes())]
-
-    wait_until(bases, "a base with the key")
-    member.put("b", "1")
-    member.stop()
-    for base in bases():
-        falsify_base(base, b"precious", b"spurious")
-    (member.data_dir / "member/snap/db").write_bytes(b"damaged" * 4096)
-    member.launch()
-    wait_until(lambda: "saved a base" in member.log().partition("repaired this member")[2], "a base after the repair")
-    cluster.kill_all()
-    restore = ["backup", "restore", url, "--at-revision", 2, "--data-dir"]
-    succeeds(*restore, directory / "right")
-    assert b"precious" in (directory / "right/member/snap/db").read_bytes()
-    next(path for path in line.glob("log/*") if b"precious" in unpacked(path.read_bytes())).write_bytes(b"damaged")
-    done = utl(*restore, directory / "doubtful", "--dry-run")
-    assert done.returncode == 0 and "may have wrong keys" in done.stderr, done
+def test_a_member_with_wrong_keys_saves_no_base(cluster_with, url, directory):
+    """With this flag members do not compare their hashes within the test, so the wrong one stays as it is."""
+    cluster = cluster_with_damage(cluster_with, "ours", "ours", experimental_corrupt_check_time="1h")
+    _, right, wrong = cluster.members
+    wrong.options["backup-url"] = right.options["backup-url"] = url
+    wrong.start()
+    wait_until(lambda: "no base is saved" in wrong.log(), "the others to contradict it")
+    assert not list(directory.glob("backup/*/base/*")) and metric(wrong, "age_seconds") > 0
+    wrong.stop()
+    right.stop()
+    right.start()
+    cluster.move_leader(right)
+    right.put("c", "1")
+    backed_up(right)
+    succeeds("backup", "restore", url, "--data-dir", directory / "restored")
+    assert VALUE in (directory / "restored/member/snap/db").read_bytes()
 
 
 def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, url, directory):
@@ -442,6 +443,7 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
             backed_up(member)
         wait_until(lambda member=member: metric(member, "bases_total") >= 2, "a second base")
         last = ask(member, "KV.Put", key=b"last", value=name.encode()).header.revision
+        backed_up(member)
         member.stop()
         folder.rename(directory / name)
 
@@ -464,6 +466,8 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
     for position, path in enumerate(files):
         whole = path.read_bytes()
         middle = len(whole) // 2
+        # A member that stops between a snapshot and its description leaves a file that is no base, and that nothing reads.
+        is_unfinished = not path.with_name(path.name.replace(".db.", ".info.")).exists()
         for damaged in (
             None, whole[:middle], whole[:middle] + bytes([whole[middle] ^ 1]) + whole[middle + 1:],
             files[position - 1].read_bytes(), foreign[min(position, len(foreign) - 1)].read_bytes(),
@@ -477,7 +481,7 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
                 if offer := re.search(r"is revision (\d+) .*use (--line .*)", refusal):
                     assert restore(*offer[2].split())[0] == right[int(offer[1])]
             # The first bases of both clusters can be the same, and a bit of a zstd frame can be unused.
-            if damaged is not None and unpacked(damaged) != unpacked(whole):
+            if damaged is not None and unpacked(damaged) != unpacked(whole) and not is_unfinished:
                 assert path.name in utl("backup", "verify", url, "--scratch-dir", directory).stdout, path
             path.write_bytes(whole)
 

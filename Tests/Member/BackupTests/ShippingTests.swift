@@ -26,9 +26,9 @@ import Testing
     @Test func aFollowerWritesWhatTheLeaderDoesNotAndStopsWhenItDoes() throws {
         let (leader, follower) = pair()
         site.apply("d", on: leader, follower)
-        site.run(2, follower)
+        site.run(1, follower)
         #expect(try site.lines() == ["1:bc"])
-        site.run(2, follower)
+        site.run(1, follower)
         #expect(try site.lines() == ["1:bcd"])
         site.apply("e", on: leader, follower)
         site.run(2, leader)
@@ -57,6 +57,15 @@ import Testing
             site.run(70, old, forced)
         }
         #expect(try site.lines() == ["1:bcde", "4:Y"])
+    }
+
+    @Test func aLeaderThatChangesBeforeTheFirstRequestLeavesOneLine() throws {
+        let (first, second) = (site.member(leads: true), site.member())
+        site.run(1, first, second)
+        (first.isLeader, second.isLeader) = (false, true)
+        site.apply("a", on: first, second)
+        site.run(1, second, first)
+        #expect(try site.lines() == ["1:"])
     }
 
     @Test func aMemberThatIsCutOffBeginsNoLine() throws {
@@ -106,7 +115,7 @@ import Testing
 
     /// An hour in a store that refuses to remove files, as without `s3:DeleteObject`.
     @Test func basesGoOnWhileRemovalsFail() {
-        var upkeep = Upkeep(pace: site.pace, baseInterval: 600_000, retention: 0, memberID: 1)
+        var upkeep = Upkeep(pace: site.pace, baseInterval: 600_000, retention: 0)
         let line = BackupLine(number: 1, opening: BackupHeader())
         var files = LineFiles()
         files.sizes = [.merged(first: 1, last: 2, level: 1): 1, .log(first: 1): 1, .log(first: 3): 1]

@@ -49,6 +49,8 @@ package struct Shipper {
 
     /// Whether entries are written without delay, because the member stops.
     package var isFlushing = false
+    /// The cluster that this one was restored from, for the openings of its lines.
+    package var restoredFrom: UInt64 = 0
     package private(set) var position: Position?
     /// The newest revision that is known to be restorable.
     package private(set) var safeRevision: Int64 = 0
@@ -121,10 +123,10 @@ package struct Shipper {
         }
         if journal.status.isLeader || isFlushing { holdsDuty = true }
         if !holdsDuty {
-            guard now - backlog.since >= pace.patience else { return nil }
+            guard now - backlog.since >= pace.takeover else { return nil }
             guard let justRead else { return look }
-            guard !justRead.hasMoved, justRead.startedAt - backlog.since >= pace.patience else {
-                pausedUntil = now + pace.interval
+            guard !justRead.hasMoved, justRead.startedAt - backlog.since >= pace.takeover else {
+                pausedUntil = now + pace.interval / 4
                 return nil
             }
             holdsDuty = true
@@ -175,15 +177,20 @@ package struct Shipper {
         let turns = (mayBeOurs && !status.isAlone ? 2 : 0) + (status.isLeader ? 0 : 1) * (mayBeOurs ? 2 : 1)
         let since = strandedSince ?? survey.startedAt
         strandedSince = since
-        guard survey.startedAt - since >= Int64(turns) * pace.patience, survey.next <= BackupLine.largestNumber else {
+        // Before the first request no other member could continue the line, and the next leader would begin a second.
+        let isEarly = !status.isAlone && !continuation.hasRecentRequest
+        guard survey.startedAt - since >= Int64(turns + (isEarly ? 1 : 0)) * pace.patience,
+            survey.next <= BackupLine.largestNumber
+        else {
             self.survey = nil
             pausedUntil = now + pace.interval / 4
             return nil
         }
         guard survey.isConfirmed else { return .confirm }
         isAfterGap = mayBeOurs
-        return .store(
-            .begin(continuation.opening(number: survey.next, id: random(), clusterID: clusterID, suffix: suffix)))
+        var line = continuation.opening(number: survey.next, id: random(), clusterID: clusterID, suffix: suffix)
+        line.opening.restoredFrom = restoredFrom
+        return .store(.begin(line))
     }
 
     package mutating func finish(_ outcome: Outcome, now: Int64) {
