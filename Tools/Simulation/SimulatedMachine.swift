@@ -95,7 +95,9 @@ final class SimulatedMachine {
             endedInDefragmentation = false
             let leftover = process.paths.database + ".tmp"
             world.recorder.check(!disk.exists(leftover), "m\(number) has started and \(leftover) is still there")
-            world.recorder.note(.started, number, runs, process.core.log.lastIndex, process.core.appliedIndex)
+            world.recorder.note(
+                .started, number, runs, process.core.log.lastIndex, process.core.appliedIndex,
+                process.core.applier.backend.database.checksumOrigin.map { "checksums \($0)" } ?? "")
             if process.core.applier.store.hasSavedIndex { world.recorder.note(.startedFromSavedIndex, number) }
             if process.core.applier.backend.database.hasSavedFreeList {
                 world.recorder.note(.startedFromSavedFreeList, number)

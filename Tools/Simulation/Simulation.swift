@@ -113,10 +113,14 @@ package struct Simulation {
         let applied = world.members.map { $0.process.map { "\($0.core.appliedIndex)" } ?? "down" }
         let writes = last.map { $0.isDone ? "done" : "waiting" }
         let members = world.newestCluster?.sortedMembers.map { "\($0.id)\($0.isLearner ? "L" : "")" } ?? []
+        let sizes = world.members.compactMap(\.process?.core).map {
+            [$0.applier.backend.sizeInUse, $0.applier.backend.fileSize, Int($0.settings.quotaBytes)]
+        }
         return
             "members \(members) on \(world.members.map { "m\($0.number) \($0.memberID)" }), applied \(applied) of \(world.observer.committed.count), last writes \(writes), "
             + "leases \(world.observer.model.leases.keys.sorted()), alarms \(world.observer.model.alarms.sorted()), "
-            + "revision \(world.observer.model.revision), injured \(world.machines.filter(\.isInjured).map(\.number))"
+            + "revision \(world.observer.model.revision), injured \(world.machines.filter(\.isInjured).map(\.number)), "
+            + "bytes in use, in the file and allowed \(sizes)"
     }
 
     // MARK: The members at the end
