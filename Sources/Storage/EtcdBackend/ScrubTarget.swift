@@ -27,6 +27,9 @@ package struct ScrubTarget: Sendable {
         return disk.exists(path) || database.hasLostChecksumFile ? .place : .file
     }
 
+    /// Writes the file of checksums if that is what is absent.
+    package func storeMissingChecksums() { if absence == .checksums { current.database.storeMissingChecksums() } }
+
     /// Verifies about `bytes` from byte `offset` on, and returns where it stopped; nil once the backend's ``DamageRecord``
     /// has an entry, which is where its findings go.
     package func verify(from offset: Int, bytes: Int) -> Int? {

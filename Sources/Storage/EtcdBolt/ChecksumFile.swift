@@ -70,7 +70,9 @@ package struct ChecksumFile: Sendable {
     func read(sectors limit: Int) -> Contents? {
         guard disk.exists(path) else { return nil }
         var contents = Contents(isBroken: true)
-        guard let file = try? disk.open(path, .read) else { return contents }
+        /// A start that cannot read the file replaces it, which a single error must not bring about.
+        func twice<Value>(_ body: () throws -> Value) -> Value? { (try? body()) ?? (try? body()) }
+        guard let file = twice({ try disk.open(path, .read) }) else { return contents }
         defer { file.close() }
         contents.table.reserve(limit)
         var (window, start) = ([UInt8](), 0)
@@ -78,7 +80,7 @@ package struct ChecksumFile: Sendable {
         func reach(_ count: Int) -> Bool {
             if contents.end + count > start + window.count {
                 start = contents.end
-                window = (try? file.read(at: start, count: max(count, sizes.piece))) ?? []
+                window = twice { try file.read(at: start, count: max(count, sizes.piece)) } ?? []
             }
             return contents.end + count <= start + window.count
         }

@@ -31,6 +31,8 @@ final class DatabaseChecksums {
     /// The sectors that were written since the last commit.
     private var changed: [Range<Int>] = []
     private var commitsUntilAttempt = 0
+    /// What the table was last stored for.
+    private var states: (newest: Meta, before: Meta)
 
     /// The checksums of the state `meta` of `database`. Unless it is only read, they are made if `place` lacks them.
     init(_ place: ChecksumFile, of database: any DiskFile, _ meta: Meta, readOnly: Bool) throws(DiskError) {
@@ -44,6 +46,7 @@ final class DatabaseChecksums {
             (contents, isNext) = (next, true)
         }
         self.place = place
+        states = (meta, meta)
         if let contents, contents.states.contains(meta) {
             (origin, table) = (.stored, contents.table)
         } else {
@@ -81,11 +84,10 @@ final class DatabaseChecksums {
     func store(_ state: Meta, after before: Meta, synchronizes: Bool) throws(DiskError) {
         defer { changed.removeAll(keepingCapacity: true) }
         table.extend(to: Int(state.pageCount) * state.pageSize / SectorChecksum.size)
+        states = (state, before)
         guard commitsUntilAttempt == 0 else { return commitsUntilAttempt -= 1 }
         try attempt { () throws(DiskError) in
-            guard let end = journal?.end, end <= 2 * 4 * table.count + place.sizes.slack else {
-                return try rewrite(state, after: before)
-            }
+            guard let end = journal?.end, end <= 2 * 4 * table.count + place.sizes.slack else { return try rewrite() }
             try journal?.append(changed, of: table, state: state, before: before)
             if synchronizes { try journal?.file.synchronize() }
         }
@@ -93,11 +95,18 @@ final class DatabaseChecksums {
 
     func synchronize() throws(DiskError) { try attempt { () throws(DiskError) in try journal?.file.synchronize() } }
 
-    private func rewrite(_ state: Meta, after before: Meta) throws(DiskError) {
+    /// Writes the file again if a failure has removed it.
+    func storeIfMissing() {
+        guard !hasFile else { return }
+        commitsUntilAttempt = 0
+        try? attempt(rewrite)
+    }
+
+    private func rewrite() throws(DiskError) {
         let file = try place.disk.open(place.unfinished, .create)
         try file.truncate(to: 0)
         var fresh = ChecksumJournal(file, piece: place.sizes.piece)
-        try fresh.append([0..<table.count], of: table, state: state, before: before)
+        try fresh.append([0..<table.count], of: table, state: states.newest, before: states.before)
         try file.synchronize()
         try place.disk.rename(place.unfinished, to: place.path)
         try place.synchronizeName()
@@ -105,12 +114,14 @@ final class DatabaseChecksums {
         journal = fresh
     }
 
-    /// A member whose disk is full can still commit into free pages, and must, to get its space back. So if the file
-    /// cannot be written it is removed, and the checksums in memory go on alone.
+    /// A start without the file takes any damage for data, so a failure is first made up for by a new file. But a member
+    /// whose disk is full can still commit into free pages, and must, to get its space back. So if that fails too, the file
+    /// is removed, and the checksums in memory go on alone.
     private func attempt(_ body: () throws(DiskError) -> Void) throws(DiskError) {
         do {
             try body()
         } catch {
+            if (try? rewrite()) != nil { return }
             commitsUntilAttempt = Self.commitsBetweenAttempts
             try discard()
         }
@@ -143,6 +154,9 @@ extension Database {
 
     /// False while the checksums are in memory alone. For the writer.
     package var storesChecksums: Bool { file.checksums?.hasFile ?? true }
+
+    /// Tries to end that. For the writer, between its transactions.
+    package func storeMissingChecksums() { if !options.readOnly { file.checksums?.storeIfMissing() } }
 
     /// Whether another program has moved, removed or replaced the file of checksums. For the writer.
     package var hasLostChecksumFile: Bool { file.checksums?.hasLostFile ?? false }

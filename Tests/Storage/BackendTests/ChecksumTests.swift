@@ -118,8 +118,8 @@ struct BackendChecksumTests {
         #expect(try reopened() == .stored)
     }
 
-    @Test("commits into free pages of a full disk, and stores its checksums again later")
-    func fullDisk() throws {
+    @Test("commits into free pages of a full disk, and stores its checksums again later", arguments: [false, true])
+    func fullDisk(isIdle: Bool) throws {
         let backend = try filled()
         func commit(_ index: UInt64) throws {
             backend.setConsistentIndex(index, term: 1)
@@ -134,9 +134,33 @@ struct BackendChecksumTests {
         }
         #expect(!disk.exists("sums") && backend.scrubTarget.absence == .checksums)
         disk.faults.spaceLimit = nil
-        for later in index + 1...index + 101 { try commit(later) }
+        if isIdle {
+            backend.scrubTarget.storeMissingChecksums()
+        } else {
+            for later in index + 1...index + 101 { try commit(later) }
+        }
         disk.endProcess()
         #expect(try open().database.checksumOrigin == .stored)
+    }
+
+    @Test("keeps its checksums, whichever single call of a start, a commit or a defragmentation fails")
+    func singleFailure() throws {
+        try filled().close()
+        var hasFailed = true
+        for call in 1...1_000 where hasFailed {
+            disk.faults.failing = (call, 5)
+            if let backend = try? open() {
+                #expect(backend.database.checksumOrigin == .stored, "call \(call)")
+                backend.setConsistentIndex(UInt64(call), term: 1)
+                try? backend.defragment()
+            }
+            hasFailed = disk.faults.failing == nil
+            disk.faults.failing = nil
+            disk.endProcess()
+            #expect(try open().database.checksumOrigin == .stored, "call \(call)")
+            disk.endProcess()
+        }
+        #expect(!hasFailed)
     }
 
     @Test("has the CRC-32C of each sector, which tells a changed byte")

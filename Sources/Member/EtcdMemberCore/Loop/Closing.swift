@@ -12,6 +12,7 @@ extension MemberLoop {
     /// The last step of a clean shutdown, once ``finish()`` was called and the log and the backend have finished their
     /// work: commits what is pending, and saves the state that speeds up the next start.
     package func leaveForNextStart() throws(ClosingFailure) {
+        defer { core.applier.backend.scrubTarget.storeMissingChecksums() }
         if core.isDamaged { return }
         do throws(BackendError) { try core.applier.backend.commitNow() } catch { throw .commit(error) }
         do { try core.stateMachine.saved.save(core.applier.store) } catch { throw .saving(error) }

@@ -56,6 +56,8 @@ package struct Scrub {
         guard let end = target.verify(from: position, bytes: bytes) else { return Step() }
         let step = Step(
             bytes: end - position, completesPass: covered + end - position >= size, absence: absence(at: now))
+        // Commits try that too, but there may be none.
+        if step.absence == .checksums { target.storeMissingChecksums() }
         (position, covered) = (end, step.completesPass ? 0 : covered + step.bytes)
         return step
     }

@@ -201,7 +201,7 @@ final class BackendThread: Sendable {
         case .checksums:
             logger.warning(
                 "failed to write the checksums of the backend; they stay in force in memory",
-                metadata: ["advice": "make room on the disk; the file is written again within 100 commits"])
+                metadata: ["advice": "make room on the disk; writing the file is tried again every ten seconds"])
         }
     }
 
