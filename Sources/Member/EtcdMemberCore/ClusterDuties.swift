@@ -39,10 +39,11 @@ extension MemberCore {
     }
 
     /// The log entry with the request id `id` that starts a downgrade to `target`; nil ends the one in progress.
-    package func downgradeEntry(_ target: ClusterVersion?, id: UInt64) -> [UInt8] {
-        let own = applier.cluster.members[settings.memberID]
-        let published = PublishedAttributes(name: own?.name ?? "", clientURLs: own?.clientURLs ?? [])
-        return ClusterRequest.downgrade(DowngradeState(target: target), memberID: settings.memberID, published)
+    ///
+    /// In its older form it also publishes this member. So it takes the attributes of this run: those that are applied may be
+    /// outdated by an entry that is under way.
+    package func downgradeEntry(_ target: ClusterVersion?, id: UInt64, _ own: PublishedAttributes) -> [UInt8] {
+        ClusterRequest.downgrade(DowngradeState(target: target), memberID: settings.memberID, own)
             .entry(id: id, as: applier.clusterForms.form(for: clusterVersion))
     }
 

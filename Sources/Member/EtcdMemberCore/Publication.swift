@@ -3,7 +3,7 @@ import EtcdMembership
 /// Proposes a starting member's name and client URLs, repeatedly until they are applied. Then the member is ready:
 /// everything that was committed before it started is applied too, above all the users and their permissions.
 package struct Publication: Sendable {
-    private let attributes: PublishedAttributes
+    let attributes: PublishedAttributes
     private var isDone = false
     private var due: Int64
     /// The ids of these proposals. Any of them will do: a member that is far behind applies the first one long before

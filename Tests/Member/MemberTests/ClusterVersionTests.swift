@@ -139,7 +139,7 @@ import Testing
 
     private func downgrade(_ member: SimulatedMember, to target: ClusterVersion?) throws {
         let id = member.core.nextRequestID()
-        member.core.propose([(id, member.core.downgradeEntry(target, id: id))], now: member.now)
+        member.core.propose([(id, member.core.downgradeEntry(target, id: id, own))], now: member.now)
         try member.settle()
         member.core.decideClusterVersion([.server], now: member.now)
         try member.settle()
@@ -172,10 +172,10 @@ import Testing
         member.core.decideClusterVersion([.server], now: member.now)
         try member.settle()
         #expect(member.core.clusterVersion == ClusterVersion(3, 4))
-        member.core.publish(own, now: member.now)
+        // The entry must not bring back what an earlier run has published.
+        member.core.publish(PublishedAttributes(name: "earlier", clientURLs: []), now: member.now)
         try member.settle()
-        let id = member.core.nextRequestID()
-        member.core.propose([(id, member.core.downgradeEntry(nil, id: id))], now: member.now)
+        member.loop.take(request: .downgrade(.cancel) { _ in })
         try member.settle()
         #expect(try kinds(member).allSatisfy { $0 == "legacy" }, "3.4 has to read that the way back is given up")
         #expect(member.core.applier.cluster.downgradeTarget == nil)

@@ -54,6 +54,7 @@ final class SimulatedMember {
     /// What the loop gave out for requests that came as its events, until the test takes it.
     var answers: [MemberLoop.Answer] = []
     var answeredReads: [(reads: MemberLoop.Reads, error: EtcdError?)] = []
+    var errands: [Errand] = []
     /// Why the process would have ended.
     private(set) var end: EndReason?
     /// What the core gave out, until the test takes it.
@@ -146,6 +147,7 @@ final class SimulatedMember {
         backendOrders += orders.backendWork
         answers += orders.answers.byOrigin.joined()
         answeredReads += orders.reads
+        errands += orders.errands
         note(orders.applied)
         for body in orders.callbacks { body() }
         if orders.becomesReady { firstContents = (try? contents()) ?? [:] }

@@ -93,7 +93,7 @@ package final class MemberLoop {
     private let compaction: CompactionSettings
     private var timers: DutyTimers
     var schedule: BackendSchedule<CommitWaiter>
-    private var publication: Publication
+    private(set) var publication: Publication
     private var firstElection: FirstElection
     private var autoCompactor: AutoCompactor
     private var versions = VersionRounds()
@@ -315,6 +315,7 @@ package final class MemberLoop {
     /// The only voter need not wait out an election timeout to find that nobody else leads.
     private func begin() {
         hasBegun = true
+        noteChecksumOrigin()
         if core.confState.voters == [core.settings.memberID] {
             core.campaign()
             wantsTurn = true
@@ -426,7 +427,7 @@ package final class MemberLoop {
     private func snapshots(for messages: [Message]) -> [(Message, BackendSnapshot)] {
         var found: [(Message, BackendSnapshot)] = []
         for message in messages {
-            guard !core.isDamaged, !isDisputed else {
+            guard !core.isDamaged, !isDisputed, !awaitsComparison(before: message) else {
                 core.reportSnapshot(to: message.to, succeeded: false)
                 continue
             }
@@ -434,7 +435,8 @@ package final class MemberLoop {
                 found.append((message, try core.applier.backend.snapshot()))
             } catch {
                 core.reportSnapshot(to: message.to, succeeded: false)
-                endAfterHandover(EndReason("failed to read the backend", error))
+                endAfterHandover(
+                    DatabaseDamage(error).map(EndReason.init) ?? EndReason("failed to read the backend", error))
             }
         }
         return found

@@ -1,5 +1,6 @@
 import EtcdMVCC
 import EtcdMembership
+import EtcdRaftMessages
 
 /// Each member compares its history with that of the voters, and takes itself for damaged if a majority has another.
 ///
@@ -16,7 +17,12 @@ struct HashComparisons {
     fileprivate static let day: Int64 = 24 * 3_600_000
     /// Comparisons of the whole store take at most this part of the time.
     fileprivate static let wholeShare: Int64 = 20
+    /// A leader that is not ready after this many election timeouts may need a snapshot's receiver for its quorum.
+    fileprivate static let readyElections: Int64 = 2
 
+    fileprivate var hasStarted = false
+    /// Whether the keys came without checksums at this start, and no other member has been asked about all of them since.
+    fileprivate var isUnverified = false
     /// Revisions up to here need no comparison of their own.
     fileprivate var revision: Int64 = 0
     /// The last entry at which other members were seen with the same revision.
@@ -53,7 +59,23 @@ private final class Comparison {
 }
 
 extension MemberLoop {
+    /// To be called in the first turn.
+    func noteChecksumOrigin() {
+        guard !hashChecks.replacesComparisons else { return }
+        let applier = core.applier
+        comparisons.isUnverified = applier.backend.database.hasNewChecksums && applier.store.currentRevision > 1
+    }
+
+    /// Whether `snapshot` waits until the whole store has been compared. New checksums vouch for earlier damage, too, and a copy
+    /// of that would outvote the member that is right. A store for a repair has been compared already.
+    func awaitsComparison(before snapshot: Message) -> Bool {
+        guard comparisons.isUnverified, snapshot.context.isEmpty, !comparesNoMore else { return false }
+        let patience = HashComparisons.readyElections * core.settings.electionMilliseconds
+        return comparisons.hasStarted || now < (core.electedAt ?? now) + patience
+    }
+
     func startComparisons() {
+        comparisons.hasStarted = true
         comparisons.revision = core.applier.store.currentRevision
         awaitComparison()
     }
@@ -83,8 +105,11 @@ extension MemberLoop {
 
     var otherVoters: [Member] { otherMembers.filter { !$0.isLearner } }
 
-    /// How long a member may take to hash its whole store, in milliseconds: a slow disk reads 10 MB a second.
-    var wholeHashTimeout: Int64 { core.settings.requestTimeout + Int64(core.applier.backend.fileSize / 10_000) }
+    /// How long a member may take to hash its whole store, in milliseconds.
+    var wholeHashTimeout: Int64 { core.settings.requestTimeout + longestRead }
+
+    /// A slow disk reads 10 MB a second.
+    private var longestRead: Int64 { Int64(core.applier.backend.fileSize / 10_000) }
 
     private var comparesNoMore: Bool { hashChecks.isStopped || errands.isClosed || core.isDamaged }
 
@@ -94,6 +119,7 @@ extension MemberLoop {
             let (own, store) = (position, core.applier.store)
             guard !otherVoters.isEmpty else {
                 comparisons.revision = own.revision
+                comparisons.isUnverified = false
                 return awaitComparison()
             }
             let isWholeDue = now >= max(comparisons.wholeIsDue, comparisons.wholeMayBegin)
@@ -101,6 +127,7 @@ extension MemberLoop {
             pause(pace.comparisonPause / HashComparisons.lead) { [unowned self] in
                 guard !comparesNoMore else { return }
                 compareNew(own, of: store) { [unowned self] in
+                    if !comparisons.isAnswered { comparisons.isUnverified = false }
                     if isWholeDue && comparisons.isAnswered { compareWhole(own, of: store) }
                     awaitComparison()
                 }
@@ -140,8 +167,15 @@ extension MemberLoop {
         compare(comparison, timeout: wholeHashTimeout) { [unowned self] verdict in
             comparisons.wholeFailures = verdict == .agreed ? 0 : min(comparisons.wholeFailures + 1, 10)
             if verdict != .agreed { comparisons.wholeIsDue = .min }
-            let backoff = pace.comparisonPause << comparisons.wholeFailures / 2
-            comparisons.wholeMayBegin = now + max(backoff, comparison.work * HashComparisons.wholeShare)
+            if !comparison.testimonies.isEmpty || comparisons.wholeFailures >= HashComparisons.attempts {
+                comparisons.isUnverified = false
+            }
+            // A dispute is to end soon after the deciding voter is back, however long that took.
+            let doublings = min(comparisons.wholeFailures, comparisons.disputes.isEmpty ? .max : 1)
+            // What took longer than reading the file was a stall, not work.
+            let work = min(comparison.work, longestRead)
+            comparisons.wholeMayBegin =
+                now + max((pace.comparisonPause << doublings) / 2, work * HashComparisons.wholeShare)
         }
     }
 

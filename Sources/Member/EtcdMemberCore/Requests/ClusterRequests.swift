@@ -123,7 +123,7 @@ extension MemberLoop {
     ) throws(EtcdError) {
         if let refusal = refusesRequests { throw refusal }
         let id = core.nextRequestID()
-        propose(core.downgradeEntry(target, id: id), id: id) { reply in
+        propose(core.downgradeEntry(target, id: id, publication.attributes), id: id) { reply in
             switch reply {
             case .message(let response): done(.success(response))
             case .failure(let error): done(.failure(error))

@@ -49,6 +49,8 @@ struct HashChecks {
     fileprivate var checkedRevision: Int64 = 0
     /// Set when the member is about to stop: no further check begins.
     var isStopped = false
+    /// Whoever sets these flags wants the alarm, which a member that repairs itself would forestall.
+    var replacesComparisons: Bool { settings.periodMilliseconds > 0 || settings.compactions }
 
     init(_ settings: CorruptionChecks) {
         self.settings = settings
@@ -58,8 +60,7 @@ struct HashChecks {
 extension MemberLoop {
     func startHashChecks() {
         let settings = hashChecks.settings
-        // Whoever sets these flags wants the alarm, which a member that repairs itself would forestall.
-        if settings.periodMilliseconds <= 0 && !settings.compactions { startComparisons() }
+        if !hashChecks.replacesComparisons { startComparisons() }
         if settings.periodMilliseconds > 0 { repeatCheck(every: settings.periodMilliseconds) { $0.compareStores($1) } }
         if settings.compactions { repeatCheck(every: settings.compactionsMilliseconds) { $0.compareCompactions($1) } }
     }

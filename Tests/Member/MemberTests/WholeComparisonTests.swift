@@ -1,0 +1,68 @@
+import EtcdMembership
+import Testing
+
+@testable import EtcdMemberCore
+
+/// A leader whose checksums are younger than its keys, a follower, and a member that needs a snapshot.
+@Suite struct WholeComparisonTests {
+    enum Follower: CaseIterable { case same, different, etcd }
+
+    private var scene: SnapshotTests.Scene
+    private var leader: SimulatedMember { scene.leader }
+    private var wholeComparisons = 0
+
+    init() throws {
+        scene = try SnapshotTests.Scene()
+        leader.core.decideClusterVersion([.server, .server, .server], now: leader.now)
+        try scene.trio.settle()
+        leader.core.peerActiveSince = { _ in 0 }
+        leader.loop.pace.comparisonPause = HashComparisons.usualPause
+        leader.actsUnasked = true
+        scene.trio.cut = []
+    }
+
+    /// Time passes, and all errands are done but the requests for whole hashes unless `answersWhole`.
+    private mutating func pass(seconds: Int, _ follower: Follower, answersWhole: Bool = true) throws {
+        for _ in 0..<seconds * 10 {
+            try scene.trio.tick()
+            let errands = leader.errands
+            leader.errands = []
+            for errand in errands {
+                var outcome = Errand.Outcome.failed
+                switch errand.work {
+                case .digest(let span):
+                    if span.after == nil { wholeComparisons += 1 }
+                    outcome = HistoryDigest(of: span, in: leader.store.view()).map { .digest($0) } ?? .failed
+                case .ask(let member, .history(let span), _) where member.id != scene.lateID && follower != .etcd:
+                    if span.after == nil && !answersWhole {
+                        leader.errands.append(errand)
+                        continue
+                    }
+                    var digest = HistoryDigest(of: span, in: leader.store.view())
+                    if span.after == nil && follower == .different { digest?.hash ^= 1 }
+                    let (index, revision) = (leader.core.appliedIndex, leader.store.currentRevision)
+                    outcome = .history(HistoryReport(index: index, revision: revision, digest: digest))
+                default: break
+                }
+                leader.loop.finishErrand(errand.ticket, outcome)
+            }
+        }
+    }
+
+    @Test(arguments: Follower.allCases)
+    mutating func noSnapshotLeavesBeforeThoseWhoCanCompareHaveAgreed(follower: Follower) throws {
+        try pass(seconds: 6, follower, answersWhole: false)
+        #expect(scene.trio.carried.isEmpty == (follower != .etcd))
+        try pass(seconds: 2, follower)
+        #expect(scene.trio.carried.isEmpty == (follower == .different))
+    }
+
+    @Test mutating func neitherASlowAnswerNorALongDisputePutsOffTheNextComparison() throws {
+        try pass(seconds: 6, .different, answersWhole: false)
+        for _ in 0..<8 {
+            let before = wholeComparisons
+            try pass(seconds: 8, .different)
+            #expect(wholeComparisons > before)
+        }
+    }
+}
