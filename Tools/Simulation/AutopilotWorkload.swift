@@ -84,8 +84,16 @@ final class HoardingClient: SimulatedClient {
     override func stop() {
         super.stop()
         isClean = false
-        // After the last puts, which may have been held back.
-        world.simulator.after(2_500_000) { [self] in delete { [self] in isClean = true } }
+        cleanUp()
+    }
+
+    /// A put that was held back may be applied at any time until its timeout.
+    private func cleanUp() {
+        world.simulator.after(2_500_000) { [self] in
+            let model = world.observer.model
+            isClean = !model.contents(at: model.revision).keys.contains { $0.hasPrefix("w") }
+            if isClean { cleanUp() } else { delete { [self] in cleanUp() } }
+        }
     }
 
     private func delete(then: @escaping () -> Void) {

@@ -233,6 +233,7 @@ final class Faults {
             later { machine.diskSpeed.synchronization = min(usual, machine.diskSpeed.synchronization) }
         case .fullDisk:
             machine.diskIsFaulty = true
+            machine.mayLackChecksums = true
             machine.disk.faults.spaceLimit = machine.disk.bytesUsed + random.below(40_000)
             later { machine.disk.faults.spaceLimit = nil }
         default:

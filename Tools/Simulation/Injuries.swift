@@ -1,3 +1,4 @@
+import EtcdBolt
 import EtcdDataDirectory
 import EtcdMemberCore
 import EtcdRaftMessages
@@ -14,6 +15,7 @@ final class Injuries {
     static let (rightValue, wrongValue) = ("as-it-was-put", "as-it-was-not")
     /// The meta pages. A running member does not read them again, and `simulate --damage` covers them.
     private static let metaBytes = 8_192
+    private static let sectorBytes = 512
 
     private unowned let world: World
     private var random: SimulationRandom
@@ -22,6 +24,10 @@ final class Injuries {
     private var count = 0
     /// The machines that were ever injured; no other may be repaired.
     private var injured: Set<Int> = []
+    /// The last flip on each machine, with its sector as it was and as it became.
+    private var flips: [Int: (offset: Int, right: [UInt8], wrong: [UInt8])] = [:]
+    /// Whether the operator has had a member repaired.
+    private(set) var hasIntervened = false
     /// The files that repairs have set aside.
     private var setAside: [(machine: SimulatedMachine, path: String)] = []
     /// When each machine last gave its hash to each other one.
@@ -57,6 +63,7 @@ final class Injuries {
         guard begin(.bytes, on: machine) else { return }
         // Only the scrub notices a removal, and has the file written back.
         guard machine.process?.backendWork.work.scrub != nil, random.one(in: 4) else { return flipBit(on: machine) }
+        machine.mayLackChecksums = true
         machine.withoutFaults { try? machine.disk.remove(MemberPaths(machine.configuration).database) }
     }
 
@@ -66,8 +73,11 @@ final class Injuries {
             let path = MemberPaths(machine.configuration).database
             machine.withoutFaults {
                 switch random.below(4) {
-                case 0: try? machine.disk.remove(path)
+                case 0:
+                    machine.mayLackChecksums = true
+                    try? machine.disk.remove(path)
                 case 1:
+                    machine.mayLackChecksums = true
                     if let bytes = read(path, on: machine) { cut(path, to: random.below(bytes.count + 1), on: machine) }
                 default: flipBit(on: machine)
                 }
@@ -112,11 +122,34 @@ final class Injuries {
         guard let bytes = read(path, on: machine), bytes.count > start else { return }
         let offset = (0..<200).lazy.map { _ in start + self.random.below(bytes.count - start) }.first { bytes[$0] != 0 }
         guard let offset else { return }
+        let sector = offset / Self.sectorBytes * Self.sectorBytes
+        let right = Array(bytes[sector...].prefix(Self.sectorBytes))
+        var wrong = right
+        wrong[offset - sector] ^= 1 << UInt8(random.below(8))
+        flips[machine.number] = (sector, right, wrong)
+        write([wrong[offset - sector]], at: offset, on: machine)
+    }
+
+    private func write(_ bytes: [UInt8], at offset: Int, on machine: SimulatedMachine) {
         machine.withoutFaults {
-            let file = try? machine.disk.open(path, .write)
-            try? file?.write([bytes[offset] ^ 1 << UInt8(random.below(8))], at: offset)
+            let file = try? machine.disk.open(MemberPaths(machine.configuration).database, .write)
+            try? file?.write(bytes, at: offset)
             file?.close()
         }
+    }
+
+    /// A start without checksums cannot tell a flipped bit from data. `simulate --damage` covers what holds then.
+    func undoUndetectableFlip(on machine: SimulatedMachine) {
+        let path = MemberPaths(machine.configuration).database
+        guard has(machine), let flip = flips[machine.number],
+            read(path, on: machine)?.dropFirst(flip.offset).starts(with: flip.wrong) == true
+        else { return }
+        var options = DatabaseOptions()
+        (options.readOnly, options.checksums) = (true, ChecksumFile(beside: path, on: machine.disk))
+        let database = machine.withoutFaults { try? Database(disk: machine.disk, path: path, options: options) }
+        let origin = database?.checksumOrigin
+        machine.withoutFaults { database?.close() }
+        if origin != .stored { write(flip.right, at: flip.offset, on: machine) }
     }
 
     /// Has the member read its whole file now and then, until it is repaired or the injury has turned out harmless.
@@ -152,12 +185,22 @@ final class Injuries {
     /// third needs a snapshot, the operator has the wrong one repaired.
     func disputed(by witness: SimulatedMachine) {
         world.recorder.check(!injured.isEmpty, "m\(witness.number) finds that healthy members differ")
+        callOperator(if: { true })
+    }
+
+    /// The snapshot of a member that has applied wrongly was dropped on its way. The quorum may depend on it.
+    func droppedSnapshot() { if world.isHealed { callOperator { [self] in world.leader == nil } } }
+
+    private func callOperator(if isNeeded: @escaping () -> Bool) {
         world.simulator.after(3_000_000) { [self] in
-            guard world.isHealed else { return disputed(by: witness) }
-            let wrong = world.machines.first { $0.process.map(hasMisapplied) ?? false }
-            let applied = world.members.compactMap { $0.process?.core.appliedIndex }
-            guard let wrong, let first = world.leader?.core.log.firstIndex, applied.contains(where: { $0 + 1 < first })
+            guard world.isHealed else { return callOperator(if: isNeeded) }
+            let processes = world.members.compactMap(\.process)
+            // Without those that need a snapshot, the leader may have no quorum.
+            guard isNeeded(), let leader = processes.first(where: \.core.isLeader),
+                processes.contains(where: { $0.core.appliedIndex + 1 < leader.core.log.firstIndex }),
+                let wrong = processes.first(where: hasMisapplied)?.machine
             else { return }
+            hasIntervened = true
             wrong.kill()
             try? DirectoryMark.repair.set("the operator says so", MemberPaths(wrong.configuration), on: wrong.disk)
             wrong.start(after: 0)

@@ -28,6 +28,7 @@ final class MemberProcess {
     var core: MemberCore { loop.core }
     var paths: MemberPaths { opened.paths }
     private(set) var isAlive = true
+    private(set) var isReady = false
     var stopStage = StopStage.running
     /// In microseconds of the simulator.
     let startedAt: Int64
@@ -290,6 +291,7 @@ final class MemberProcess {
     private func carryOut(_ orders: MemberLoop.Orders) {
         for outcome in orders.applied.outcomes { world.observer.outcome(outcome, of: self) }
         err(after: orders)
+        if orders.becomesReady { isReady = true }
         for (view, revision) in orders.applied.compactedViews { world.hashes.compacted(view, at: revision, on: self) }
         if !orders.applied.membership.isEmpty { world.observer.checkMembers(of: self) }
         for work in orders.backendWork { order(work) }

@@ -191,6 +191,7 @@ extension SimulatedMachine {
     func receive(_ message: Message, _ database: BackendSnapshot, in snapshots: SnapshotDirectory) -> Bool {
         guard let index = message.snapshot?.metadata.index else { return false }
         let path = snapshots.databasePath(index: index)
+        mayLackChecksums = true
         do {
             if disk.exists(path) { return true }
             let file = try disk.open(path + ".tmp", .create)

@@ -55,6 +55,9 @@ extension MemberProcess {
         let store = core.applier.store
         do throws(ClosingFailure) {
             try loop.leaveForNextStart()
+            world.recorder.check(
+                store.backend.database.storesChecksums || machine.disk.faults.spaceLimit != nil || machine.powerIsLost
+                    || machine.isInjured, "m\(machine.number) stops without its checksums")
             errAtStop()
             world.recorder.note(.stoppedInOrder, machine.number, UInt64(store.queuedDrops))
             if store.compactionPending { world.recorder.note(.stoppedInCompaction, machine.number) }

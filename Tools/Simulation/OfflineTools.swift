@@ -4,13 +4,14 @@ import EtcdDataDirectory
 
 /// What an operator does with `etcdutl` to the directory of a member that is down.
 extension SimulatedMachine {
-    /// `etcdutl defrag`, with whatever is wrong with the disk.
+    /// `etcdutl defrag`, with whatever is wrong with the disk. Now and then it is etcd's, which keeps no checksums.
     func defragmentOffline() {
         let path = MemberPaths(configuration).database
         guard DataDirectory.exists(configuration, on: disk) else { return }
+        let checksums = runs % 4 == 0 ? nil : ChecksumFile(beside: path, on: disk)
+        if checksums == nil { mayLackChecksums = true }
         do {
-            let backend = try Backend(
-                disk: disk, path: path, options: BackendOptions(checksums: ChecksumFile(beside: path, on: disk)))
+            let backend = try Backend(disk: disk, path: path, options: BackendOptions(checksums: checksums))
             defer { backend.close() }
             try backend.defragment()
             world.recorder.note(.defragmentedOffline, number)

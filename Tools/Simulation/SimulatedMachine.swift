@@ -25,6 +25,8 @@ final class SimulatedMachine {
     var diskSpeed: DiskSpeed
     /// Whether the disk was told to fail: an end of the process is then no wonder.
     var diskIsFaulty = false
+    /// Whether the next start may find no checksums: the database is new or another program's, or the disk was full.
+    var mayLackChecksums = true
     /// Why the member must not be started again; nil while it may.
     var retired: String?
     private(set) var process: MemberProcess?
@@ -88,6 +90,7 @@ final class SimulatedMachine {
             defragmentOffline()
             if powerIsLost { cutPower() }
         }
+        if mayLackChecksums { world.injuries.undoUndetectableFlip(on: self) }
         if !isInjured, endedInDefragmentation || random.one(in: 3) { checkOffline() }
         do {
             let process = try MemberProcess(self, world: world, random: random.fork())
@@ -102,6 +105,7 @@ final class SimulatedMachine {
             if process.core.applier.backend.database.hasSavedFreeList {
                 world.recorder.note(.startedFromSavedFreeList, number)
             }
+            checkChecksums(of: process)
             world.observer.started(process)
             process.checkStore(when: "start")
             process.begin()
@@ -117,6 +121,13 @@ final class SimulatedMachine {
             if powerIsLost { cutPower() }
             start(after: 500_000)
         }
+    }
+
+    /// New checksums vouch for any damage, so a start makes them only with a reason.
+    private func checkChecksums(of process: MemberProcess) {
+        let database = process.core.applier.backend.database
+        world.recorder.check(mayLackChecksums || !database.hasNewChecksums, "m\(number) has lost its checksums")
+        mayLackChecksums = disk.faults.spaceLimit != nil || !database.storesChecksums
     }
 
     /// Whether the database is damaged or may be.

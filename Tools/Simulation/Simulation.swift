@@ -72,7 +72,9 @@ package struct Simulation {
         faults.end()
         world.backup?.heal()
         let healed = world.simulator.now
-        let isLed = runUntil(SimulationSettings.longestElection) { world.leader != nil }
+        let elects = { runUntil(SimulationSettings.longestElection) { world.leader != nil } }
+        // The operator may have had to stop the leader meanwhile.
+        let isLed = elects() || world.injuries.hasIntervened && elects()
         world.recorder.check(
             isLed, "no leader \(SimulationSettings.longestElection / 1_000) ms after everything healed")
         return world.simulator.now - healed
@@ -137,6 +139,9 @@ package struct Simulation {
                 while store.compactionStep() {}
                 hashes.append(try store.view().hashByRevision(0))
                 world.observer.checkMembers(of: process)
+                let own = process.core.applier.cluster.members[machine.memberID]
+                world.recorder.check(
+                    own?.name == machine.name || !process.isReady, "m\(machine.number) has lost its name")
                 world.recorder.check(
                     model.permissions.agrees(with: process.core.applier.auth.state),
                     "m\(machine.number) has other users or roles than the model")

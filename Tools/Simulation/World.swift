@@ -181,6 +181,7 @@ final class World {
         }
         // Before the next comparison nobody can know that this would make two wrong members of one.
         let isWrong = message.context.isEmpty && injuries.hasMisapplied(process)
+        if isWrong { injuries.droppedSnapshot() }
         network.transfer(from: process.machine.number, to: to) { [unowned self] isWhole in
             var succeeded = false
             if isWhole, !isWrong, let receiver = target.process, !receiver.isPaused {
