@@ -72,7 +72,9 @@ package struct Simulation {
         faults.end()
         world.backup?.heal()
         let healed = world.simulator.now
-        let isLed = runUntil(SimulationSettings.longestElection) { world.leader != nil }
+        let elects = { runUntil(SimulationSettings.longestElection) { world.leader != nil } }
+        // The operator may have had to stop the leader meanwhile.
+        let isLed = elects() || world.injuries.hasIntervened && elects()
         world.recorder.check(
             isLed, "no leader \(SimulationSettings.longestElection / 1_000) ms after everything healed")
         return world.simulator.now - healed
@@ -113,10 +115,14 @@ package struct Simulation {
         let applied = world.members.map { $0.process.map { "\($0.core.appliedIndex)" } ?? "down" }
         let writes = last.map { $0.isDone ? "done" : "waiting" }
         let members = world.newestCluster?.sortedMembers.map { "\($0.id)\($0.isLearner ? "L" : "")" } ?? []
+        let sizes = world.members.compactMap(\.process?.core).map {
+            [$0.applier.backend.sizeInUse, $0.applier.backend.fileSize, Int($0.settings.quotaBytes)]
+        }
         return
             "members \(members) on \(world.members.map { "m\($0.number) \($0.memberID)" }), applied \(applied) of \(world.observer.committed.count), last writes \(writes), "
             + "leases \(world.observer.model.leases.keys.sorted()), alarms \(world.observer.model.alarms.sorted()), "
-            + "revision \(world.observer.model.revision), injured \(world.machines.filter(\.isInjured).map(\.number))"
+            + "revision \(world.observer.model.revision), injured \(world.machines.filter(\.isInjured).map(\.number)), "
+            + "bytes in use, in the file and allowed \(sizes)"
     }
 
     // MARK: The members at the end
@@ -133,6 +139,9 @@ package struct Simulation {
                 while store.compactionStep() {}
                 hashes.append(try store.view().hashByRevision(0))
                 world.observer.checkMembers(of: process)
+                let own = process.core.applier.cluster.members[machine.memberID]
+                world.recorder.check(
+                    own?.name == machine.name || !process.isReady, "m\(machine.number) has lost its name")
                 world.recorder.check(
                     model.permissions.agrees(with: process.core.applier.auth.state),
                     "m\(machine.number) has other users or roles than the model")
