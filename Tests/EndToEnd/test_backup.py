@@ -185,6 +185,22 @@ def test_genuine_etcd_opens_a_restored_directory(cluster_with, member_with, url,
         assert state(client) == expected
 
 
+@pytest.mark.parametrize("version", settings.GENUINE_VERSIONS[:1])
+def test_genuine_members_confirm_a_base_at_the_revision_of_a_compaction(cluster_with, url, version):
+    cluster = cluster_with(version, "ours", version)
+    ours = cluster.members[1]
+    for key in (b"a", b"a", b"b"):
+        ours.ask("KV.Put", key=key, value=b"1")
+    revision = ours.ask("KV.DeleteRange", key=b"b").header.revision
+    ours.ask("KV.Compact", revision=revision, physical=True)
+    ours.stop()
+    ours.options["backup-url"] = url
+    ours.start()
+    cluster.move_leader(ours)
+    backed_up(ours)
+    assert [line["fromRevision"] for line in lines(url)] == [revision]
+
+
 def test_the_duty_moves_without_a_gap_and_three_members_are_restored(cluster_with, url, directory):
     cluster = cluster_with("ours", "ours", "ours", backup_url=url)
     backed_up(cluster.leader())

@@ -69,6 +69,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case datesBackupEarly
     /// Removes files of the backup although merging them has failed.
     case removesUnmergedFiles
+    /// Saves a base of the backup although no other member has its hash.
+    case savesUnconfirmedBase
 
     /// Without this workload the mistake shows late or never.
     package var workload: Workload? {
@@ -82,7 +84,7 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .hidesDefragmentation, .defragmentsLeaderFirst, .ignoresRetention, .promotesEveryLearner,
             .disarmsWithoutRoom:
             .autopilot
-        case .trustsLostResponse, .datesBackupEarly, .removesUnmergedFiles: .backup
+        case .trustsLostResponse, .datesBackupEarly, .removesUnmergedFiles, .savesUnconfirmedBase: .backup
         default: nil
         }
     }

@@ -39,6 +39,7 @@ package struct SimulationSettings: Sendable {
         var settings = self
         settings.mistake = mistake
         if let workload = mistake.workload { settings.workloads = (workloads ?? []).union([workload]) }
+        if mistake == .savesUnconfirmedBase { settings.workloads?.insert(.injuries) }
         return settings
     }
 }

@@ -9,6 +9,7 @@ final class BackupThreads {
     private unowned let backup: SimulatedBackup
     private var shipper: Shipper
     private var upkeep: Upkeep
+    private var wasWrong = false
 
     init(_ process: MemberProcess, _ backup: SimulatedBackup) {
         (self.process, self.backup) = (process, backup)
@@ -21,9 +22,7 @@ final class BackupThreads {
         shipper = Shipper(journal: journal, pace: backup.pace, clusterID: process.opened.clusterID, suffix: "") {
             random.next()
         }
-        upkeep = Upkeep(
-            pace: backup.pace, baseInterval: backup.baseInterval, retention: backup.retention,
-            wasRepaired: wasRepaired)
+        upkeep = backup.makeUpkeep(owesBase: wasRepaired)
         process.core.backupJournal = journal
         rest(then: ship)
         rest(then: keepUp)
@@ -56,6 +55,10 @@ final class BackupThreads {
 
     private func keepUp() {
         backup.note(upkeep.takeNotes(), on: process)
+        // By chance alone, a base would seldom be due in the seconds until a wrong member is found out.
+        if !wasWrong, process.world.injuries.hasMisapplied(process) {
+            (wasWrong, upkeep) = (true, backup.makeUpkeep(owesBase: true))
+        }
         let finish = { [self] (outcome: Upkeep.Outcome) in
             upkeep.finish(outcome, now: process.now)
             process.later(10, keepUp)
@@ -77,7 +80,7 @@ final class BackupThreads {
         var spooled: SpooledBase?
         let confirmed = MemberProcess.reply { [self] (isConfirmed: Bool) in
             guard process.isAlive, let base = spooled.take() else { return }
-            guard isConfirmed else { return finish(.unconfirmed) }
+            guard isConfirmed || process.makes(.savesUnconfirmedBase) else { return finish(.unconfirmed) }
             backup.call(from: process, { $0.save(base, in: line) }, finish)
         }
         process.ask({ .backup(.base($0, confirmed: confirmed)) }) { [self] source in

@@ -8,8 +8,8 @@ final class SimulatedBackup {
     private static let longestCatchingUp: Int64 = 40_000_000
 
     private(set) var pace = BackupPace()
-    let baseInterval: Int64
-    let retention: Int64
+    private let baseInterval: Int64
+    private let retention: Int64
     private unowned let world: World
     private var random: SimulationRandom
     private let store: SimulatedStore
@@ -58,6 +58,10 @@ final class SimulatedBackup {
 
     func attach(to process: MemberProcess) {
         if process.machine.number != abstaining { _ = BackupThreads(process, self) }
+    }
+
+    func makeUpkeep(owesBase: Bool) -> Upkeep {
+        Upkeep(pace: pace, baseInterval: baseInterval, retention: retention, wasRepaired: owesBase)
     }
 
     // MARK: The way to the store
