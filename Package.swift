@@ -156,6 +156,7 @@ let apiTargets = group(
     [
         library("EtcdReflection", ["EtcdInvariants", "EtcdWireFormat"]),
         library("EtcdMessages", ["EtcdWireFormat"]),
+        library("EtcdUsage", ["EtcdWireFormat"]),
         library("EtcdAPI", ["EtcdMessages", "EtcdWireFormat", protobuf]),
         library("EtcdJSONMapping", ["EtcdGoText", "EtcdInvariants", "EtcdWireFormat"]),
     ],
@@ -177,6 +178,7 @@ let memberTargets = group(
         library(
             "EtcdApplier",
             [
+                "EtcdUsage",
                 "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC",
                 "EtcdPassword", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat", protobuf,
             ]),
@@ -296,6 +298,7 @@ let clientTargets = group(
             name: "EtcdConfigurationProvider",
             dependencies: ["EtcdClient", .product(name: "Configuration", package: "swift-configuration")],
             swiftSettings: strict + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]),
+        library("EtcdInspection", ["EtcdClient", "EtcdUsage", "EtcdWireFormat"]),
         library("EtcdPlainHTTP", ["EtcdClient"] + nio),
     ],
     tests: [
@@ -343,6 +346,7 @@ let serverTargets = group(
         library(
             "EtcdServer",
             [
+                "EtcdUsage",
                 "EtcdBackup", "EtcdObjectStore",
                 "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth", "EtcdAuthToken", "EtcdBackend",
                 "EtcdClient", "EtcdConfiguration", "EtcdCoordination", "EtcdDataDirectory", "EtcdDiscovery",
@@ -423,6 +427,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcdctl",
             [
+                "EtcdInspection", "EtcdUsage",
                 "EtcdClient", "EtcdCommandLine", "EtcdGoText", "EtcdJSONMapping", "EtcdMessages", "EtcdPlainHTTP",
                 "EtcdMembership", "EtcdTLS", .product(name: "NIOSSL", package: "swift-nio-ssl"),
                 "EtcdRPCClient", "EtcdWireFormat", log, .product(name: "NIOCore", package: "swift-nio"),

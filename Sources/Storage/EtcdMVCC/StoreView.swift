@@ -84,6 +84,21 @@ public final class StoreView: Sendable {
         }
     }
 
+    /// Visits the sizes of all keys of a range that the index knows, deleted ones too, without reading the file.
+    package func scanSizes(
+        from key: [UInt8], to end: [UInt8], revision: Int64, visit: (UnsafeRawBufferPointer, KeySizes) -> Bool
+    ) throws(StoreError) {
+        try withRange(key, end) { (range) throws(StoreError) in try reader.scanSizes(range, at: revision, visit: visit)
+        }
+    }
+
+    /// The revision of the key's last put or deletion up to `revision`; nil if the store keeps none.
+    package func lastChange(of key: [UInt8], through revision: Int64) throws(StoreError) -> Int64? {
+        try withRange(key, nil) { (range) throws(StoreError) in
+            try reader.lastChange(of: range.start, through: revision)
+        }
+    }
+
     /// Calls `body` with the stored bytes of the key-value that a change made, valid during the call. The change must be
     /// one that a range of this view has visited.
     public func withKeyValue(

@@ -41,12 +41,21 @@ final class Call: CallObserver, @unchecked Sendable {
     private var isPaused = false
     private var isCancelled = false
 
-    init(
+    convenience init(
         _ method: EtcdMethod, _ request: [UInt8], fields: [(String, String)] = [], plan: RetryPlan,
         deadline: NIODeadline, engine: Engine
     ) {
-        path = method.path
-        staysOpen = method == .leaseKeepAlive
+        self.init(
+            path: method.path, staysOpen: method == .leaseKeepAlive, request, fields: fields, plan: plan,
+            deadline: deadline, engine: engine)
+    }
+
+    init(
+        path: String, staysOpen: Bool = false, _ request: [UInt8], fields: [(String, String)] = [], plan: RetryPlan,
+        deadline: NIODeadline, engine: Engine
+    ) {
+        self.path = path
+        self.staysOpen = staysOpen
         self.fields = fields
         self.request = request
         self.plan = plan

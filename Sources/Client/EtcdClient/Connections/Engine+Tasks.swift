@@ -18,12 +18,22 @@ extension Engine {
             method, request, fields: requiresLeader ? leaderRequirement : [], plan: plan,
             deadline: deadline(timeout ?? configuration.timeout), engine: self)
         call.needsToken = method != .authenticate
-        return try await observation.observing(method) {
-            try await withTaskCancellationHandler {
-                try await withUnsafeThrowingContinuation { post(.start(call, $0)) }
-            } onCancel: {
-                post(.cancel(call))
-            }
+        return try await observation.observing(method) { try await response(to: call) }
+    }
+
+    /// Makes a repeatable call of a method that etcd does not have.
+    func call(path: String, _ request: [UInt8], timeout: Duration??) async throws -> [UInt8] {
+        let plan = RetryPlan(isRepeatable: true, canRenewToken: configuration.canRenewToken, requiresLeader: false)
+        return try await response(
+            to: Call(
+                path: path, request, plan: plan, deadline: deadline(timeout ?? configuration.timeout), engine: self))
+    }
+
+    private func response(to call: Call) async throws -> [UInt8] {
+        try await withTaskCancellationHandler {
+            try await withUnsafeThrowingContinuation { post(.start(call, $0)) }
+        } onCancel: {
+            post(.cancel(call))
         }
     }
 

@@ -4,6 +4,7 @@ import EtcdConfiguration
 import EtcdMetrics
 import EtcdRPC
 import EtcdThreads
+import EtcdUsage
 import Logging
 import NIOCore
 
@@ -47,7 +48,7 @@ final class AuditTrail: Sendable {
     /// The method at `path`, with its calls recorded. Calls of gRPC's own services are not: they do nothing to the
     /// data.
     func guarding(_ method: Method, at path: String, _ authority: Authority) -> Method {
-        guard EtcdMethod(path: path) != nil else { return method }
+        guard EtcdMethod(path: path) != nil || InspectionMethod(rawValue: path) != nil else { return method }
         switch method {
         case .unary(let body):
             return .unary { [self] call, message in

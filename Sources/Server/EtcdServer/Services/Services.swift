@@ -53,9 +53,11 @@ struct Services {
             hashes: needs.hashes, quota: needs.configuration.quotaBackendBytes, requestLimit: requestLimit,
             metrics: needs.observation.metrics, notice: notice)
         let waiting = WaitingCalls()
+        let sampler = ActivitySampler(authority: needs.batchers.authority)
+        let inspection = InspectionService(batchers: needs.batchers, large: needs.large, sampler: sampler)
         let tables = [
             health.methods,
-            keyValues.methods,
+            sampler.counting(keyValues.methods),
             leases.methods,
             maintenance.methods,
             WatchService(
@@ -73,5 +75,6 @@ struct Services {
         ]
         let served = tables.reduce(into: [:]) { all, table in all.merge(table) { first, _ in first } }
         methods = served.merging(ReflectionService(of: served.keys).methods) { first, _ in first }
+            .merging(inspection.methods) { first, _ in first }
     }
 }
