@@ -310,6 +310,12 @@ let clientTargets = group(
                 .product(name: "MetricsTestKit", package: "swift-metrics"),
             ]),
         tests(
+            "InspectionTests",
+            [
+                "EtcdApplier", "EtcdBackend", "EtcdClient", "EtcdDisk", "EtcdInspection", "EtcdMVCC", "EtcdUsage",
+                "TestSupport",
+            ]),
+        tests(
             "ClientScenarioTests",
             [
                 "EtcdClient", "EtcdConfigurationProvider",
@@ -427,7 +433,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcdctl",
             [
-                "EtcdInspection", "EtcdUsage",
+                "EtcdChecksum", "EtcdDisk", "EtcdInspection", "EtcdReports", "EtcdUsage",
                 "EtcdClient", "EtcdCommandLine", "EtcdGoText", "EtcdJSONMapping", "EtcdMessages", "EtcdPlainHTTP",
                 "EtcdMembership", "EtcdTLS", .product(name: "NIOSSL", package: "swift-nio-ssl"),
                 "EtcdRPCClient", "EtcdWireFormat", log, .product(name: "NIOCore", package: "swift-nio"),
@@ -436,11 +442,13 @@ let commandsTargets = group(
         shippedProgram(
             "etcdutl",
             [
+                "EtcdReports", "EtcdUsage", crypto,
                 "EtcdBackup", "EtcdBackupStorage", "EtcdObjectStore", "EtcdThreads",
                 "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
                 "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdGoText",
                 "EtcdMembership", "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",
             ]),
+        library("EtcdReports", ["EtcdCommandLine", "EtcdGoText", "EtcdUsage"]),
         library("EtcdPrograms", ["etcd", "etcdctl", "etcdutl"]),
     ],
     tests: [

@@ -32,8 +32,8 @@ extension Inspector {
 
     /// Visits the events after the revision `compacted` through `last`, in order.
     ///
-    /// A watch does not say when it has caught up. A progress request does from etcd 3.4.31 and 3.5.13 on, but earlier
-    /// members answer it at once. So the watch counts as caught up only if no event came before that answer although the
+    /// A watch does not say when it has caught up. A progress request does, but older members, such as 3.4.23,
+    /// answer it at once. So the watch counts as caught up only if no event came before that answer although the
     /// member had served its unsynced watchers twice.
     func replay(
         _ keys: Etcd.KeyRange, after compacted: Int, through last: Int, previous: Bool,

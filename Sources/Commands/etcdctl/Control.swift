@@ -25,6 +25,7 @@ enum Control {
                     utilities,
                     [Mirror.command, Check.command, versionCommand, options]
                         + [
+                            DiskUsage.command, History.command, Diff.command, Rollback.command,
                             Benchmark.command, Tree.command, Export.command, Import.command, Top.command,
                             Shell.command,
                         ].map { $0.with { $0.isAddition = true } })

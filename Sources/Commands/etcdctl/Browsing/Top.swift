@@ -5,23 +5,34 @@ import EtcdCommandLine
 enum Top {
     private static let interval = Flag("interval", nil, Duration.seconds(2), "time between refreshes")
     private static let rounds = Flag("count", "n", 0, "exit after this many refreshes; 0 means never")
+    private static let names = Flag(
+        "busiest", nil, 5, "how many of the busiest prefixes and users to show; 0 counts none")
+    private static let depth = Flag("depth", nil, 2, "how many levels of a key make its prefix")
 
     static let command = Command(
-        cluster: "top", "", "Shows a live table of the members' roles, rates, latencies and sizes",
-        flags: [interval.definition, rounds.definition, Endpoints.cluster.definition]
+        cluster: "top", "", "Shows live tables of the members, and of the busiest prefixes and users",
+        flags: [
+            interval.definition, rounds.definition, names.definition, depth.definition, Endpoints.cluster.definition,
+        ]
     ) { invocation in
+        guard invocation[depth] >= 1 else { throw CommandFailure(.badArguments, "--depth must be at least 1") }
         let connection = try await Connection(invocation)
         let endpoints = try await connection.eachEndpoint(ofCluster: invocation[Endpoints.cluster])
         _ = try await untilInterrupted { _ in
             var before: [String: Moment] = [:]
             var round = 0
+            var busiest = try Busiest(connection, endpoints, depth: invocation[depth])
             while invocation[rounds] == 0 || round < invocation[rounds] {
-                if round > 0 { try await Task.sleep(for: invocation[interval]) }
+                if round > 0 {
+                    let end = ContinuousClock.now + invocation[interval]
+                    if invocation[names] > 0 { await busiest.measure(during: invocation[interval]) }
+                    try await Task.sleep(until: end)
+                }
                 round += 1
                 let now = try await moments(connection, endpoints)
                 // A terminal is cleared first; a file gets one table after the other.
                 if StandardOutput.isTerminal { StandardOutput.control("\u{1B}[H\u{1B}[2J") }
-                StandardOutput.write(table(now, before).drawn)
+                StandardOutput.write(table(now, before).drawn + busiest.text(rows: invocation[names]))
                 StandardOutput.flush()
                 before = now
             }

@@ -20,15 +20,20 @@ enum OfflineCommands {
         }
     }
 
-    /// Replaces this process with `etcdutl`. Inside the shell, which must continue, runs it as a child instead.
+    /// Runs a command that has moved to `etcdutl`.
     static func leave(to command: [String], _ words: [String]) async throws(CommandFailure) {
         complain("Deprecated: Use `etcdutl \(command.joined(separator: " "))` instead.\n")
+        try await run(command + words)
+    }
+
+    /// Replaces this process with `etcdutl`. Inside the shell, which must continue, runs it as a child instead.
+    static func run(_ words: [String]) async throws(CommandFailure) {
         // The two are installed together.
         let beside = ProcessEnvironment.directoryOfProgram.map { "\($0)/etcdutl" }
         let programs = [beside, "etcdutl"].compactMap(\.self)
-        guard Shell.isRunning else { throw Program.replace(programs, command + words) }
+        guard Shell.isRunning else { throw Program.replace(programs, words) }
         for program in programs {
-            guard let status = try? await Program.run([program] + command + words, variables: []) else { continue }
+            guard let status = try? await Program.run([program] + words, variables: []) else { continue }
             guard status != .exited(0) else { return }
             guard case .exited(let code) = status else { throw CommandFailure(.error, "\(status)") }
             throw CommandFailure(exitCode: code)

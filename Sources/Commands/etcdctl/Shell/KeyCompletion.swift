@@ -6,7 +6,9 @@ enum KeyCompletion {
     /// Short, because the user is waiting.
     private static let timeout = Duration.milliseconds(700)
     private static let most = 200
-    private static let commands: Set<String> = ["get", "put", "del", "watch", "tree", "export", "lock", "elect"]
+    private static let commands: Set<String> = [
+        "get", "put", "del", "watch", "tree", "export", "lock", "elect", "du", "history", "diff", "rollback",
+    ]
 
     static func candidates(_ path: [Command], _ words: [String]) async -> [Completion.Candidate] {
         guard path.count == 2, commands.contains(path[1].name), let word = words.last else { return [] }

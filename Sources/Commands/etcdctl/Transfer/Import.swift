@@ -89,7 +89,22 @@ enum Import {
         }
     }
 
-    static func pair(_ line: [UInt8]) throws(Mistake) -> Pair {
+    static func pair(_ line: [UInt8]) throws(Mistake) -> Pair { try pair(members(line)) }
+
+    /// A line's key and value with the lease that it names, which an import ignores.
+    static func leasedPair(_ line: [UInt8]) throws(Mistake) -> Etcd.KeyValue {
+        let members = try members(line)
+        let (key, value) = try pair(members)
+        var pair = Etcd.KeyValue(key: Etcd.Bytes(key), value: Etcd.Bytes(value))
+        if case .null = members["lease"] ?? .null { return pair }
+        guard case .text(let text)? = members["lease"], let id = UInt64(text, radix: 16) else {
+            throw Mistake(reason: "has a lease that is not a string of hexadecimal digits")
+        }
+        if id != 0 { pair.lease = Etcd.LeaseID(rawValue: Int64(bitPattern: id)) }
+        return pair
+    }
+
+    private static func members(_ line: [UInt8]) throws(Mistake) -> [String: Member] {
         guard let members = try? Etcd.Bytes(line).decoded(as: [String: Member].self) else {
             throw Mistake(reason: "is not a JSON object in UTF-8; each line must be one, as `etcdctl export` writes it")
         }
@@ -97,6 +112,10 @@ enum Import {
         guard ["header", "kvs", "create_revision", "mod_revision"].allSatisfy({ members[$0] == nil }) else {
             throw Mistake(reason: "is output of `etcdctl get -w json`; use that of `etcdctl export`")
         }
+        return members
+    }
+
+    private static func pair(_ members: [String: Member]) throws(Mistake) -> Pair {
         let key = try bytes("key", in: members)
         guard !key.isEmpty else { throw Mistake(reason: "has an empty key") }
         return (key, try bytes("value", in: members))

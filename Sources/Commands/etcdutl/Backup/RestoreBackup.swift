@@ -78,7 +78,7 @@ struct RestoreBackup {
         }
     }
 
-    private static func target(_ invocation: Invocation) throws(CommandFailure) -> RestoreTarget {
+    static func target(_ invocation: Invocation) throws(CommandFailure) -> RestoreTarget {
         guard [invocation.has(time), invocation.has(revision), invocation.has(index)].count(where: \.self) <= 1 else {
             throw CommandFailure(.badArguments, "give only one of --at-time, --at-revision and --at-index")
         }

@@ -1,0 +1,104 @@
+import EtcdClient
+import EtcdCommandLine
+import EtcdInspection
+import EtcdReports
+
+/// Values and their differences, as indented lines. What is not printable text is quoted, in a pipe too.
+enum ChangeText {
+    /// The unchanged lines that are shown around a change.
+    private static let context = 2
+    /// Finding the shortest difference takes quadratic time. Beyond this many lines, all that lie between the first and the last
+    /// change count as changed.
+    private static let mostComparedLines = 2_000
+    /// Of a longer binary value, only the size is shown.
+    private static let longestBinary = 64
+
+    /// A heading such as `change /a`, and with `values` the lines that differ.
+    static func lines(_ change: KeyChange, words: Counts.Words, values: Bool) -> [String] {
+        let word = change.old == nil ? words.added : change.new == nil ? words.deleted : words.changed
+        var heading = "\(word) \(KeyText.shown(change.key.array))"
+        if let old = change.old, let new = change.new, old.lease != new.lease {
+            heading += " (lease \(old.lease?.description ?? "none") -> \(new.lease?.description ?? "none"))"
+        } else if let lease = (change.new ?? change.old)?.lease {
+            heading += " (lease \(lease))"
+        }
+        guard values, change.old?.value != change.new?.value else { return [heading] }
+        let (old, new) = (change.old.map { lines(of: $0.value) } ?? [], change.new.map { lines(of: $0.value) } ?? [])
+        // Binary values of one size have the same line.
+        return [heading] + (old == new ? old.map { "  - \($0)" } + new.map { "  + \($0)" } : difference(old, new))
+    }
+
+    static func lines(of value: Etcd.Bytes) -> [String] {
+        guard !value.contains(0), String(validating: value.array, as: UTF8.self) != nil else {
+            return [value.count > longestBinary ? "(\(value.count) bytes, not text)" : KeyText.shown(value.array)]
+        }
+        let lines = value.array.split(separator: 0x0A, omittingEmptySubsequences: false)
+        return lines.map { line in
+            // Tabs and quotes are common in values, and harmless.
+            let isText = TerminalText.isPlain(RawText.decode(line.filter { $0 != 0x09 }))
+            return isText && !value.isEmpty ? RawText.decode(line) : KeyText.shown(line)
+        }
+    }
+
+    /// The removed and added lines, with some of those around them.
+    static func difference(_ old: [String], _ new: [String]) -> [String] {
+        // By bytes: strings that differ only in their Unicode normalization are equal.
+        func isSame(_ one: String, _ other: String) -> Bool { one.utf8.elementsEqual(other.utf8) }
+        let head = zip(old, new).prefix(while: isSame).count
+        let tail = zip(old[head...].reversed(), new[head...].reversed()).prefix(while: isSame).count
+        var (removed, added) = (Set(head..<old.count - tail), Set(head..<new.count - tail))
+        if removed.count + added.count <= mostComparedLines {
+            (removed, added) = ([], [])
+            for change in new[head...].dropLast(tail).difference(from: old[head...].dropLast(tail), by: isSame) {
+                switch change {
+                case .remove(let offset, _, _): removed.insert(head + offset)
+                case .insert(let offset, _, _): added.insert(head + offset)
+                }
+            }
+        }
+        var all: [(mark: Character, line: String)] = []
+        var (inOld, inNew) = (0, 0)
+        while inOld < old.count || inNew < new.count {
+            let mark: Character = removed.contains(inOld) ? "-" : added.contains(inNew) ? "+" : " "
+            all.append((mark, mark == "+" ? new[inNew] : old[inOld]))
+            if mark != "+" { inOld += 1 }
+            if mark != "-" { inNew += 1 }
+        }
+        var shown: [String] = []
+        var isSkipping = false
+        for index in all.indices {
+            let isNear = all[max(0, index - context)...].prefix(min(index, context) + 1 + context).contains {
+                $0.mark != " "
+            }
+            if isNear {
+                shown.append("  \(all[index].mark) \(all[index].line)")
+            } else if !isSkipping {
+                shown.append("  ...")
+            }
+            isSkipping = !isNear
+        }
+        return shown
+    }
+
+    /// The members of a key-value's JSON object, without its key.
+    static func members(_ pair: Etcd.KeyValue) -> String {
+        "\(KeyText.member("value", pair.value.array)),\"create_revision\":\(pair.createRevision),"
+            + "\"mod_revision\":\(pair.modRevision),\"version\":\(pair.version)"
+            + KeyText.leaseMember(pair.lease?.rawValue ?? 0)
+    }
+
+    /// How many keys were added, changed and deleted.
+    struct Counts {
+        typealias Words = (added: String, changed: String, deleted: String)
+
+        private(set) var added = 0
+        private(set) var changed = 0
+        private(set) var deleted = 0
+
+        var total: Int { added + changed + deleted }
+
+        mutating func add(_ change: KeyChange) {
+            if change.old == nil { added += 1 } else if change.new == nil { deleted += 1 } else { changed += 1 }
+        }
+    }
+}

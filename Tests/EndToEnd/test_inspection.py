@@ -1,0 +1,412 @@
+"""`du`, `history`, `diff`, `export`, `rollback` and `top`: the same results from ours and from upstream etcd, equal to a model's."""
+
+import base64
+import json
+import os
+import random
+import re
+import signal
+import subprocess
+import threading
+from collections import Counter, defaultdict
+from contextlib import closing, contextmanager
+from datetime import UTC, datetime
+
+import pytest
+
+from harness import metrics, settings
+from harness.api import Client, Failure, api
+from harness.auth import User, UserCalls, log_in, set_up
+from harness.etcdctl import Session
+from harness.member import clean_environment
+from harness.waiting import halt, wait_until
+
+pytestmark = pytest.mark.ours_only
+# 3.4.23 answers a progress request before a watch has caught up; later members drop it.
+ALL_KINDS, BOTH_KINDS = ["ours", "3.5", "3.4"], ["ours", "3.5"]
+HOSTILE = b"\x1b]0;owned\x07\xff\n"
+
+
+class Store:
+    """A member, with a record of all that was written to it."""
+
+    def __init__(self, member):
+        member.etcdctl = settings.ETCDCTL_UNDER_TEST
+        self.member, self.client, self.session = member, Client(member.endpoint), Session(member)
+        self.plan = member.directory / "plan"
+        self.revision, self.compacted = 1, 0
+        # For each key: (revision, its KeyValue or None for a deletion).
+        self.changes = defaultdict(list)
+
+    def call(self, name, /, **fields):
+        answer = self.client.call(name, **fields)
+        assert not isinstance(answer, Failure), answer
+        return answer
+
+    def put(self, key, value, lease=0):
+        self.revision = self.call("KV.Put", key=key, value=value, lease=lease).header.revision
+        before = self.at(self.revision).get(key)
+        self.changes[key].append((self.revision, api().messages.KeyValue(
+            key=key, value=value, lease=lease, mod_revision=self.revision, version=before.version + 1 if before else 1,
+            create_revision=before.create_revision if before else self.revision)))
+
+    def delete(self, key):
+        answer = self.call("KV.DeleteRange", key=key)
+        if answer.deleted:
+            self.revision = answer.header.revision
+            self.changes[key].append((self.revision, None))
+
+    def put_many(self, pairs):
+        """Past the record."""
+        pairs = list(pairs)
+        for start in range(0, len(pairs), 8):
+            self.call("KV.Txn", success=[{"request_put": {"key": key, "value": value}} for key, value in pairs[start:start + 8]])
+        return self.call("KV.Range", key=b"x").header.revision
+
+    def compact(self, revision):
+        self.call("KV.Compact", revision=revision)
+        self.compacted = revision
+
+    def churn(self, seed, steps):
+        draw = random.Random(seed)
+        folders = [b"/a/", b"/a/b/", b"/a//", b"/b\xff/", b"", b"\xff\xff/", b"/" + HOSTILE + b"/"]
+        for _ in range(steps):
+            key = draw.choice(folders) + draw.choice([b"x", b"y", b"z/"])
+            if draw.random() < 0.3:
+                self.delete(key)
+            else:
+                self.put(key, draw.choice([b"", b"one\ntwo", HOSTILE, draw.randbytes(200)]))
+
+    def at(self, revision):
+        last = {key: [pair for made, pair in changes if made <= revision][-1:] for key, changes in self.changes.items()}
+        return {key: found[0] for key, found in last.items() if found and found[0] is not None}
+
+    def values(self, revision=0):
+        return {pair.key: pair.value for pair in self.call("KV.Range", key=b"\0", range_end=b"\0", revision=revision).kvs}
+
+    def usage(self, prefix, depth, readable=lambda key: True):
+        rows = defaultdict(Counter)
+        skipped = len(prefix) + (not prefix.endswith(b"/"))
+        for key, changes in self.changes.items():
+            if not key.startswith(prefix) or not readable(key):
+                continue
+            folder = re.match(rb"(?s).{%d}(?:[^/]*/){%d}" % (skipped, depth), key)
+            kept = [pair for made, pair in changes if made <= self.compacted][-1:]
+            kept = [pair for pair in kept if pair is not None] + [pair for made, pair in changes if made > self.compacted]
+            for pair in kept:
+                size = (api().messages.KeyValue(key=key) if pair is None else pair).ByteSize()
+                is_live = pair is not None and pair is changes[-1][1]
+                rows[folder[0] if folder else key].update(
+                    {"keys": 1, "live_bytes": size} if is_live else {"revisions": 1, "history_bytes": size})
+        return dict(rows)
+
+    def ctl(self, *arguments, stdin=b""):
+        return self.session.quiet(*(os.fsdecode(word) if isinstance(word, bytes) else word for word in arguments), stdin=stdin)
+
+    def says(self, *arguments):
+        done = self.ctl(*arguments)
+        assert done.ok, done
+        return done.output
+
+    def lines(self, *arguments):
+        return [json.loads(line) for line in self.says(*arguments).split("\n")[:-1]]
+
+    def asking(self, *arguments):
+        """A rollback that has shown its difference, and waits for an answer."""
+        running = self.session.start("rollback", "--plan", self.plan, *arguments)
+        wait_until(lambda: any("yes or no" in line for line in running.errors), "the question")
+        return running
+
+
+@pytest.fixture
+def store_with(member_with):
+    stores = []
+
+    def make(kind, *flags):
+        if kind != "ours" and kind not in settings.GENUINE_SERVERS:
+            pytest.skip(f"no etcd {kind} here")
+        stores.append(Store(member_with(settings.GENUINE_SERVERS.get(kind), *flags).start()))
+        return stores[-1]
+
+    yield make
+    for store in stores:
+        store.session.close()
+        store.client.close()
+
+
+def field(line, *names):
+    [found] = [line[name].encode() for name in names if name in line] + [
+        base64.b64decode(line[f"{name}Base64"]) for name in names if f"{name}Base64" in line]
+    return found
+
+
+def rows(report):
+    figures = ("keys", "live_bytes", "revisions", "history_bytes")
+    return {field(row, "prefix", "key"): +Counter({name: row[name] for name in figures}) for row in report["rows"]}
+
+
+def utl(*arguments):
+    command = [settings.ETCDUTL_UNDER_TEST, *map(str, arguments)]
+    return subprocess.run(command, capture_output=True, text=True, env=clean_environment(), timeout=120, check=False)
+
+
+@pytest.mark.parametrize("kind", ALL_KINDS)
+def test_usage_history_and_differences_are_those_of_the_model(store_with, kind):
+    store = store_with(kind)
+    for seed in (1, 2):
+        store.churn(seed, 100)
+        store.put(b"/a/leased", b"v", lease=store.call("Lease.LeaseGrant", TTL=600).ID)
+        for prefix, depth in ((b"", 1), (b"/a", 2), (b"\xff\xff", 1), (b"/nothing/", 1)):
+            [report] = store.lines("du", prefix, "--depth", depth, "-w", "json")
+            assert rows(report) == store.usage(prefix, depth), (seed, prefix)
+            sizes = [row["live_bytes"] + row["history_bytes"] for row in report["rows"]]
+            assert sizes == sorted(sizes, reverse=True)
+
+        key = max(store.changes, key=lambda key: sum(pair is None for _, pair in store.changes[key]))
+        oldest = store.at(store.compacted).get(key)
+        kept = [(made, pair) for made, pair in store.changes[key] if made > store.compacted or (oldest and pair is oldest)]
+        shown = [(line["revision"], None if "deleted" in line else field(line, "value")) for line in store.lines("history", key, "-w", "json")]
+        assert shown == [(made, None if pair is None else pair.value) for made, pair in reversed(kept)]
+
+        first, last = store.revision - 60, store.revision - 5
+        old, new = ({key: pair.value for key, pair in store.at(revision).items()} for revision in (first, last))
+        shown = [(field(line, "key"), *(field(line[side], "value") if side in line else None for side in ("old", "new")))
+                 for line in store.lines("diff", "", "--rev", first, "--to-rev", last, "-w", "json")]
+        assert shown == [(key, old.get(key), new.get(key)) for key in sorted(old | new) if old.get(key) != new.get(key)]
+        assert {field(line, "key"): field(line, "value") for line in store.lines("export", "--rev", first)} == old
+
+        for command in (["du", "--depth=3"], ["history", b"/" + HOSTILE + b"/x"], ["diff", "", "--rev", first],
+                        ["rollback", "", "--rev", first, "--dry-run"]):
+            assert not re.search("[\x1b\x07\udcff]", store.says(*command)), "also a pipe may end at a terminal"
+        store.compact(store.revision - 30)
+
+    for command in (["history", "x"], ["diff", ""], ["export"], ["rollback", "", "--yes"]):
+        for revision, error in ((2, "has been compacted"), (store.revision + 1, "is a future revision")):
+            done = store.ctl(*command, "--rev", revision)
+            assert (done.code, done.output) == (1, "") and error in done.errors, done
+
+
+@pytest.mark.parametrize("kind", ["3.5", "3.4"])
+def test_a_history_that_upstream_sends_in_several_batches_is_counted_whole(store_with, kind):
+    store = store_with(kind)
+    put = store.client.method("KV.Put")
+    for _ in range(25):
+        for pending in [put.future(api().messages.PutRequest(key=b"/hot/key")) for _ in range(100)]:
+            pending.result()
+    store.call("KV.DeleteRange", key=b"/hot/key")
+    store.call("KV.Put", key=b"/later")
+    [report] = store.lines("du", "/hot/", "-w", "json")
+    assert (report["total"]["keys"], report["total"]["revisions"]) == (0, 2501)
+    assert [line["revision"] for line in store.lines("history", "/hot/key", "--limit=2", "-w", "json")] == [2502, 2501]
+
+
+def test_more_rows_than_a_page_holds(store_with):
+    store = store_with("ours", "--max-txn-ops=1000")
+    for start in range(0, 9000, 1000):
+        store.call("KV.Txn", success=[
+            {"request_put": {"key": b"/%04d/k" % number, "value": b"v" * 99 * (number in (7, 8500))}} for number in range(start, start + 1000)])
+    [report] = store.lines("du", "--limit=2", "-w", "json")
+    assert ([row["prefix"] for row in report["rows"]], report["row_count"], report["total"]["keys"]) == (["/0007/", "/8500/"], 9000, 9000)
+
+
+@pytest.mark.parametrize("kind", BOTH_KINDS)
+def test_users_see_only_what_they_may_read(store_with, kind):
+    store = store_with(kind, "--bcrypt-cost=4")
+    store.churn(3, 80)
+    with closing(UserCalls(store.member)) as calls:
+        set_up(calls, ("anna", [("READ", "/a/b/", "/a/b0"), ("READWRITE", "/a/x"), ("WRITE", "/b", "/c")]))
+    anna = "--user=anna:anna"
+
+    def readable(key):
+        return key.startswith(b"/a/b/") or key == b"/a/x"
+
+    [report] = store.lines("du", anna, "-w", "json")
+    assert rows(report) == store.usage(b"", 1, readable) != {}
+    assert "left out" in store.ctl("du", anna).errors
+    assert {field(line, "key") for line in store.lines("diff", "", "--rev=1", anna, "-w", "json")} == set(filter(readable, store.at(store.revision)))
+    for command in (["du", "/b"], ["history", "/a/y"], ["export", "/a/"], ["rollback", "/a/", "--rev=2", "--yes"]):
+        done = store.ctl(*command, anna)
+        assert (done.code, done.output) == (1, "") and "permission denied" in done.errors, done
+    assert "user name is empty" in store.ctl("du").errors
+
+
+def test_the_service_checks_its_callers_and_their_requests(store_with):
+    store = store_with("ours", "--bcrypt-cost=4")
+    with closing(UserCalls(store.member)) as calls:
+        set_up(calls, ("anna", [("READ", "a")]))
+    tokens = {name: [("token", log_in(store.member.endpoint, name, name))] for name in ("anna", "root")} | {None: []}
+
+    def outcome(user, method, body):
+        answer = store.client.raw(f"/swiftetcd.Inspection/{method}", body, metadata=tokens[user])
+        return answer.code if isinstance(answer, Failure) else "OK"
+
+    request = api().messages.Request
+    own, everything = request(key=b"a").SerializeToString(), request(key=b"a", range_end=b"\0").SerializeToString()
+    assert [outcome("anna", method, own) for method in ("Usage", "LastChange", "Readable", "Activity")] == ["OK"] * 3 + ["PERMISSION_DENIED"]
+    assert outcome("anna", "Usage", everything) == outcome("anna", "LastChange", request(key=b"b").SerializeToString()) == "PERMISSION_DENIED"
+    assert {outcome(None, method, own) for method in ("Usage", "LastChange", "Readable", "Activity")} == {"INVALID_ARGUMENT"}
+    with closing(User(store.member.endpoint, tokens["root"][0][1])) as root:
+        root.call("KV.Put", key=b"a/b")
+    for number in (-2**63, 2**63 - 1):
+        extreme = request(key=b"a", range_end=b"\0", skipped=number, depth=number, separator=number, limit=number)
+        assert outcome("root", "Usage", extreme.SerializeToString()) == "OK"
+
+
+def test_files_and_backups_are_read_like_the_cluster(store_with, directory):
+    url = f"file://{directory}/backup"
+    store = store_with("ours", f"--backup-url={url}")
+    wait_until(lambda: utl("backup", "verify", url, "--scratch-dir", directory).returncode == 0, "the first base")
+    store.churn(4, 40)
+    store.put(b"/a/leased", b"v", lease=store.call("Lease.LeaseGrant", TTL=600, ID=0xAB).ID)
+    revision, then = store.revision, store.says("export", "/a/")
+    assert '{"key":"/a/leased","value":"v","lease":"ab"}' in then
+
+    def is_backed_up():
+        return metrics.scrape(f"http://{store.member.endpoint}")["swift_etcd_backup_age_seconds"].value() == 0
+
+    wait_until(is_backed_up, "the backup")
+    time = datetime.now(UTC).isoformat()
+    store.churn(5, 40)
+    snapshot = directory / "snapshot.db"
+    store.says("snapshot", "save", snapshot)
+    usage, now = store.says("du", "--depth=2"), store.says("export", "/a/")
+    wait_until(is_backed_up, "the backup")
+    store.member.stop()
+
+    assert utl("du", snapshot, "--depth=2").stdout == utl("du", store.member.data_dir, "--depth=2").stdout == usage
+    for source in (snapshot, store.member.data_dir, url):
+        assert store.says("export", "/a/", "--from", source) == now != then
+        assert store.says("export", "/a/", "--from", source, "--rev", revision) == then
+    assert store.says("export", "/a/", "--from", url, "--at-time", time) == then
+    assert not list(store.session.directory.iterdir())
+    snapshot.write_bytes(snapshot.read_bytes().replace(b"one\ntwo", b"one\ntwx"))
+    damaged = utl("export", snapshot)
+    assert (damaged.returncode, damaged.stdout) == (1, "") and "SHA-256" in damaged.stderr
+
+
+@pytest.mark.parametrize("kind", ALL_KINDS)
+def test_a_rollback_writes_what_it_showed_unless_somebody_was_faster(store_with, kind):
+    store = store_with(kind)
+    alive, gone, going = (store.call("Lease.LeaseGrant", TTL=600, ID=number).ID for number in (0xA, 0xB, 0xC))
+    for key, lease in ((b"/p/\xff", 0), (b"/p/alive", alive), (b"/p/gone", gone), (b"/p/going", going), (b"/p/raced", 0), (b"/q", 0)):
+        store.put(key, b"old", lease)
+    store.put(b"/p/text", b"1\n2\n3\n4\n5")
+    good = store.revision
+    store.call("KV.DeleteRange", key=b"/", range_end=b"0")
+    store.call("Lease.LeaseRevoke", ID=gone)
+    now = store.put_many([(b"/p/new", b"new"), (b"/p/text", b"1\n2\n3\n4\nfive")])
+
+    declined = store.ctl("rollback", "/p/", "--rev", good, "--plan", store.plan, stdin="no\n")
+    assert declined.output == f"""\
+create /p/alive (lease a)
+  + old
+create /p/going (lease c)
+  + old
+skip /p/gone (lease b is gone)
+delete /p/new
+  - new
+create /p/raced
+  + old
+change /p/text
+  ...
+    3
+    4
+  - five
+  + 5
+create "/p/\\xff"
+  + old
+at revision {now}: 4 to create, 1 to change, 1 to delete, 1 skipped since their leases are gone (see --restore-expired)
+"""
+    assert (declined.code, store.plan.exists(), store.put_many([])) == (1, False, now)
+
+    asking = store.asking("/p/", "--rev", good)
+    store.call("Lease.LeaseRevoke", ID=going)
+    store.compact(store.put_many([(b"/p/raced", b"faster")]))
+    done = asking.send("yes").wait_exit()
+    assert (done.code, done.output.split("\n")[-3:]) == (1, [
+        "not written: /p/going had a lease that is gone", "not written: /p/raced was changed meanwhile", "4 of 6 keys are rolled back"])
+    assert store.values() == {b"/p/\xff": b"old", b"/p/alive": b"old", b"/p/raced": b"faster", b"/p/text": b"1\n2\n3\n4\n5"}
+    assert (list(store.call("Lease.LeaseTimeToLive", ID=alive, keys=True).keys), store.plan.exists()) == ([b"/p/alive"], False)
+
+
+@pytest.mark.parametrize("kind", BOTH_KINDS)
+def test_a_rollback_to_an_export_keeps_within_the_limits_of_the_member(store_with, kind, directory):
+    store = store_with(kind, "--max-txn-ops=8", "--max-request-bytes=20000")
+    wanted = {b"/p/%02d" % number: b"v" * (9000 if number % 9 == 0 else 1) for number in range(40)}
+    lines = [{"key": key.decode(), "value": value.decode()} for key, value in wanted.items()]
+    lines += [{"key": "/p/huge", "value": "v" * 30000}, {"key": "/p/lock", "value": "", "lease": "ab"}, {"key": "/q", "value": ""}]
+    export = directory / "export.jsonl"
+    for wrong, error in ((lines[::-1], "line 3 repeats a key or is out of order"), (lines[-1:], "has no key with this prefix"),
+                         ([*lines, {"key": "/r"}], "line 44 has neither")):
+        export.write_text("".join(json.dumps(line) + "\n" for line in wrong))
+        refused = store.ctl("rollback", "/p/", "--from", export, "--yes")
+        assert refused.code == 3 and error in refused.errors and store.values() == {}, refused
+    export.write_text("\r\n".join(map(json.dumps, lines)))
+    done = store.ctl("rollback", "/p/", "--from", export, "--yes", "--restore-expired", "--keys-only")
+    assert done.output.endswith("not written: /p/huge exceeds the member's --max-request-bytes\n41 of 42 keys are rolled back\n"), done
+    assert store.values() == wanted | {b"/p/lock": b""}
+
+
+def test_an_interrupted_rollback_goes_on_after_a_compaction(store_with):
+    store, other = store_with("ours"), store_with("ours")
+    good = store.put_many((b"/p/%03d" % number, b"old") for number in range(300))
+    wanted = store.values()
+    store.call("KV.DeleteRange", key=b"/p/", range_end=b"/p0")
+    asking = store.asking("/p/", "--rev", good, "--command-timeout=60s")
+    with frozen(store.member):
+        asking.send("yes")
+        wait_until(lambda: any("the plan is in" in line for line in asking.errors), "the writing")
+        asking.interrupt()
+        stopped = asking.wait_exit()
+    assert stopped.code == 5 and store.plan.stat().st_mode & 0o777 == 0o600
+    assert "0 of 300 keys are rolled back" in stopped.errors and f"etcdctl rollback --resume {store.plan}" in stopped.errors
+
+    assert "another cluster" in other.ctl("rollback", "--resume", store.plan).errors
+    whole = store.plan.read_bytes()
+    store.plan.write_bytes(whole[:-1] + b"!")
+    damaged = store.ctl("rollback", "--resume", store.plan)
+    assert "254 of 300 keys are rolled back" in damaged.errors and "corrupt" in damaged.errors
+    # As after a kill, the plan does not know of all that was written.
+    store.plan.write_bytes(whole)
+    store.compact(store.put_many([]))
+    assert store.says("rollback", "--resume", store.plan) == "300 of 300 keys are rolled back\n"
+    assert store.values() == wanted and {line["version"] for line in store.lines("history", "/p/200", "-w", "json")} == {1}
+
+
+@contextmanager
+def frozen(member):
+    halt(member.process.pid)
+    try:
+        yield
+    finally:
+        member.process.send_signal(signal.SIGCONT)
+
+
+@pytest.mark.parametrize("kind", BOTH_KINDS)
+def test_top_names_the_busiest_prefixes_and_users(store_with, kind):
+    store = store_with(kind, "--bcrypt-cost=4")
+    with closing(UserCalls(store.member)) as calls:
+        set_up(calls, ("anna", [("READWRITE", "/busy/", "/busy0")]))
+    is_over = threading.Event()
+
+    def work():
+        with closing(User(store.member.endpoint, log_in(store.member.endpoint, "anna", "anna"))) as anna:
+            while not is_over.wait(0.02):
+                anna.call("KV.Put", key=b"/busy/\x1b/deeper/key")
+                anna.call("KV.Range", key=b"/busy/read")
+
+    worker = threading.Thread(target=work)
+    worker.start()
+    try:
+        for user in ("root", "anna"):
+            # Only swift-etcd counts reads and users, and only for root.
+            wanted = [r'(-|0) +[\d.]+ +\S+ k?B  "/busy/\\x1b/"$']
+            if (kind, user) == ("ours", "root"):
+                wanted += [r"[\d.]+ +0 +0 B  /busy/$", r"B  anna$"]
+            top = store.session.start("top", "--interval=200ms", f"--user={user}:{user}")
+            for pattern in wanted:
+                wait_until(lambda top=top, pattern=pattern: any(re.search(pattern, line) for line in top.lines), pattern)
+            assert ("USER" in top.stop().output) == (len(wanted) > 1)
+    finally:
+        is_over.set()
+        worker.join()
