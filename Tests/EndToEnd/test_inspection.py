@@ -240,7 +240,7 @@ def test_the_service_checks_its_callers_and_their_requests(store_with):
         answer = store.client.raw(f"/swiftetcd.Inspection/{method}", body, metadata=tokens[user])
         return answer.code if isinstance(answer, Failure) else "OK"
 
-    request = api().messages.Request
+    request = api().messages.InspectionRequest
     own, everything = request(key=b"a").SerializeToString(), request(key=b"a", range_end=b"\0").SerializeToString()
     assert [outcome("anna", method, own) for method in ("Usage", "LastChange", "Readable", "Activity")] == ["OK"] * 3 + ["PERMISSION_DENIED"]
     assert outcome("anna", "Usage", everything) == outcome("anna", "LastChange", request(key=b"b").SerializeToString()) == "PERMISSION_DENIED"
