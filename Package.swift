@@ -453,7 +453,9 @@ let commandsTargets = group(
     ],
     tests: [
         tests("CommandLineTests", ["EtcdCommandLine", "TestSupport"]),
-        tests("ControlTests", ["EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
+        tests(
+            "ControlTests",
+            ["EtcdClient", "EtcdInspection", "EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
         tests("GatewayTests", ["EtcdGateway"]),
         tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", "TestSupport", protobuf]),
     ])

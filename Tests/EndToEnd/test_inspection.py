@@ -1,4 +1,4 @@
-"""`du`, `history`, `diff`, `export`, `rollback` and `top`: the same results from ours and from upstream etcd, equal to a model's."""
+"""`du`, `history`, `diff`, `export`, `rollback` and `top`, against ours and upstream etcd."""
 
 import base64
 import json
@@ -165,7 +165,8 @@ def test_usage_history_and_differences_are_those_of_the_model(store_with, kind):
         key = max(store.changes, key=lambda key: sum(pair is None for _, pair in store.changes[key]))
         oldest = store.at(store.compacted).get(key)
         kept = [(made, pair) for made, pair in store.changes[key] if made > store.compacted or (oldest and pair is oldest)]
-        shown = [(line["revision"], None if "deleted" in line else field(line, "value")) for line in store.lines("history", key, "-w", "json")]
+        shown = [(line["revision"], None if "deleted" in line else field(line, "value"))
+                 for line in store.lines("history", key, "-w", "json")]
         assert shown == [(made, None if pair is None else pair.value) for made, pair in reversed(kept)]
 
         first, last = store.revision - 60, store.revision - 5
@@ -204,9 +205,11 @@ def test_more_rows_than_a_page_holds(store_with):
     store = store_with("ours", "--max-txn-ops=1000")
     for start in range(0, 9000, 1000):
         store.call("KV.Txn", success=[
-            {"request_put": {"key": b"/%04d/k" % number, "value": b"v" * 99 * (number in (7, 8500))}} for number in range(start, start + 1000)])
+            {"request_put": {"key": b"/%04d/k" % number, "value": b"v" * 99 * (number in (7, 8500))}}
+            for number in range(start, start + 1000)])
     [report] = store.lines("du", "--limit=2", "-w", "json")
-    assert ([row["prefix"] for row in report["rows"]], report["row_count"], report["total"]["keys"]) == (["/0007/", "/8500/"], 9000, 9000)
+    assert [row["prefix"] for row in report["rows"]] == ["/0007/", "/8500/"]
+    assert report["row_count"] == report["total"]["keys"] == 9000
 
 
 @pytest.mark.parametrize("kind", BOTH_KINDS)
@@ -223,7 +226,8 @@ def test_users_see_only_what_they_may_read(store_with, kind):
     [report] = store.lines("du", anna, "-w", "json")
     assert rows(report) == store.usage(b"", 1, readable) != {}
     assert "left out" in store.ctl("du", anna).errors
-    assert {field(line, "key") for line in store.lines("diff", "", "--rev=1", anna, "-w", "json")} == set(filter(readable, store.at(store.revision)))
+    differing = {field(line, "key") for line in store.lines("diff", "", "--rev=1", anna, "-w", "json")}
+    assert differing == set(filter(readable, store.at(store.revision)))
     for command in (["du", "/b"], ["history", "/a/y"], ["export", "/a/"], ["rollback", "/a/", "--rev=2", "--yes"]):
         done = store.ctl(*command, anna)
         assert (done.code, done.output) == (1, "") and "permission denied" in done.errors, done
@@ -242,9 +246,11 @@ def test_the_service_checks_its_callers_and_their_requests(store_with):
 
     request = api().messages.InspectionRequest
     own, everything = request(key=b"a").SerializeToString(), request(key=b"a", range_end=b"\0").SerializeToString()
-    assert [outcome("anna", method, own) for method in ("Usage", "LastChange", "Readable", "Activity")] == ["OK"] * 3 + ["PERMISSION_DENIED"]
-    assert outcome("anna", "Usage", everything) == outcome("anna", "LastChange", request(key=b"b").SerializeToString()) == "PERMISSION_DENIED"
-    assert {outcome(None, method, own) for method in ("Usage", "LastChange", "Readable", "Activity")} == {"INVALID_ARGUMENT"}
+    methods = ("Usage", "LastChange", "Readable", "Activity")
+    assert [outcome("anna", method, own) for method in methods] == ["OK"] * 3 + ["PERMISSION_DENIED"]
+    assert outcome("anna", "Usage", everything) == "PERMISSION_DENIED"
+    assert outcome("anna", "LastChange", request(key=b"b").SerializeToString()) == "PERMISSION_DENIED"
+    assert {outcome(None, method, own) for method in methods} == {"INVALID_ARGUMENT"}
     with closing(User(store.member.endpoint, tokens["root"][0][1])) as root:
         root.call("KV.Put", key=b"a/b")
     for number in (-2**63, 2**63 - 1):
@@ -288,8 +294,9 @@ def test_files_and_backups_are_read_like_the_cluster(store_with, directory):
 def test_a_rollback_writes_what_it_showed_unless_somebody_was_faster(store_with, kind):
     store = store_with(kind)
     alive, gone, going = (store.call("Lease.LeaseGrant", TTL=600, ID=number).ID for number in (0xA, 0xB, 0xC))
-    for key, lease in ((b"/p/\xff", 0), (b"/p/alive", alive), (b"/p/gone", gone), (b"/p/going", going), (b"/p/raced", 0), (b"/q", 0)):
+    for key, lease in ((b"/p/\xff", 0), (b"/p/alive", alive), (b"/p/gone", gone), (b"/p/going", going), (b"/p/raced", 0)):
         store.put(key, b"old", lease)
+    store.put(b"/q", b"outside")
     store.put(b"/p/text", b"1\n2\n3\n4\n5")
     good = store.revision
     store.call("KV.DeleteRange", key=b"/", range_end=b"0")
@@ -324,7 +331,8 @@ at revision {now}: 4 to create, 1 to change, 1 to delete, 1 skipped since their 
     store.compact(store.put_many([(b"/p/raced", b"faster")]))
     done = asking.send("yes").wait_exit()
     assert (done.code, done.output.split("\n")[-3:]) == (1, [
-        "not written: /p/going had a lease that is gone", "not written: /p/raced was changed meanwhile", "4 of 6 keys are rolled back"])
+        "not written: /p/going had a lease that is gone", "not written: /p/raced was changed meanwhile",
+        "4 of 6 keys are rolled back"])
     assert store.values() == {b"/p/\xff": b"old", b"/p/alive": b"old", b"/p/raced": b"faster", b"/p/text": b"1\n2\n3\n4\n5"}
     assert (list(store.call("Lease.LeaseTimeToLive", ID=alive, keys=True).keys), store.plan.exists()) == ([b"/p/alive"], False)
 
@@ -334,7 +342,8 @@ def test_a_rollback_to_an_export_keeps_within_the_limits_of_the_member(store_wit
     store = store_with(kind, "--max-txn-ops=8", "--max-request-bytes=20000")
     wanted = {b"/p/%02d" % number: b"v" * (9000 if number % 9 == 0 else 1) for number in range(40)}
     lines = [{"key": key.decode(), "value": value.decode()} for key, value in wanted.items()]
-    lines += [{"key": "/p/huge", "value": "v" * 30000}, {"key": "/p/lock", "value": "", "lease": "ab"}, {"key": "/q", "value": ""}]
+    lines += [{"key": "/p/huge", "value": "v" * 30000}, {"key": "/p/lock", "value": "", "lease": "ab"}]
+    lines.append({"key": "/q", "value": ""})
     export = directory / "export.jsonl"
     for wrong, error in ((lines[::-1], "line 3 repeats a key or is out of order"), (lines[-1:], "has no key with this prefix"),
                          ([*lines, {"key": "/r"}], "line 44 has neither")):
@@ -343,7 +352,7 @@ def test_a_rollback_to_an_export_keeps_within_the_limits_of_the_member(store_wit
         assert refused.code == 3 and error in refused.errors and store.values() == {}, refused
     export.write_text("\r\n".join(map(json.dumps, lines)))
     done = store.ctl("rollback", "/p/", "--from", export, "--yes", "--restore-expired", "--keys-only")
-    assert done.output.endswith("not written: /p/huge exceeds the member's --max-request-bytes\n41 of 42 keys are rolled back\n"), done
+    assert done.output.endswith("/p/huge exceeds the member's --max-request-bytes\n41 of 42 keys are rolled back\n"), done
     assert store.values() == wanted | {b"/p/lock": b""}
 
 
@@ -371,6 +380,18 @@ def test_an_interrupted_rollback_goes_on_after_a_compaction(store_with):
     store.compact(store.put_many([]))
     assert store.says("rollback", "--resume", store.plan) == "300 of 300 keys are rolled back\n"
     assert store.values() == wanted and {line["version"] for line in store.lines("history", "/p/200", "-w", "json")} == {1}
+
+
+def test_an_export_says_when_a_compaction_has_cut_it_short(store_with):
+    store = store_with("ours")
+    # The first page is more than a pipe holds, so the tool waits there.
+    store.put_many((b"%02d" % number, b"v" * 100_000) for number in range(12))
+    command = [settings.ETCDCTL_UNDER_TEST, "--endpoints", store.member.endpoint, "export"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=clean_environment()) as export:
+        export.stdout.readline()
+        store.compact(store.put_many([(b"11", b"newer")]))
+        output, errors = export.communicate(timeout=60)
+    assert export.returncode == 1 and b"the export is incomplete" in errors and b"newer" not in output
 
 
 @contextmanager

@@ -12,8 +12,8 @@ package struct PairReader: PairSource {
     private static let pageBytes = 8 << 20
     /// This many values of the default maximum size are about a page.
     private static let firstPage = 8
-    /// Upstream etcd counts the rest of the range for each page, so pages of small values are long.
-    private static let longestPage = 10_000
+    /// Long, since upstream etcd counts the rest of the range for each page; but the next values may be far larger.
+    private static let longestPage = 5_000
 
     private let etcd: Etcd
     private let revision: Int

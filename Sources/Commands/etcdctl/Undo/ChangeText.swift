@@ -25,7 +25,8 @@ enum ChangeText {
         guard values, change.old?.value != change.new?.value else { return [heading] }
         let (old, new) = (change.old.map { lines(of: $0.value) } ?? [], change.new.map { lines(of: $0.value) } ?? [])
         // Binary values of one size have the same line.
-        return [heading] + (old == new ? old.map { "  - \($0)" } + new.map { "  + \($0)" } : difference(old, new))
+        let looksSame = old.count == 1 && new.count == 1 && old[0].utf8.elementsEqual(new[0].utf8)
+        return [heading] + (looksSame ? ["  - \(old[0])", "  + \(new[0])"] : difference(old, new))
     }
 
     static func lines(of value: Etcd.Bytes) -> [String] {
