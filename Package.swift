@@ -156,6 +156,7 @@ let apiTargets = group(
     [
         library("EtcdReflection", ["EtcdInvariants", "EtcdWireFormat"]),
         library("EtcdMessages", ["EtcdWireFormat"]),
+        library("EtcdUsage", ["EtcdWireFormat"]),
         library("EtcdAPI", ["EtcdMessages", "EtcdWireFormat", protobuf]),
         library("EtcdJSONMapping", ["EtcdGoText", "EtcdInvariants", "EtcdWireFormat"]),
     ],
@@ -177,6 +178,7 @@ let memberTargets = group(
         library(
             "EtcdApplier",
             [
+                "EtcdUsage",
                 "EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC",
                 "EtcdPassword", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat", protobuf,
             ]),
@@ -296,6 +298,7 @@ let clientTargets = group(
             name: "EtcdConfigurationProvider",
             dependencies: ["EtcdClient", .product(name: "Configuration", package: "swift-configuration")],
             swiftSettings: strict + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]),
+        library("EtcdInspection", ["EtcdClient", "EtcdUsage", "EtcdWireFormat"]),
         library("EtcdPlainHTTP", ["EtcdClient"] + nio),
     ],
     tests: [
@@ -305,6 +308,12 @@ let clientTargets = group(
                 "EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdRPCClient", "EtcdWireFormat", protobuf,
                 .product(name: "InMemoryTracing", package: "swift-distributed-tracing"),
                 .product(name: "MetricsTestKit", package: "swift-metrics"),
+            ]),
+        tests(
+            "InspectionTests",
+            [
+                "EtcdApplier", "EtcdBackend", "EtcdClient", "EtcdDisk", "EtcdInspection", "EtcdMVCC", "EtcdUsage",
+                "TestSupport",
             ]),
         tests(
             "ClientScenarioTests",
@@ -343,6 +352,7 @@ let serverTargets = group(
         library(
             "EtcdServer",
             [
+                "EtcdUsage",
                 "EtcdBackup", "EtcdObjectStore",
                 "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth", "EtcdAuthToken", "EtcdBackend",
                 "EtcdClient", "EtcdConfiguration", "EtcdCoordination", "EtcdDataDirectory", "EtcdDiscovery",
@@ -423,6 +433,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcdctl",
             [
+                "EtcdChecksum", "EtcdDisk", "EtcdInspection", "EtcdReports", "EtcdUsage",
                 "EtcdClient", "EtcdCommandLine", "EtcdGoText", "EtcdJSONMapping", "EtcdMessages", "EtcdPlainHTTP",
                 "EtcdMembership", "EtcdTLS", .product(name: "NIOSSL", package: "swift-nio-ssl"),
                 "EtcdRPCClient", "EtcdWireFormat", log, .product(name: "NIOCore", package: "swift-nio"),
@@ -431,16 +442,20 @@ let commandsTargets = group(
         shippedProgram(
             "etcdutl",
             [
+                "EtcdReports", "EtcdUsage", crypto,
                 "EtcdBackup", "EtcdBackupStorage", "EtcdObjectStore", "EtcdThreads",
                 "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
                 "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdGoText",
                 "EtcdMembership", "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",
             ]),
+        library("EtcdReports", ["EtcdCommandLine", "EtcdGoText", "EtcdUsage"]),
         library("EtcdPrograms", ["etcd", "etcdctl", "etcdutl"]),
     ],
     tests: [
         tests("CommandLineTests", ["EtcdCommandLine", "TestSupport"]),
-        tests("ControlTests", ["EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
+        tests(
+            "ControlTests",
+            ["EtcdClient", "EtcdInspection", "EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
         tests("GatewayTests", ["EtcdGateway"]),
         tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", "TestSupport", protobuf]),
     ])
