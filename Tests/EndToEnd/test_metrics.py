@@ -20,7 +20,6 @@ ABSENT = {
     r"go_.*|etcd_server_go_version": "there is no Go here",
     r"etcd_grpc_proxy_.*": "there is no gRPC proxy in this server; in etcd's they are always 0",
     r"etcd_debugging_store_(reads|writes)_total": "what clients ask of the version-2 store; etcd counts what it does itself",
-    r"etcd_debugging_disk_backend_commit_(rebalance|spill|write)_duration_seconds": "phases of bbolt's commit",
 }
 
 # Numbers that must be equal after equal requests.

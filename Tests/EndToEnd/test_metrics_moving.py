@@ -291,6 +291,28 @@ def test_files_of_snapshots_are_timed(member_with, binary):
 
 
 @BOTH
+def test_the_phases_of_a_commit_are_parts_of_it(member_with, binary):
+    member = member_with(binary).start()
+    calls = Calls(member)
+    for number in range(50):
+        calls.put(f"k{number}", "v" * 1000)
+    calls.close()
+    phases = [f"etcd_debugging_disk_backend_commit_{phase}_duration_seconds" for phase in ("rebalance", "spill", "write")]
+    names = [*phases, "etcd_disk_backend_commit_duration_seconds"]
+
+    def between_commits() -> list[float] | None:
+        # A scrape is not atomic, so an earlier one must agree.
+        earlier, seen = scrape(member), scrape(member)
+        counts = {one[name].count for name in names for one in (earlier, seen)}
+        return [sum(series(seen[name], "_sum").values()) for name in names] if len(counts) == 1 and 0 not in counts else None
+
+    rebalance, spill, write, whole = wait_until(between_commits, "each phase to be counted once for each commit")
+    assert spill > 0 and write > 0 and rebalance + spill + write <= whole
+    # bbolt counts nothing where no key was deleted; here the search for small nodes counts.
+    assert rebalance > 0 or member.is_genuine
+
+
+@BOTH
 def test_log_and_backend_are_timed(member_with, binary):
     member = member_with(binary).start()
     calls = Calls(member)

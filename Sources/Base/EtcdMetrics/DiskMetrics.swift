@@ -4,6 +4,10 @@ package final class DiskMetrics: Sendable {
     package let walWrite: Histogram
     package let walBytes: Gauge
     package let backendCommit: Histogram
+    /// The phases of a backend commit.
+    package let commitRebalance: Histogram
+    package let commitSpill: Histogram
+    package let commitWrite: Histogram
     package let backendSnapshot: Histogram
     package let defragmentation: Histogram
     package let defragmentationsRunning: Gauge
@@ -34,6 +38,14 @@ package final class DiskMetrics: Sendable {
         backendCommit = registry.histogram(
             "etcd_disk_backend_commit_duration_seconds", "The latency distributions of commit called by backend.",
             bounds: Buckets.disk)
+        func phase(_ name: String) -> Histogram {
+            registry.histogram(
+                "etcd_debugging_disk_backend_commit_\(name)_duration_seconds",
+                "The latency distributions of commit.\(name) called by bboltdb backend.", bounds: Buckets.disk)
+        }
+        commitRebalance = phase("rebalance")
+        commitSpill = phase("spill")
+        commitWrite = phase("write")
         backendSnapshot = registry.histogram(
             "etcd_disk_backend_snapshot_duration_seconds", "The latency distribution of backend snapshots.",
             bounds: Buckets.exponential(0.01, 2, 17))

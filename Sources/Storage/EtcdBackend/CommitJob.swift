@@ -20,7 +20,10 @@ public final class CommitJob: Sendable {
 
     /// Writes the generation, synchronises the file and opens the read transaction that shows it. A generation that
     /// could not be written stays readable, and the member must stop: what follows could not be stored either.
-    public func run() throws(BackendError) {
+    public func run() throws(BackendError) { try run { _ in } }
+
+    /// As ``run()``; `entering` is told of the phases of the Bolt commit.
+    package func run(entering: @escaping (CommitPhase?) -> Void) throws(BackendError) {
         let database = current.database
         do throws(BoltError) {
             let transaction = try database.beginWrite()
@@ -30,7 +33,7 @@ public final class CommitJob: Sendable {
                 transaction.rollback()
                 throw error
             }
-            try transaction.commit()
+            try transaction.commit(entering: entering)
         } catch {
             throw current.damage.noting(.bolt(error))
         }

@@ -10,6 +10,8 @@ final class PageWriter {
     private var capacity: Int
     /// The pages in the buffer.
     private var run = PageRun(start: 0, count: 0)
+    /// Told of the phases while a commit is being timed.
+    var entering: ((CommitPhase?) -> Void)?
 
     init(pageSize: Int) {
         self.pageSize = pageSize
@@ -39,6 +41,8 @@ final class PageWriter {
     /// Writes the gathered pages to `file`.
     func flush(to file: DatabaseFile) throws(BoltError) {
         guard run.count > 0 else { return }
+        entering?(.write)
+        defer { entering?(.spill) }
         let pages = UnsafeRawBufferPointer(start: UnsafeRawPointer(buffer), count: Int(run.count) * pageSize)
         let offset = Int(run.start) * pageSize
         run = PageRun(start: 0, count: 0)

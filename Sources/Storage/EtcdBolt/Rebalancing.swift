@@ -106,6 +106,8 @@ extension WritableBucket {
 extension WritableBucket {
     private func mergeSmallNodes() throws(BoltError) {
         guard var root = rootNode else { return }
+        scope.database.writer.entering?(.rebalance)
+        defer { scope.database.writer.entering?(.spill) }
         try mergeSmallChildren(of: root)
         while !root.isLeaf && root.entries.count <= 1 && root.hasShrunk {
             if root.run.count > 0 { try scope.database.freePages.free(root.run) }

@@ -3,7 +3,7 @@ import EtcdDisk
 /// Changes to the database that become the newest state together, or not at all. Used by one thread at a time. A
 /// transaction that is released without ``commit()`` is rolled back.
 public final class WriteTransaction {
-    private let scope: WriteScope
+    let scope: WriteScope
     private let meta: Meta
     private let root: WritableBucket
 
@@ -60,6 +60,7 @@ public final class WriteTransaction {
             next.pageCount = database.freePages.pageCount
             let end = Int(next.pageCount) * next.pageSize
             try database.writer.flush(to: database.file)
+            database.writer.entering?(.write)
             try database.file.grow(to: end)
             try database.file.map(atLeast: end)
         } catch {

@@ -1,4 +1,5 @@
 import EtcdBackend
+import EtcdBolt
 import EtcdConfiguration
 import EtcdDisk
 import EtcdMVCC
@@ -68,6 +69,8 @@ package final class BackendWork {
     package private(set) var defragmentation: Defragmentation?
     /// Its owner takes the steps, between two orders.
     package var scrub: Scrub?
+    /// Told of the phases of each commit, for its owner to measure.
+    package var entering: (CommitPhase?) -> Void = { _ in }
 
     package init(disk: any Disk, walDirectory: String, snapshots: SnapshotDirectory, kept: Kept) {
         self.disk = disk
@@ -82,7 +85,7 @@ package final class BackendWork {
     ) throws {
         switch order {
         case .commit(let job, let plan):
-            try job.run()
+            try job.run(entering: entering)
             defragmentation?.follow(job)
             reached(.committed)
             let snapshot = plan?.snapshot()

@@ -84,6 +84,8 @@ final class BackendThread: Sendable {
         init(_ thread: BackendThread, _ work: BackendWork) {
             self.thread = thread
             self.work = work
+            var stopwatch = CommitStopwatch()
+            work.entering = { [disk = thread.metrics.disk] in stopwatch.enter($0, at: Clock.nanoseconds, disk) }
         }
 
         /// In milliseconds; nil if there is nothing to do until the next order.
