@@ -18,6 +18,7 @@ let package = Package(
     dependencies: [
         project,
         .package(url: "https://github.com/apple/swift-configuration", from: "1.4.0"),
+        .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
     ],
     targets: [
@@ -39,3 +40,17 @@ let package = Package(
             ]),
     ]
 )
+
+// The WAL needs Linux.
+#if os(Linux)
+    package.targets.append(
+        .executableTarget(
+            name: "replicated-store",
+            dependencies: [
+                .product(name: "EtcdRaft", package: "swift-etcd"),
+                .product(name: "EtcdWriteAheadLog", package: "swift-etcd"),
+                .product(name: "NIOCore", package: "swift-nio"),
+                .product(name: "NIOHTTP1", package: "swift-nio"),
+                .product(name: "NIOPosix", package: "swift-nio"),
+            ]))
+#endif
