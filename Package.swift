@@ -40,10 +40,11 @@ let reviewedFunctions: [String] =
 /// A program that runs on machines of any age, because it brings the C library along, too.
 func shippedProgram(_ name: String, _ dependencies: [Target.Dependency], _ libraries: [String] = []) -> Target {
     let shipped = BuildSettingCondition.when(platforms: [.linux], configuration: .release)
-    let flags = ["-static-executable", "-Xlinker", "--wrap=setpriority"] + reviewedFunctions
+    let flags = ["-static-executable", "-Xlinker", "--wrap=setpriority", "-Xlinker", "--wrap=_Unwind_Backtrace"]
     return .executableTarget(
         name: name, dependencies: dependencies + ["CEtcdStaticLink", "EtcdRelease"], swiftSettings: strict,
-        linkerSettings: [.unsafeFlags(flags, shipped)] + libraries.map { .linkedLibrary($0, shipped) })
+        linkerSettings: [.unsafeFlags(flags + reviewedFunctions, shipped)]
+            + libraries.map { .linkedLibrary($0, shipped) })
 }
 
 func place(_ targets: [Target], in folder: String) -> [Target] {
@@ -80,6 +81,7 @@ let cTargets = group(
         .systemLibrary(name: "CEtcdZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
         .systemLibrary(name: "CEtcdCrypt", providers: [.apt(["libcrypt-dev"])]),
         .target(name: "CEtcdChecksum"),
+        .target(name: "CEtcdProfiler"),
         .target(name: "CEtcdResolver"),
         .target(name: "CEtcdShims"),
         .target(name: "CEtcdStaticLink"),
@@ -333,6 +335,8 @@ let serverTargets = group(
         library("EtcdCoordination", ["EtcdAPI", "EtcdRPC", protobuf] + nio),
         library("EtcdAuditLog", ["EtcdAPI", "EtcdGoText", "EtcdWireFormat", crypto, protobuf]),
         library("EtcdJSONGateway", ["EtcdGoText", "EtcdInvariants", "EtcdJSONMapping", "EtcdRPC"] + nio),
+        library(
+            "EtcdProfiling", ["CEtcdProfiler", "CEtcdShims", "EtcdDisk", "EtcdRPC", "EtcdThreads", "EtcdWireFormat"]),
         library("EtcdTracing", ["EtcdInvariants", "EtcdRPC", "EtcdTLS", "EtcdWireFormat"] + nio),
         library(
             "EtcdPeerTransport",
@@ -351,7 +355,7 @@ let serverTargets = group(
                 "EtcdPassword", "EtcdPeerTransport", "EtcdPlainHTTP", "EtcdRaft", "EtcdRaftMessages", "EtcdReflection",
                 "EtcdRPC", "EtcdRPCClient", "EtcdServiceRecords", "EtcdSockets", "EtcdStoreV2", "EtcdThreads",
                 "EtcdTLS", "EtcdTracing", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog", crypto, log, protobuf,
-                lifecycle,
+                lifecycle, "EtcdBolt", "EtcdProfiling",
             ] + nio),
         library("EtcdTesting", ["EtcdClient", "EtcdServer", log]),
     ],
@@ -409,14 +413,14 @@ let commandsTargets = group(
             [
                 "EtcdAPI", "EtcdClient", "EtcdCommandLine", "EtcdConfiguration", "EtcdCoordination", "EtcdGoText",
                 "EtcdJSONGateway", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC",
-                "EtcdServiceRecords", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", log,
+                "EtcdServiceRecords", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", "EtcdProfiling", log,
             ] + nio),
         shippedProgram(
             "etcd",
             [
                 "EtcdBackup", "EtcdBackupStorage",
                 "EtcdCommandLine", "EtcdConfiguration", "EtcdFileText", "EtcdFlags", "EtcdGateway", "EtcdInvariants",
-                "EtcdLogOutput", "EtcdProxy", "EtcdServer", "EtcdSockets", log,
+                "EtcdLogOutput", "EtcdProfiling", "EtcdProxy", "EtcdServer", "EtcdSockets", log,
             ],
             // A tenth of a put's processor time was the C library's allocator.
             ["jemalloc"]),

@@ -342,11 +342,12 @@ def test_unknown_variables_are_warned_of(directory, started):
 @pytest.mark.ours_only
 def test_deprecated_flags_warn_and_work(member_with):
     member: Member = member_with(
-        None, "--experimental-max-learners=3", "--experimental-warning-apply-duration=1s", "-v", "--enable-pprof").start()
+        None, "--experimental-max-learners=3", "--experimental-warning-apply-duration=1s", "-v",
+        "--backend-bbolt-freelist-type=array").start()
     log = member.log()
     assert "--experimental-max-learners is deprecated. Use '--max-learners' instead." in log
     assert 'flag \\"-v\\" is no longer supported - ignoring.' in log
-    assert "--enable-pprof has no effect" in log
+    assert "--backend-bbolt-freelist-type has no effect" in log
 
 
 def test_help_and_version(directory):

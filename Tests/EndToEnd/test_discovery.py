@@ -368,12 +368,22 @@ def test_version_3_over_tls(directory, make, shows):
         service.close()
 
 
-def test_the_proxy_that_is_gone_is_refused_clearly(make):
-    """etcd 3.4 becomes a proxy when the cluster is full; later ones, and this one, say at once that they do not."""
-    member = make(OURS, discovery="http://127.0.0.1:1/token", discovery_fallback="proxy")
-    assert "--discovery-fallback can't be configured as" in refusal(member)
-    member = make(OURS, discovery="http://127.0.0.1:1/token", proxy="on")
-    assert "proxy" in refusal(member)
+@pytest.mark.parametrize("kind", (GO, OURS))
+def test_a_surplus_node_becomes_a_proxy(ours, make, kind):
+    url = new_token(ours, 1)
+    # One that is a proxy from the start waits for the members, and takes no place among them.
+    early = make(kind, discovery=url, proxy="on").launch()
+    member = make(OURS, discovery=url, enable_v2=True).start()
+    late = make(kind, discovery=url, discovery_fallback="proxy").start()
+    early.wait_healthy()
+    assert V2(late).put("/a", "1").status == 201
+    assert V2(early).get("/a").node["value"] == "1"
+    assert len(member.ask("Cluster.MemberList").members) == 1
+    # It stays one, and needs no service for that. etcd leaves an empty `member` beside `proxy`; ours starts on that, too.
+    ours.stop()
+    late.stop()
+    late.kind = OURS
+    assert V2(late.start()).get("/a").node["value"] == "1"
 
 
 # ---- DNS

@@ -119,11 +119,6 @@ def test_log_level(member_with):
     assert ask(member.port, "/config/local/log", "PUT", '{"Level":5}')[0] == 400
 
 
-def test_profiles_are_none_of_go(member_with):
-    assert ask(member_with().start().port, "/debug/pprof/heap")[0] == 404
-    assert ask(member_with(None, "--enable-pprof").start().port, "/debug/pprof/heap")[0] == 501
-
-
 def test_listeners_for_metrics(member_with):
     """`--listen-metrics-urls`: metrics and health, and nothing else."""
     port = free_port()

@@ -7,6 +7,7 @@ import EtcdFlags
 import EtcdGateway
 import EtcdInvariants
 import EtcdLogOutput
+import EtcdProfiling
 import EtcdProxy
 import EtcdRelease
 import EtcdServer
@@ -24,6 +25,7 @@ struct Etcd {
         // Before any other thread exists: each inherits the mask from here.
         let signals = TerminationSignals()
         let configuration = self.configuration()
+        if configuration.http.servesProfiles && isRepeatable(configuration) { HeapProfile.restartWithSampling() }
         let writer = startLog(configuration.logging)
         let logging = configuration.logging
         let logger = Logger.member(
@@ -42,12 +44,18 @@ struct Etcd {
         say(configuration.notes, to: logger)
         // The main thread waits for signals, so nothing of the member may run on it.
         Task.detached {
+            if ProxyV2.isWanted(configuration, logger: logger) {
+                await runProxyV2(configuration, signals, logger, writer)
+            }
             var events = MemberSupervisor.Events(removed: { signals.interrupt() })
             events.willServe = { signals.arm() }
             events.openBackup = { try BackupArchive(url: $0.url, keyFile: $0.keyFile, access: .write) }
             let member = MemberSupervisor(configuration, logger: logger, events: events)
             do {
                 try await member.start()
+            } catch is ProxyV2.Surplus {
+                logger.warning("discovery cluster is full, falling back to proxy")
+                await runProxyV2(configuration, signals, logger, writer)
             } catch {
                 fail("\(error)", configuration.logging, logger, writer)
             }
@@ -64,6 +72,31 @@ struct Etcd {
             exit(0)
         }
         signals.deliver()
+    }
+
+    /// Whether a second start would find the same configuration. A pipe can be read only once.
+    private static func isRepeatable(_ configuration: MemberConfiguration) -> Bool {
+        guard case .fileLoaded(let path)? = configuration.notes.first else { return true }
+        var status = stat()
+        return stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
+    }
+
+    /// Runs the v2 proxy instead of a member, until a signal comes.
+    private static func runProxyV2(
+        _ configuration: MemberConfiguration, _ signals: TerminationSignals, _ logger: Logger, _ writer: LogWriter
+    ) async -> Never {
+        do {
+            try await ProxyV2.start(configuration, logger: logger)
+        } catch {
+            fail("\(error)", configuration.logging, logger, writer)
+        }
+        signals.arm()
+        ServiceManager.tell("READY=1", logger)
+        let signal = await signals.next()
+        logger.info("received signal; shutting down", metadata: ["signal": .string(signal?.name ?? "")])
+        writer.flush()
+        signal?.end()
+        exit(0)
     }
 
     /// Runs `etcd gateway` or `etcd grpc-proxy` instead of a member.

@@ -257,7 +257,7 @@ package struct MemberConfiguration: Sendable {
         }
         // As in etcd, a file may set listeners and leave this at its default.
         if settings.file == nil && settings.isGiven("listen-client-urls") && settings.refused.isEmpty
-            && !settings.isGiven("advertise-client-urls")
+            && !settings.isGiven("advertise-client-urls") && v2.proxy.mode == .off && !v2.proxy.isFallback
         {
             settings.note("--advertise-client-urls is required when --listen-client-urls is set explicitly")
         }

@@ -7,9 +7,7 @@ extension MemberConfiguration {
         .text("discovery", "v2 discovery URL for bootstrapping the cluster."),
         .choice(
             "discovery-fallback", ["exit", "proxy"], "exit",
-            "What to do when discovery fails: 'exit'; 'proxy' is not supported."
-        )
-        .withoutEffectInFile("the member always exits when discovery fails"),
+            "What to do when the cluster of a v2 discovery is full: 'exit', or become a v2 'proxy'."),
         .text("discovery-proxy", "HTTP proxy for requests to the v2 discovery service."),
         .text("discovery-srv", "DNS domain whose SRV records list the initial members."),
         .text("discovery-srv-name", "Suffix of the SRV service name used for DNS discovery."),
@@ -81,9 +79,6 @@ package struct DiscoverySettings: Equatable, Sendable {
         srvName = settings.text("discovery-srv-name")
         let found = DiscoveryService(settings)
         service = found.endpoints.isEmpty ? nil : found
-        if settings.choice("discovery-fallback") == "proxy" {
-            settings.note("v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"")
-        }
         if found.token.isEmpty != found.endpoints.isEmpty {
             settings.note("both --discovery-token and --discovery-endpoints must be set")
         }

@@ -2,8 +2,6 @@ import EtcdFlags
 
 /// Flags of the v2 API, of the v2 proxy, and those that etcd has dropped but still accepts.
 extension MemberConfiguration {
-    private static let proxyReason = "the v2 proxy is not supported"
-
     static let legacyFlags: [FlagDefinition] = [
         .toggle("enable-v2", false, "Serve the v2 API."),
         .text("experimental-enable-v2v3", "Serve the v2 API from the v3 store under this prefix; not supported.")
@@ -16,18 +14,16 @@ extension MemberConfiguration {
         .warning(
             "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, "
                 + "ignoring user input."),
-        .choice("proxy", ["off", "readonly", "on"], "off", "v2 proxy mode; only 'off' is supported."),
-        .unsigned("proxy-failure-wait", 5000, "How long the v2 proxy avoids a failed endpoint, in milliseconds.")
-            .withoutEffect(proxyReason),
+        .choice(
+            "proxy", ["off", "readonly", "on"], "off",
+            "Run as a v2 proxy instead of a member: 'off', 'readonly' or 'on'."),
+        .unsigned("proxy-failure-wait", 5000, "How long the v2 proxy avoids a failed endpoint, in milliseconds."),
         .unsigned(
             "proxy-refresh-interval", 30_000, "Interval at which the v2 proxy refreshes its endpoints, in milliseconds."
-        )
-        .withoutEffect(proxyReason),
-        .unsigned("proxy-dial-timeout", 1000, "Dial timeout of the v2 proxy, in milliseconds.").withoutEffect(
-            proxyReason),
-        .unsigned("proxy-write-timeout", 5000, "Write timeout of the v2 proxy, in milliseconds.").withoutEffect(
-            proxyReason),
-        .unsigned("proxy-read-timeout", 0, "Read timeout of the v2 proxy, in milliseconds.").withoutEffect(proxyReason),
+        ),
+        .unsigned("proxy-dial-timeout", 1000, "Dial timeout of the v2 proxy, in milliseconds."),
+        .unsigned("proxy-write-timeout", 5000, "Write timeout of the v2 proxy, in milliseconds."),
+        .unsigned("proxy-read-timeout", 0, "Read timeout of the v2 proxy, in milliseconds."),
     ]
 
     /// Flags of etcd's early days, which it accepts with a warning.
@@ -42,18 +38,46 @@ extension MemberConfiguration {
 package struct V2Settings: Equatable, Sendable {
     /// Whether it is served.
     package var isEnabled: Bool
+    package var proxy: ProxyV2Settings
 
     init(_ settings: Settings) {
         isEnabled = settings.isOn("enable-v2")
         // It has no effect, but a value that no version of etcd knows is a mistake.
         _ = settings.choice("v2-deprecation")
-        let proxy = settings.choice("proxy")
-        if proxy != "off" {
-            settings.note("--proxy=\(proxy): the v2 proxy is not supported (removed in v3.6); run etcd without it")
-        }
+        proxy = ProxyV2Settings(settings)
         if !settings.text("experimental-enable-v2v3").isEmpty {
             settings.note(
                 "--experimental-enable-v2v3: emulating the v2 API on the v3 store is not supported (removed in v3.6)")
         }
+    }
+}
+
+/// The v2 proxy. A timeout of zero is none.
+package struct ProxyV2Settings: Equatable, Sendable {
+    package enum Mode: String, Sendable {
+        case off, readonly, on
+    }
+
+    /// Thirty years: longer times would overflow as nanoseconds.
+    private static let longestMilliseconds: UInt64 = 1_000_000_000_000
+
+    package var mode: Mode
+    /// Whether a new member becomes a proxy when the cluster of its v2 discovery is full.
+    package var isFallback: Bool
+    package var failureWaitMilliseconds: Int64
+    package var refreshMilliseconds: Int64
+    package var dialMilliseconds: Int64
+    package var writeMilliseconds: Int64
+    package var readMilliseconds: Int64
+
+    init(_ settings: Settings) {
+        func time(_ name: String) -> Int64 { Int64(min(settings.number(name), Self.longestMilliseconds)) }
+        mode = Mode(rawValue: settings.choice("proxy")) ?? .off
+        isFallback = settings.choice("discovery-fallback") == "proxy" && !settings.text("discovery").isEmpty
+        failureWaitMilliseconds = time("proxy-failure-wait")
+        refreshMilliseconds = time("proxy-refresh-interval")
+        dialMilliseconds = time("proxy-dial-timeout")
+        writeMilliseconds = time("proxy-write-timeout")
+        readMilliseconds = time("proxy-read-timeout")
     }
 }

@@ -4,8 +4,7 @@ import EtcdMembership
 /// Flags of metrics, profiles, warnings about slow requests, and comparisons of the data.
 extension MemberConfiguration {
     static let monitoringFlags: [FlagDefinition] = [
-        .toggle("enable-pprof", false, "Serve profiles under /debug/pprof/.")
-            .withoutEffect("there is no Go runtime to profile"),
+        .toggle("enable-pprof", false, "Serve processor and heap profiles under /debug/pprof/ on the client URLs."),
         .text("metrics", "basic", "Level of detail of the metrics; 'extensive' adds gRPC latency histograms."),
         .urls("listen-metrics-urls", "", "URLs to listen on for /metrics and /health."),
         .duration("warning-apply-duration", "100ms", "Log a warning when applying a request takes longer than this.")

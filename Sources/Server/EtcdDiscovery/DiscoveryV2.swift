@@ -58,6 +58,7 @@ package struct DiscoveryV2 {
     private static let configName = "_config"
 
     private let directory: String
+    /// Empty for an observer.
     private let ownName: String
     private let ownURLs: String
     private var state = State.readingSize
@@ -77,6 +78,12 @@ package struct DiscoveryV2 {
         self.directory = directory
         ownName = Identity.text(id)
         self.ownURLs = ownURLs
+    }
+
+    /// The discovery of one who only waits for the members, and does not register.
+    package init(observing directory: String) {
+        self.directory = directory
+        (ownName, ownURLs, isRegistered) = ("", "", true)
     }
 
     /// The first step.
@@ -178,7 +185,7 @@ package struct DiscoveryV2 {
         let registered = nodes.filter { $0.name != Self.configName }.sorted { $0.createdIndex < $1.createdIndex }
         let position = registered.firstIndex { $0.name == ownName } ?? registered.count
         // Members that register too late do not belong to the cluster.
-        guard position < size else { throw .fullCluster }
+        guard position < size || ownName.isEmpty else { throw .fullCluster }
         members = Array(registered.prefix(size))
         guard isRegistered else {
             state = .registering

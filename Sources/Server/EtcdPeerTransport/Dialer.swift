@@ -7,7 +7,7 @@ import NIOHTTP1
 import NIOPosix
 
 /// Connects to members.
-struct Dialer {
+package struct Dialer {
     let loop: any EventLoop
     let names: HostNames
     let timeout: TimeAmount
@@ -16,9 +16,17 @@ struct Dialer {
     /// The local address that connections come from; nil for the system's choice.
     let localAddress: String?
 
-    /// Connects to `url` and puts HTTP and then `handler` on the connection.
-    func connect(
-        to url: ServiceURL, handler: some ChannelHandler & Sendable
+    package init(loop: any EventLoop, names: HostNames, timeout: TimeAmount, tls: TLSDialler?, localAddress: String?) {
+        self.loop = loop
+        self.names = names
+        self.timeout = timeout
+        self.tls = tls
+        self.localAddress = localAddress
+    }
+
+    /// Connects to `url` and puts HTTP and then `handler`, if there is one, on the connection.
+    package func connect(
+        to url: ServiceURL, handler: (any ChannelHandler & Sendable)? = nil
     ) -> EventLoopFuture<any Channel> {
         let isSecure = url.scheme == .https || url.scheme == .unixs
         if isSecure, tls == nil {
@@ -39,7 +47,7 @@ struct Dialer {
                     channel.eventLoop.makeCompletedFuture {
                         try tls?.secure(channel, host: host, timeout: timeout)
                         try channel.pipeline.syncOperations.addHTTPClientHandlers()
-                        try channel.pipeline.syncOperations.addHandler(handler)
+                        if let handler { try channel.pipeline.syncOperations.addHandler(handler) }
                     }
                 }
             return open(bootstrap, url)

@@ -35,7 +35,9 @@ import Testing
             "refused unless empty, and in a file without effect: emulating the v2 API on the v3 store is not supported",
         "experimental-stop-grpc-service-on-defrag":
             "of etcd before 3.7, and still taken; health says so, and calls are served all the same",
-        "proxy": "only 'off'; the v2 proxy is refused",
+        "proxy": "of etcd before 3.6; a write that may have reached a member is not sent to another one",
+        "discovery-fallback": "'exit' when not given, as from etcd 3.6 on; 'proxy' works as in 3.4 and 3.5",
+        "enable-pprof": "profiles of the processor and of the heap in use; --log-level=debug does not imply it",
         "memory-mlock": "refused when the system does not allow it, instead of going on without",
         "log-outputs": "lines wait in memory for a slow destination; beyond 8 MiB they are dropped and counted",
     ]
@@ -189,8 +191,12 @@ import Testing
         "corrupt-check-time": [endToEnd + "test_corruption.py::test_the_leader_compares_all_members"],
         "compact-hash-check-time": [endToEnd + "test_corruption.py::test_compactions_are_compared"],
         "max-learners": [configuration + "test_deprecated_flags_warn_and_work"],
-        "proxy": ["ConfigurationTests/ConfigurationTests/allMistakesAreNamedAtOnce"],
-        "discovery-fallback": ["ConfigurationTests/ConfigurationTests/mistakesAreNamed"],
+        "proxy": [endToEnd + "test_proxy_v2.py::test_responses_are_etcds"],
+        "proxy-failure-wait": [endToEnd + "test_proxy_v2.py::test_a_member_that_fails_is_avoided_for_a_time"],
+        "proxy-read-timeout": [endToEnd + "test_proxy_v2.py::test_a_write_is_never_sent_twice"],
+        "proxy-refresh-interval": [endToEnd + "test_proxy_v2.py::test_members_are_followed_and_remembered"],
+        "enable-pprof": [endToEnd + "test_profiles.py::test_the_processor_profile_names_what_is_busy"],
+        "discovery-fallback": [endToEnd + "test_discovery.py::test_a_surplus_node_becomes_a_proxy"],
     ]
 
     private struct Row {

@@ -106,10 +106,6 @@ import Testing
             ),
             (["--discovery-token=t"], "both --discovery-token and --discovery-endpoints must be set", 1),
             (
-                ["--discovery-fallback=proxy"],
-                "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"", 1
-            ),
-            (
                 ["--max-learners=2", "--experimental-max-learners=3"],
                 "cannot set --experimental-max-learners and --max-learners at the same time, "
                     + "please use --max-learners only", 1
@@ -128,7 +124,7 @@ import Testing
     /// Nobody mends a command line in ten rounds: each mistake is said, whatever the others are.
     @Test func allMistakesAreNamedAtOnce() {
         let arguments = [
-            "--nonsense", "7", "--snapshot-count=many", "stray", "--election-timeout=100", "--proxy=on",
+            "--nonsense", "7", "--snapshot-count=many", "stray", "--election-timeout=100",
             "--feature-gates=CompactHashCheck,Nonsense=true", "--enable-log-rotation",
         ]
         do {
@@ -140,7 +136,6 @@ import Testing
                     "flag provided but not defined: -nonsense",
                     "'stray' is not a valid flag",
                     "invalid value \"many\" for flag -snapshot-count: parse error",
-                    "--proxy=on: the v2 proxy is not supported (removed in v3.6); run etcd without it",
                     "invalid value \"CompactHashCheck,Nonsense=true\" for flag -feature-gates: "
                         + "missing bool value for CompactHashCheck",
                     "invalid value \"CompactHashCheck,Nonsense=true\" for flag -feature-gates: "

@@ -14,15 +14,16 @@ import Testing
         "discovery-user": "name:word", "election-timeout": "2000", "feature-gates": "CompactHashCheck=true",
         "heartbeat-interval": "50", "host-whitelist": "a,b", "initial-cluster": "default=http://localhost:2380",
         "log-format": "console", "log-level": "warn", "log-outputs": "stdout",
-        "log-rotation-config-json": #"{"maxsize": 7}"#, "metrics": "extensive", "proxy": "off",
+        "log-rotation-config-json": #"{"maxsize": 7}"#, "metrics": "extensive",
         "raft-read-timeout": "7s", "raft-write-timeout": "7s", "tls-max-version": "TLS1.3",
-        "tls-min-version": "TLS1.3", "experimental-enable-v2v3": "", "discovery-fallback": "exit", "logger": "zap",
+        "tls-min-version": "TLS1.3", "experimental-enable-v2v3": "", "logger": "zap",
         "self-signed-cert-validity": "3",
     ]
     /// What a flag needs beside it to be accepted, or to show.
     private static let companions: [String: [String: String]] = [
         "auto-compaction-mode": ["auto-compaction-retention": "5"],
         "discovery-endpoints": ["discovery-token": "t"],
+        "discovery-fallback": ["discovery": "http://127.0.0.1:1/t"],
         "enable-log-rotation": ["log-outputs": "/tmp/log"],
         "listen-client-urls": ["advertise-client-urls": "http://127.0.0.1:1"],
         "log-rotation-config-json": ["enable-log-rotation": "true", "log-outputs": "/tmp/log"],
@@ -30,7 +31,7 @@ import Testing
     ]
     /// Flags that show nothing by themselves: without effect, or with one accepted value.
     private static let silent: Set<String> = [
-        "experimental-enable-v2v3", "discovery-fallback", "logger", "proxy", "discovery-srv-name", "discovery-token",
+        "experimental-enable-v2v3", "logger", "discovery-srv-name", "discovery-token",
         "initial-cluster",
     ]
 

@@ -186,7 +186,6 @@ import Testing
                 "x:\n- &a [x]\n" + String(repeating: "- &a [*a]\n", count: 200),
                 ["etcd.yml: line 99: more than 100 levels"]
             ),
-            ("proxy: on", ["--proxy=on: the v2 proxy is not supported (removed in v3.6); run etcd without it"]),
             (
                 "discovery-config: {auth: {password: [hush]}}",
                 ["etcd.yml:1: the value of \"password\" must be a text, not something else"]
@@ -217,10 +216,7 @@ import Testing
             ("client-transport-security: {ca-file: }", ["etcd.yml:1: unknown key \"ca-file\" is ignored"]),
             ("config-file: c", ["etcd.yml:1: unknown key \"config-file\" is ignored; it is only a command-line flag"]),
             ("discovery-fallback: 'exit'\nexperimental-enable-v2v3: ''", []),
-            (
-                "discovery-fallback: 'proxy'",
-                ["etcd.yml:1: \"discovery-fallback\" has no effect: the member always exits when discovery fails"]
-            ),
+            ("discovery-fallback: 'proxy'", []),
             (
                 "experimental-enable-v2v3: /v2",
                 [

@@ -1,6 +1,7 @@
 import EtcdClient
 import EtcdCommandLine
 import EtcdConfiguration
+import EtcdProfiling
 import EtcdServiceRecords
 import EtcdTLS
 import Logging
@@ -86,8 +87,7 @@ package enum ProxyCommand {
         "experimental-leasing-prefix", nil, "",
         "key prefix for ownership records, which let the proxy serve linearizable reads from its cache")
     private static let logsCalls = Flag("experimental-enable-grpc-logging", nil, false, "log every gRPC call")
-    private static let servesProfiles = Flag(
-        "enable-pprof", nil, false, "respond at /debug/pprof/ (with 501: there are no Go profiles)")
+    private static let servesProfiles = Flag("enable-pprof", nil, false, "serve profiles under /debug/pprof/")
     private static let isVerbose = Flag("debug", nil, false, "log at debug level")
 
     /// The command.
@@ -114,6 +114,7 @@ package enum ProxyCommand {
         ) { invocation in
             do {
                 try check(invocation)
+                if invocation[servesProfiles] { HeapProfile.restartWithSampling() }
                 let logger = makeLogger(invocation[isVerbose])
                 let server = try ProxyServer(try await settings(invocation, logger), logger)
                 try await server.start()

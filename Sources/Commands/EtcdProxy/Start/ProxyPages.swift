@@ -4,6 +4,7 @@ import EtcdJSONGateway
 import EtcdMessages
 import EtcdMetrics
 import EtcdPlainHTTP
+import EtcdProfiling
 import EtcdRPC
 import NIOCore
 
@@ -34,7 +35,11 @@ final class ProxyPages: @unchecked Sendable {
         HTTPHandlers(
             answer: { [self] call in
                 if JSONGateway.owns(call.request.path) { gateway.refuse(call) } else { answer(call) }
-            }, stream: { [gateway] in gateway.stream($0) }, webSocket: { JSONGateway.webSocketRequest($0) })
+            },
+            stream: { [self] call in
+                if settings.servesProfiles, let pages = ProfilePages(call) { return pages }
+                return gateway.stream(call)
+            }, webSocket: { JSONGateway.webSocketRequest($0) })
     }
 
     /// The handlers for the metrics address.
@@ -55,8 +60,6 @@ final class ProxyPages: @unchecked Sendable {
                 guard reason == nil else { return report(call, reason) }
                 watchHealth.ask { [self] in report(call, $0) }
             }
-        case let path where settings.servesProfiles && path.hasPrefix("/debug/pprof"):
-            call.respond(HTTPResponse(status: 501, text: "There are no Go profiles of this program; use perf.\n"))
         default:
             var response = HTTPResponse(status: 404, text: "404 page not found\n")
             response.headers.append(("X-Content-Type-Options", "nosniff"))

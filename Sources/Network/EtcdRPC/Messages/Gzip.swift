@@ -2,7 +2,7 @@ import CEtcdZlib
 import EtcdInvariants
 
 /// Gzip of single messages, through the system's zlib.
-enum Gzip {
+package enum Gzip {
     /// Why decompression failed.
     enum Failure: Error, Equatable {
         /// The message exceeds the receiver's limit.
@@ -48,7 +48,7 @@ enum Gzip {
     }
 
     /// `bytes` as one gzip stream, at zlib's usual level, or at its fastest.
-    static func compress(_ bytes: [UInt8], isFast: Bool = false) -> [UInt8] {
+    package static func compress(_ bytes: [UInt8], isFast: Bool = false) -> [UInt8] {
         var stream = z_stream()
         let size = Int32(MemoryLayout<z_stream>.size)
         let memoryLevel: Int32 = 8

@@ -15,7 +15,7 @@ struct HTTPAccess: Sendable {
 
     /// - Parameter isSecure: whether the requests come over TLS, so that no page can have got here through a forged
     ///   host name.
-    init(_ settings: HTTPSettings, isSecure: Bool, auth: AuthPublisher) {
+    init(_ settings: HTTPSettings, isSecure: Bool, auth: AuthPublisher?) {
         self.auth = isSecure && settings.servesGateway ? auth : nil
         hosts = Set(settings.allowedHosts)
         origins = Set(settings.allowedOrigins)

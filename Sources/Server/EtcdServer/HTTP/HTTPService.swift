@@ -7,6 +7,7 @@ import EtcdJSONMapping
 import EtcdLogOutput
 import EtcdMemberCore
 import EtcdMetrics
+import EtcdProfiling
 import EtcdRPC
 import Logging
 import NIOCore
@@ -61,10 +62,11 @@ final class HTTPService: Sendable {
                 }
                 answer(call)
             },
-            stream: { [gateway, v2, audit] call in
+            stream: { [gateway, v2, audit, settings] call in
                 // A refused request is not streamed but waits for its body, so that the connection can be used again.
                 guard access.refusal(of: call.request) == nil else { return nil }
                 access.mark(call)
+                if settings.servesProfiles, let pages = ProfilePages(call) { return pages }
                 if let stream = gateway?.stream(call) { return stream }
                 guard let stream = v2?.stream(call) else { return nil }
                 audit?.follow(call, isWatch: stream is StoreV2Watch)
@@ -91,7 +93,7 @@ final class HTTPService: Sendable {
             return v2.answer(call)
         }
         if let cleaned = Self.redirection(of: path, servesGateway: gateway != nil) {
-            return redirect(call, cleaned)
+            return Self.redirect(call, cleaned)
         }
         if let gateway, JSONGateway.owns(path) { return gateway.refuse(call) }
         if health.answer(call) { return }
@@ -100,8 +102,6 @@ final class HTTPService: Sendable {
         case "/metrics": metrics(call)
         case "/debug/vars" where ownsProcess: variables(call)
         case "/config/local/log" where ownsProcess: setLogLevel(call)
-        case let path where settings.servesProfiles && path.hasPrefix("/debug/pprof"):
-            call.respond(.plain(status: 501, "This program has no Go profiles; use perf.\n"))
         default: call.respond(.notFound)
         }
     }
@@ -176,7 +176,7 @@ final class HTTPService: Sendable {
         return path.hasSuffix("/") && cleaned != "/" ? cleaned + "/" : cleaned
     }
 
-    private func redirect(_ call: HTTPCall, _ path: String) {
+    static func redirect(_ call: HTTPCall, _ path: String) {
         let query = call.request.query
         let escaped = HTTPRequest.escaped(path)
         let target = query.isEmpty ? escaped : "\(escaped)?\(query)"

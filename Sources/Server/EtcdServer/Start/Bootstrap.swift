@@ -38,6 +38,10 @@ struct Bootstrap {
             }
             return bootstrap
         }
+        // The command has become a proxy before it gets here.
+        guard configuration.v2.proxy.mode == .off else {
+            throw StartError("--proxy: an embedded member cannot be a v2 proxy")
+        }
         let configuration = try await MemberDiscovery.complete(configuration, logger: logger)
         bootstrap.configuration = configuration
         let own = try configuration.ownInitialPeerURLs()

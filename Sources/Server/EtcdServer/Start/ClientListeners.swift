@@ -25,6 +25,12 @@ struct ClientListeners {
         monitoring = try Self.listen(configuration.monitoring.listenURLs, configuration)
     }
 
+    /// Listens at the client URLs alone, as the v2 proxy does.
+    init(forProxy configuration: MemberConfiguration) throws(StartError) {
+        clients = try Self.listen(configuration.listenClientURLs, configuration)
+        (http, monitoring) = ([], [])
+    }
+
     private static func listen(
         _ urls: [ServiceURL], _ configuration: MemberConfiguration
     ) throws(StartError) -> [Shared] {

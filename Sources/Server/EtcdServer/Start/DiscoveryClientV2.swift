@@ -45,15 +45,24 @@ struct DiscoveryClientV2 {
         self.logger = logger
     }
 
+    /// Whether a full cluster is reported as ``ProxyV2/Surplus``.
+    var fallsBackToProxy = false
+
     /// Registers this member and waits for the others.
     func join(id: UInt64, ownURLs: String) async throws -> InitialCluster {
+        try await complete(DiscoveryV2(directory: url.path, id: id, ownURLs: ownURLs))
+    }
+
+    /// Waits for all members, without being one.
+    func observe() async throws -> InitialCluster { try await complete(DiscoveryV2(observing: url.path)) }
+
+    private func complete(_ discovery: DiscoveryV2) async throws -> InitialCluster {
         logger.info("discovering the cluster's members", metadata: ["discovery-url": .string(text)])
         let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let outcome: Result<InitialCluster, any Error>
         do {
             let dialler = try TLSDialler(TLSSettings(), protocols: ["http/1.1"])
-            outcome = .success(
-                try await run(DiscoveryV2(directory: url.path, id: id, ownURLs: ownURLs), group, dialler))
+            outcome = .success(try await run(discovery, group, dialler))
         } catch {
             outcome = .failure(error)
         }
@@ -91,6 +100,8 @@ struct DiscoveryClientV2 {
                     "found all needed peers from discovery server",
                     metadata: ["discovery-url": .string(text), "initial-cluster": .string(cluster.text)])
                 return cluster
+            case .failed(.fullCluster) where fallsBackToProxy:
+                throw ProxyV2.Surplus(description: "\(DiscoveryError.fullCluster) (\(text))")
             case .failed(let error): throw StartError("\(error) (\(text))")
             }
             step = discovery.next(answer)

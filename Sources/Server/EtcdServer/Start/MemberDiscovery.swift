@@ -33,7 +33,8 @@ enum MemberDiscovery {
             cluster = try await client.join(
                 DiscoveryV3(token: service.token, id: id, ownURLs: ownText))
         } else {
-            let client = try DiscoveryClientV2(url: discovery.url, proxy: discovery.proxy, logger: logger)
+            var client = try DiscoveryClientV2(url: discovery.url, proxy: discovery.proxy, logger: logger)
+            client.fallsBackToProxy = configuration.v2.proxy.isFallback
             cluster = try await client.join(id: id, ownURLs: ownText)
         }
         found.initialClusterText = cluster.text

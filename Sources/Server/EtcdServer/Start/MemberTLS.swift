@@ -54,6 +54,20 @@ struct MemberTLS: Sendable {
         Self.warn(configuration.listenPeerURLs, configuration.peerTLS, "peer", logger)
     }
 
+    /// For the v2 proxy's connections to the members' client URLs. As in etcd, the files for peers serve if there is no certificate
+    /// for clients, and `--auto-tls` means that the members' certificates are self-signed, too.
+    static func proxyDialler(_ configuration: MemberConfiguration, logger: Logger) throws(StartError) -> TLSDialler {
+        do throws(TLSError) {
+            let client = try settings(configuration.clientTLS, configuration.tlsPolicy, logger)
+            var chosen = client.isEmpty ? try settings(configuration.peerTLS, configuration.tlsPolicy, logger) : client
+            if chosen.trustedCAFile.isEmpty { chosen.trustedCAFile = client.trustedCAFile }
+            chosen.skipsVerification = configuration.clientTLS.isAutomatic
+            return try TLSDialler(chosen) { complain("client", $0, logger) }
+        } catch {
+            throw StartError(error.description)
+        }
+    }
+
     /// How often open connections are checked for revoked certificates.
     private static let revocationInterval = TimeAmount.seconds(1)
 
