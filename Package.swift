@@ -397,6 +397,10 @@ let commandsTargets = group(
     [
         .plugin(name: "EtcdCommitStamp", capability: .buildTool()),
         .target(name: "EtcdRelease", swiftSettings: strict, plugins: ["EtcdCommitStamp"]),
+        .plugin(name: "EtcdEmbeddedPage", capability: .buildTool()),
+        .target(
+            name: "EtcdConsole", dependencies: ["EtcdGoText", "EtcdSockets"] + nio, exclude: ["Page"],
+            swiftSettings: strict, plugins: ["EtcdEmbeddedPage"]),
         library("EtcdCommandLine", ["CEtcdShims", "EtcdFlags", "EtcdGoText"]),
         library(
             "EtcdGateway",
@@ -425,6 +429,7 @@ let commandsTargets = group(
             [
                 "EtcdClient", "EtcdCommandLine", "EtcdGoText", "EtcdJSONMapping", "EtcdMessages", "EtcdPlainHTTP",
                 "EtcdMembership", "EtcdTLS", .product(name: "NIOSSL", package: "swift-nio-ssl"),
+                "EtcdConsole",
                 "EtcdRPCClient", "EtcdWireFormat", log, .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOHTTP1", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),

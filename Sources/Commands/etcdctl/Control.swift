@@ -18,7 +18,7 @@ enum Control {
                 ])
                 + group(
                     "Cluster maintenance commands",
-                    [Endpoints.command, Member.command] + Maintenance.commands + [Doctor.command])
+                    [Endpoints.command, Member.command] + Maintenance.commands + [Doctor.command, Console.command])
                 + group("Concurrency commands", [Lock.command, Elect.command])
                 + group("Authentication commands", [Authentication.command, User.command, Role.command])
                 + group(

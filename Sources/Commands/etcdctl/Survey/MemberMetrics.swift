@@ -32,6 +32,17 @@ struct MemberMetrics: Equatable, Sendable {
     var hasAutopilotCompacted = false
     /// The seconds by which its clock may be ahead of this machine's.
     var clockOffset: ClosedRange<Double>?
+    /// The ranges that it has read since it started.
+    var ranges = 0.0
+    /// Nil without a continuous backup.
+    var backup: Backup?
+
+    struct Backup: Equatable, Sendable {
+        /// Of the oldest change that is not known to be restorable, in seconds.
+        var age = 0.0
+        var revision = 0
+        var isOnDuty = false
+    }
 }
 
 extension MemberMetrics {
@@ -69,8 +80,18 @@ extension MemberMetrics {
         case "etcd_debugging_mvcc_compact_revision": compactedRevision = whole
         case "swift_etcd_autopilot_actions_total" where sample.labels["action"] == "compact":
             hasAutopilotCompacted = whole > 0
+        case "etcd_mvcc_range_total", "etcd_debugging_mvcc_range_total": ranges = sample.value
+        case "swift_etcd_backup_age_seconds": changeBackup { $0.age = sample.value }
+        case "swift_etcd_backup_revision": changeBackup { $0.revision = whole }
+        case "swift_etcd_backup_on_duty": changeBackup { $0.isOnDuty = whole > 0 }
         default: break
         }
+    }
+
+    private mutating func changeBackup(_ change: (inout Backup) -> Void) {
+        var changed = backup ?? Backup()
+        change(&changed)
+        backup = changed
     }
 
     /// Bounds the clock's offset by a `Date` header, which has whole seconds and was written between `sent` and `received`.

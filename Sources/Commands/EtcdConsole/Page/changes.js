@@ -1,0 +1,216 @@
+// Everything that writes. Each change is shown before it is made, and is made only if what was shown still holds.
+
+/** @import { Lease, Pair } from "./api.js" */
+/** @import { Bytes } from "./bytes.js" */
+/** @import { Child } from "./dom.js" */
+import { call } from "./api.js";
+import { fromHex, fromText, shown, toHex, toPlainText, typed } from "./bytes.js";
+import { differenceBlock } from "./difference.js";
+import { fill, h } from "./dom.js";
+import { counted } from "./format.js";
+import { button, explained, notice, openDialog, segments, toast } from "./parts.js";
+
+/** One step of a dialog. `act` returns the next step, or the message with which the dialog ends. @typedef {{content: Child[], label: string, destroys?: boolean, act: () => Promise<Step | string>, back?: Step}} Step */
+
+/** From this many keys on, their number must be typed. */
+const MANY_KEYS = 100;
+
+/** @param {string} title @param {string} kind @param {Step} first @returns {Promise<boolean>} whether a change was made */
+function ask(title, kind, first) {
+  const form = h("form");
+  const dialog = openDialog(title, kind, form);
+  let isDone = false;
+  /** @param {Step} step */
+  const show = (step) => {
+    const problem = h("div");
+    const submit = h("button", { class: `button ${step.destroys ? "danger" : "primary"}` }, step.label);
+    const cancel = button("Cancel", () => dialog.close());
+    const { back } = step;
+    fill(form, ...step.content, problem, h("footer", {}, back && button("Back", () => show(back)), cancel, submit));
+    /** @type {HTMLElement} */ (form.querySelector("input, textarea") ?? (step.destroys ? cancel : submit)).focus();
+    form.onkeydown = (event) => {
+      // A key that is held down must not confirm what has only just been shown.
+      if (event.key === "Enter" && event.repeat && !(event.target instanceof HTMLTextAreaElement)) event.preventDefault();
+      else if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && !event.repeat) form.requestSubmit();
+    };
+    form.onsubmit = async (event) => {
+      event.preventDefault();
+      if (submit.disabled) return;
+      // A request that is on its way cannot be taken back.
+      submit.disabled = cancel.disabled = true;
+      dialog.oncancel = (closing) => closing.preventDefault();
+      try {
+        const next = await step.act();
+        if (typeof next !== "string") return show(next);
+        isDone = true;
+        dialog.close();
+        toast(next);
+      } catch (error) {
+        fill(problem, notice("critical", explained(error)));
+      } finally {
+        submit.disabled = cancel.disabled = false;
+        dialog.oncancel = null;
+      }
+    };
+  };
+  show(first);
+  return new Promise((resolve) => dialog.addEventListener("close", () => resolve(isDone)));
+}
+
+/** @param {Bytes} key */
+const subject = (key) => h("p", { class: "subject mono" }, shown(key));
+
+/** @param {Pair | undefined} seen @param {Pair | undefined} current */
+function conflict(seen, current) {
+  const what = !current
+    ? "Somebody has deleted this key meanwhile."
+    : seen
+      ? `Somebody has changed this key meanwhile, at revision ${current.modified}.`
+      : "This key exists already.";
+  return notice("warning", h("strong", {}, what), " Nothing was written. The difference below is from what is stored now.");
+}
+
+/** @param {Bytes} key @param {Bytes} value @param {Pair | undefined} seen @param {Step} [back] @param {Child} [warning] @returns {Step} */
+function review(key, value, seen, back, warning) {
+  const lease = seen?.lease && h("p", { class: "muted" }, `The key keeps its lease ${seen.lease}.`);
+  return {
+    content: [subject(key), warning, differenceBlock(seen?.value, value), lease],
+    label: !seen ? "Create" : warning ? "Overwrite" : "Save",
+    destroys: Boolean(warning && seen),
+    back,
+    async act() {
+      const { isDone, current } = await call("put", { key, value, expected: seen?.modified ?? "0" });
+      return isDone ? "Saved" : review(key, value, current, back, conflict(seen, current));
+    },
+  };
+}
+
+/** A field for any bytes, as text or as hex. @param {Bytes} initial */
+function valueEditor(initial) {
+  const area = h("textarea", { class: "mono", "aria-label": "Value", spellcheck: "false", rows: 16 });
+  const choice = h("div", { class: "field-head" });
+  let [isHex, lineEnd] = [false, "\n"];
+  const read = () => (isHex ? fromHex(area.value) : fromText(area.value.replaceAll("\n", lineEnd)));
+  /** @param {Bytes | null} bytes @param {boolean} wantsHex */
+  const write = (bytes, wantsHex) => {
+    if (bytes !== null) {
+      // A text area turns every line end into \n. Where that cannot be undone, only hex keeps the bytes.
+      const text = toPlainText(bytes);
+      lineEnd = text?.includes("\r") ? "\r\n" : "\n";
+      isHex = wantsHex || text === null || text.replace(/\r\n?|\n/g, lineEnd) !== text;
+      area.value = isHex ? toHex(bytes) : (text ?? "");
+    }
+    const forms = segments("Edit as", { text: "Text", hex: "Hex" }, isHex ? "hex" : "text", (form) => {
+      write(read(), form === "hex");
+      area.focus();
+    });
+    fill(choice, h("span", {}, isHex && !wantsHex ? "Value, which is not plain text" : "Value"), forms);
+  };
+  write(initial, false);
+  area.setSelectionRange(0, 0);
+  const value = () => {
+    const bytes = read();
+    if (bytes === null) throw new Error("Hex needs two digits, 0 to f, for each byte");
+    return bytes;
+  };
+  return { content: [choice, area], value };
+}
+
+/** @param {Pair} pair */
+export function editKey(pair) {
+  const editor = valueEditor(pair.value);
+  /** @type {Step} */
+  const step = {
+    content: [subject(pair.key), ...editor.content],
+    label: "Review",
+    act: async () => review(pair.key, editor.value(), pair, step),
+  };
+  return ask("Edit the value", "wide", step);
+}
+
+/** @param {Bytes} start what the key begins with @returns {Promise<Bytes | null>} the key, if it was written */
+export async function createKey(start) {
+  const name = h("input", { class: "mono", value: shown(start), required: true, spellcheck: "false" });
+  name.setSelectionRange(name.value.length, name.value.length);
+  const editor = valueEditor("");
+  /** @type {Step} */
+  const step = {
+    content: [h("label", {}, "Key, with \\xNN for any byte", name), ...editor.content],
+    label: "Review",
+    act: async () => review(typed(name.value), editor.value(), undefined, step),
+  };
+  return (await ask("New key", "wide", step)) ? typed(name.value) : null;
+}
+
+/** @param {Pair} old @param {Pair | undefined} current */
+export const restoreVersion = (old, current) =>
+  ask(`Go back to revision ${old.modified}`, "wide", review(old.key, old.value, current));
+
+/** @param {Pair} first */
+export function deleteKey(first) {
+  /** @param {Pair} pair @param {Child[]} more @returns {Step} */
+  const step = (pair, ...more) => ({
+    content: [subject(pair.key), ...more, h("p", {}, "Its history can bring it back until the store is compacted.")],
+    label: "Delete 1 key",
+    destroys: true,
+    async act() {
+      const { isDone, current } = await call("delete", { key: pair.key, expected: pair.modified });
+      if (isDone || !current) return isDone ? "Deleted 1 key" : "The key was gone already";
+      const warning = notice("warning", h("strong", {}, "Somebody has changed this key meanwhile."), " Nothing was deleted.");
+      return step(current, warning, differenceBlock(pair.value, current.value));
+    },
+  });
+  return ask("Delete this key?", "", step(first));
+}
+
+/** @param {number} count */
+const confirmation = (count) =>
+  count >= MANY_KEYS &&
+  h("label", {}, `Type ${count} to confirm`, h("input", { required: true, pattern: count, autocomplete: "off" }));
+
+const recounted = () => notice("warning", h("strong", {}, "The keys have changed meanwhile."), " Nothing was deleted.");
+
+/** @param {Bytes} prefix */
+export async function deletePrefix(prefix) {
+  /** @param {Child} [warning] @returns {Promise<Step>} */
+  const step = async (warning) => {
+    const { count, revision } = await call("count", { prefix });
+    const text = `This deletes ${counted(count, "key")}. Until the store is compacted, revision ${revision} still has them.`;
+    return {
+      content: [subject(prefix), warning, h("p", {}, text), confirmation(count)],
+      label: `Delete ${counted(count, "key")}`,
+      destroys: true,
+      async act() {
+        const outcome = await call("deletePrefix", { prefix, revision });
+        return outcome.isDone ? `Deleted ${counted(outcome.count, "key")}` : step(recounted());
+      },
+    };
+  };
+  try {
+    return await ask("Delete all keys with this prefix?", "", await step());
+  } catch (error) {
+    toast(explained(error), "warning");
+    return false;
+  }
+}
+
+/** @param {Lease} first */
+export function revokeLease(first) {
+  /** @param {Lease} lease @param {Child} [warning] @returns {Step} */
+  const step = ({ id, count = 0 }, warning) => ({
+    content: [
+      subject(id),
+      warning,
+      h("p", {}, `This deletes ${counted(count, "key")}, and whoever holds the lease loses it.`),
+      confirmation(count),
+    ],
+    label: `Revoke and delete ${counted(count, "key")}`,
+    destroys: true,
+    async act() {
+      if ((await call("revoke", { id, count })).isDone) return "Revoked";
+      const { lease } = await call("lease", { id });
+      return lease ? step(lease, recounted()) : "The lease was gone already";
+    },
+  });
+  return ask("Revoke this lease?", "", step(first));
+}

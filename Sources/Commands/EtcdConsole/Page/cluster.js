@@ -1,0 +1,50 @@
+// The cluster's state, which is kept fresh for the overview and the sidebar.
+
+/** @import { Level, Overview } from "./api.js" */
+import { call } from "./api.js";
+
+/** Milliseconds between requests. etcdctl surveys the members by itself, so they cost the cluster nothing. */
+const INTERVAL = 1000;
+/** The seconds of samples that are kept, as in etcdctl. */
+const KEPT = 900;
+
+/** @type {Record<Level, string>} */
+export const VERDICTS = {
+  skipped: "is well",
+  ok: "is well",
+  note: "is well",
+  unchecked: "could not be checked in full",
+  warning: "needs attention",
+  critical: "needs attention now",
+};
+
+/** @type {{overview?: Overview, error?: unknown}} */
+export const cluster = {};
+const updates = new EventTarget();
+
+/** Calls `listener` now, and whenever there is news. @param {() => void} listener @param {AbortSignal} [signal] */
+export function observeCluster(listener, signal) {
+  updates.addEventListener("update", listener, { signal });
+  listener();
+}
+
+export async function refreshCluster() {
+  try {
+    const fresh = await call("overview", { since: cluster.overview?.samples.at(-1)?.time ?? 0 });
+    const known = cluster.overview?.samples ?? [];
+    const samples = known.concat(fresh.samples.filter((sample) => sample.time > (known.at(-1)?.time ?? 0)));
+    const oldest = (samples.at(-1)?.time ?? 0) - KEPT;
+    cluster.overview = { ...fresh, samples: samples.filter((sample) => sample.time >= oldest) };
+    cluster.error = undefined;
+  } catch (error) {
+    cluster.error = error;
+  }
+  updates.dispatchEvent(new Event("update"));
+}
+
+export async function followCluster() {
+  for (;;) {
+    if (!document.hidden || !cluster.overview) await refreshCluster();
+    await new Promise((resolve) => setTimeout(resolve, INTERVAL));
+  }
+}

@@ -1,0 +1,90 @@
+import EtcdCommandLine
+
+/// Surveys the cluster again and again, for the console's first screen.
+actor ClusterMonitor {
+    /// Between surveys, as in `top`.
+    private static let interval = Duration.seconds(2)
+    /// A quarter of an hour.
+    private static let keptSeconds = 900.0
+    /// Members log each look at their certificate as a failed handshake, so it is rare.
+    private static let certificateInterval = Duration.seconds(600)
+    /// As for `doctor`.
+    private static let hashTimeout = Duration.seconds(60)
+
+    struct Request: Decodable {
+        /// The time of the last sample that the page has.
+        var since: Double
+    }
+
+    private let surveyor: Surveyor
+    private let writer: CommandWriter
+    private var latest: ClusterFacts?
+    private var waiting: [CheckedContinuation<ClusterFacts, Never>] = []
+    private var samples: [ClusterSample] = []
+    private var certificates: [String: Observed<CertificatePeriod>]?
+    private var compared: ClusterFacts?
+
+    init(_ connection: Connection) throws {
+        surveyor = try Surveyor(connection)
+        writer = CommandWriter(connection)
+    }
+
+    /// Surveys until the task is cancelled.
+    func run() async {
+        var certificatesDue = ContinuousClock.now
+        repeat {
+            var facts = await surveyor.members()
+            let earlier = latest
+            latest = facts
+            for waiter in waiting { waiter.resume(returning: facts) }
+            waiting = []
+            samples.append(ClusterSample(facts, after: earlier, latencies: await readLatencies(ClusterView(facts))))
+            samples.removeAll { $0.time < facts.now - Self.keptSeconds }
+            if ContinuousClock.now >= certificatesDue {
+                await surveyor.addCertificates(to: &facts)
+                certificates = facts.certificates
+                let members = ClusterView(facts).members
+                if !members.isEmpty { certificatesDue = .now + Self.certificateInterval }
+            }
+        } while (try? await Task.sleep(for: Self.interval)) != nil
+    }
+
+    /// The time of a linearizable read on each member that has just served one.
+    private func readLatencies(_ view: ClusterView) async -> [UInt64: Duration] {
+        var latencies: [UInt64: Duration] = [:]
+        for member in view.voters where member.isServing {
+            guard let url = member.endpoint?.url else { continue }
+            let began = ContinuousClock.now
+            if await surveyor.calls.read(url).value != nil { latencies[member.id] = .now - began }
+        }
+        return latencies
+    }
+
+    /// Waits for the first survey.
+    private func facts() async -> ClusterFacts {
+        if let latest { return latest }
+        return await withCheckedContinuation { waiting.append($0) }
+    }
+
+    func overview(_ request: Request) async -> ClusterOverview {
+        var facts = await facts()
+        (facts.certificates, facts.hashes) = (certificates ?? [:], compared?.hashes ?? [])
+        var skipped: Set<Diagnosis.Check> = []
+        if certificates == nil { skipped.insert(.certificates) }
+        // An old comparison says nothing of a new member.
+        let voters = { (facts: ClusterFacts) in ClusterView(facts).voters.map(\.id) }
+        if compared.map(voters) != voters(facts) { skipped.insert(.hashes) }
+        var overview = ClusterOverview(Diagnosis(facts, commands: writer, skipping: skipped))
+        overview.samples = samples.filter { $0.time > request.since }
+        overview.hashesCompared = skipped.contains(.hashes) ? nil : compared?.now
+        return overview
+    }
+
+    /// Members read their whole store for this, so it is done only when asked for.
+    func compareHashes() async -> ConsoleCalls.Nothing {
+        var facts = await facts()
+        await surveyor.addHashes(to: &facts, timeout: Self.hashTimeout)
+        if !Task.isCancelled { compared = facts }
+        return ConsoleCalls.Nothing()
+    }
+}

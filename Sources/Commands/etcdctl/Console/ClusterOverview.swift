@@ -1,0 +1,85 @@
+import EtcdCommandLine
+
+/// What the console's first screen shows: the doctor's diagnosis, the members, and the backup.
+struct ClusterOverview: Encodable, Sendable {
+    /// The age of a change without a backup from which the alert `etcdBackupBehind` counts, in seconds.
+    private static let backupTolerance = 60.0
+
+    struct Member: Encodable {
+        var id: String
+        var name: String
+        var url: String?
+        var role: String
+        var isServing: Bool
+        var version: String?
+        var lag: UInt64?
+        var size: Int?
+        var sizeInUse: Int?
+        var quota: Int?
+    }
+
+    struct Finding: Encodable {
+        var check: String
+        var level: String
+        var text: String
+        var commands: [String] = []
+    }
+
+    let level: String
+    let cluster: String?
+    let revision: PageRevision?
+    let members: [Member]
+    let findings: [Finding]
+    var samples: [ClusterSample] = []
+    /// When the hashes were compared, in seconds since 1970.
+    var hashesCompared: Double?
+
+    init(_ diagnosis: Diagnosis) {
+        let view = diagnosis.view
+        let backup = Self.backup(view)
+        level = max(diagnosis.level, backup.level).rawValue
+        cluster = view.clusterID == 0 ? nil : NumberText.hex(view.clusterID)
+        revision = view.revision.map(PageRevision.init)
+        members = view.members.map { Member($0, isLeader: $0.id == view.leader?.id) }
+        findings =
+            diagnosis.findings.map {
+                Finding(check: $0.check.rawValue, level: $0.level.rawValue, text: $0.text, commands: $0.commands)
+            } + [Finding(check: "backup", level: backup.level.rawValue, text: backup.text)]
+    }
+
+    private static func backup(_ view: ClusterView) -> (level: Diagnosis.Level, text: String) {
+        let backups = view.members.compactMap { member in member.metrics?.backup.map { (member: member, state: $0) } }
+        guard let age = backups.map(\.state.age).min(), let revision = backups.map(\.state.revision).max() else {
+            let text =
+                view.members.contains { $0.metrics?.isSwiftEtcd == true }
+                ? "No member reports a continuous backup. Start them with --backup-url, or save snapshots regularly."
+                : "No member reports a continuous backup, and snapshots cannot be seen from here. Save them regularly."
+            return (.note, text)
+        }
+        let writer = backups.first { $0.state.isOnDuty }.map { "\($0.member.label) writes it." }
+        let restorable = revision > 0 ? "Restorable up to revision \(revision)." : "Nothing is restorable yet."
+        guard age > backupTolerance else {
+            return (revision > 0 ? .ok : .note, "\(restorable) \(writer ?? "No member writes it at the moment.")")
+        }
+        return (
+            .critical,
+            "The changes of the last \(Int(age)) s are not known to be in the backup. \(restorable) "
+                + "Check that members reach the --backup-url: their logs have the errors."
+        )
+    }
+}
+
+extension ClusterOverview.Member {
+    fileprivate init(_ member: MemberView, isLeader: Bool) {
+        let state = member.state
+        var role = member.listed.isLearner ? "learner" : isLeader ? "leader" : "follower"
+        if state?.hasLeader == false { role = "no leader" }
+        if state == nil { role = member.isUnderRepair ? "under repair" : member.responds ? "unknown" : "unreachable" }
+        self.init(
+            id: NumberText.hex(member.id), name: member.listed.name,
+            url: member.endpoint?.url ?? member.listed.clientURLs.first, role: role, isServing: member.isServing,
+            version: state?.version, lag: member.endpoint?.entriesBehind, size: state?.size,
+            sizeInUse: state?.sizeInUse,
+            quota: [state?.quota, member.metrics?.state.quota].first { ($0 ?? 0) > 0 } ?? nil)
+    }
+}

@@ -1,0 +1,56 @@
+import EtcdInspection
+import EtcdUsage
+
+/// The map of the space.
+extension ConsoleCalls {
+    /// More tiles could not be told apart.
+    private static let mapRows = 60
+    /// A folder with this share of all bytes is replaced by its content: a map of one tile says nothing.
+    private static let dominantShare = 0.9
+    /// Each costs upstream etcd a read of the folder. Two reach the resources below Kubernetes' `/registry/`.
+    private static let mostOpenedFolders = 2
+
+    struct SpaceRequest: Decodable {
+        var prefix: PageBytes
+        var measure: String
+    }
+
+    struct Space: Encodable {
+        struct Row: Encodable {
+            /// Nil for a sum of rows.
+            var prefix: PageBytes?
+            var isFolder = false
+            var keys: Int
+            var live: Int
+            var history: Int?
+        }
+
+        var total: Row
+        var rows: [Row]
+    }
+
+    func space(_ request: SpaceRequest) async throws -> Space {
+        func report(_ prefix: [UInt8]) async throws -> UsageReport {
+            try await inspector.largest(
+                under: prefix, count: Self.mapRows, by: UsageReport.Measure(rawValue: request.measure) ?? .size)
+        }
+        let top = try await report(request.prefix.array)
+        var (rows, others) = (top.rows, top.others)
+        for _ in 0..<Self.mostOpenedFolders {
+            let least = Double(top.total.bytes) * Self.dominantShare
+            guard let place = rows.firstIndex(where: { $0.isFolder && Double($0.usage.bytes) >= least }) else { break }
+            let inner = try await report(rows[place].name)
+            guard inner.others.bytes < inner.total.bytes / 2, inner.hasHistory == top.hasHistory else { break }
+            rows.replaceSubrange(place...place, with: inner.rows)
+            others += inner.others
+        }
+        func row(_ usage: Usage, _ named: UsageRow? = nil) -> Space.Row {
+            Space.Row(
+                prefix: named.map { PageBytes($0.name) }, isFolder: named?.isFolder ?? false, keys: usage.keys,
+                live: usage.liveBytes, history: top.hasHistory ? usage.historyBytes : nil)
+        }
+        return Space(
+            total: row(rows.reduce(others) { $0 + $1.usage }),
+            rows: rows.map { row($0.usage, $0) } + (others.bytes > 0 ? [row(others)] : []))
+    }
+}
