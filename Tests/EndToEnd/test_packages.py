@@ -73,6 +73,13 @@ def test_debian_package(packages, machine_with):
     assert printed.endswith("OK\n")
     assert machine.type("etcdctl get greeting") == "greeting\nhello\n"
     assert machine.type("rm -f /etc/hosts; etcdctl --endpoints localhost:2379 get greeting") == "greeting\nhello\n"
+    # The console's page is inside the executable. A clean Debian has no HTTP client but bash.
+    page = machine.type(
+        "cd /; etcdctl console --no-browser --port 2390 >/dev/null & "
+        "until (: </dev/tcp/127.0.0.1/2390) 2>/dev/null; do kill -0 $! || exit; sleep 0.05; done; "
+        "exec 3<>/dev/tcp/127.0.0.1/2390; "
+        r"printf 'GET /main.js HTTP/1.1\r\nHost: 127.0.0.1:2390\r\nConnection: close\r\n\r\n' >&3; cat <&3; kill $!")
+    assert page.endswith((settings.REPOSITORY / "Sources/Commands/EtcdConsole/Page/main.js").read_text())
     assert machine.type("stat -c '%U %a' /var/lib/etcd/default") == "etcd 700\n"
     assert "etcdutl" in machine.type("etcdutl check /var/lib/etcd/default --help")
     # An upgrade does not start a member that was switched off, such as one that has left its cluster.

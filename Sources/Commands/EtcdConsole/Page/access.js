@@ -30,17 +30,21 @@ function range({ start, end }) {
 }
 
 /** @param {string[]} names */
-const roleBadges = (names) => h("div", { class: "badges" }, ...names.map((name) => badge(name)), !names.length && "None");
+const roleBadges = (names) =>
+  h("div", { class: "badges" }, ...names.map((name) => badge(name)), !names.length && "None");
 
 /** @param {Access} access */
 function caveat({ isEnabled, isComplete }) {
-  if (!isEnabled) return notice("warning", "Authentication is off: whoever reaches the cluster may read and write every key.");
+  if (!isEnabled)
+    return notice("warning", "Authentication is off: whoever reaches the cluster may read and write every key.");
   return !isComplete && notice("note", "Only the role root may list all users and roles. These are your own.");
 }
 
 /** @param {Access} access @param {Bytes} key */
 function readers(access, key) {
-  const grants = new Map(access.roles.map((role) => [role.name, permissionsOf(role).filter((one) => covers(one, key))]));
+  const grants = new Map(
+    access.roles.map((role) => [role.name, permissionsOf(role).filter((one) => covers(one, key))]),
+  );
   const rows = access.users.flatMap((user) => {
     const roles = user.roles.filter((name) => grants.get(name)?.length);
     const all = roles.flatMap((name) => grants.get(name) ?? []);
@@ -56,7 +60,12 @@ function readers(access, key) {
 
 /** @param {Access} access @param {Bytes} key */
 export const whoMay = (access, key) =>
-  h("div", { class: "stack" }, caveat(access), access.users.length > 0 && h("div", { class: "card" }, readers(access, key)));
+  h(
+    "div",
+    { class: "stack" },
+    caveat(access),
+    access.users.length > 0 && h("div", { class: "card" }, readers(access, key)),
+  );
 
 /** @type {View} */
 export function accessView(root, { key = "" }, signal) {
@@ -65,7 +74,10 @@ export function accessView(root, { key = "" }, signal) {
   load(body, signal, async () => {
     const access = await call("access", {}, signal);
     if (!access.users.length && !access.roles.length) {
-      return [caveat(access), emptyState("users", "No users or roles", "etcdctl user add and etcdctl role add create them.")];
+      return [
+        caveat(access),
+        emptyState("users", "No users or roles", "etcdctl user add and etcdctl role add create them."),
+      ];
     }
     const answer = h("div");
     const check = (/** @type {Bytes} */ asked) => fill(answer, asked && readers(access, asked));
@@ -76,7 +88,9 @@ export function accessView(root, { key = "" }, signal) {
     check(key);
     const users = access.users.map((user) => [h("strong", {}, user.name), roleBadges(user.roles)]);
     const roles = access.roles.map((role) => {
-      const lines = permissionsOf(role).map((one) => h("p", { class: "permission" }, rightsBadge(one), h("span", {}, ...range(one))));
+      const lines = permissionsOf(role).map((one) =>
+        h("p", { class: "permission" }, rightsBadge(one), h("span", {}, ...range(one))),
+      );
       return [h("strong", {}, role.name), h("div", {}, ...lines, !lines.length && "None")];
     });
     return [

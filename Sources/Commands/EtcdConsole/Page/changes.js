@@ -30,7 +30,8 @@ function ask(title, kind, first) {
     /** @type {HTMLElement} */ (form.querySelector("input, textarea") ?? (step.destroys ? cancel : submit)).focus();
     form.onkeydown = (event) => {
       // A key that is held down must not confirm what has only just been shown.
-      if (event.key === "Enter" && event.repeat && !(event.target instanceof HTMLTextAreaElement)) event.preventDefault();
+      if (event.key === "Enter" && event.repeat && !(event.target instanceof HTMLTextAreaElement))
+        event.preventDefault();
       else if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && !event.repeat) form.requestSubmit();
     };
     form.onsubmit = async (event) => {
@@ -67,7 +68,11 @@ function conflict(seen, current) {
     : seen
       ? `Somebody has changed this key meanwhile, at revision ${current.modified}.`
       : "This key exists already.";
-  return notice("warning", h("strong", {}, what), " Nothing was written. The difference below is from what is stored now.");
+  return notice(
+    "warning",
+    h("strong", {}, what),
+    " Nothing was written. The difference below is from what is stored now.",
+  );
 }
 
 /** @param {Bytes} key @param {Bytes} value @param {Pair | undefined} seen @param {Step} [back] @param {Child} [warning] @returns {Step} */
@@ -156,7 +161,11 @@ export function deleteKey(first) {
     async act() {
       const { isDone, current } = await call("delete", { key: pair.key, expected: pair.modified });
       if (isDone || !current) return isDone ? "Deleted 1 key" : "The key was gone already";
-      const warning = notice("warning", h("strong", {}, "Somebody has changed this key meanwhile."), " Nothing was deleted.");
+      const warning = notice(
+        "warning",
+        h("strong", {}, "Somebody has changed this key meanwhile."),
+        " Nothing was deleted.",
+      );
       return step(current, warning, differenceBlock(pair.value, current.value));
     },
   });

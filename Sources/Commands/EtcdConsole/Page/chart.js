@@ -94,12 +94,19 @@ export class Chart {
       }
       for (const run of runs) {
         const line = `M${run.join("L")}h0`;
-        if (series.length === 1) picture.append(svg("path", { class: "area series-0", d: `${line}V100H${run[0][0]}z` }));
+        if (series.length === 1)
+          picture.append(svg("path", { class: "area series-0", d: `${line}V100H${run[0][0]}z` }));
         picture.append(svg("path", { class: `stroke series-${place % 7}`, d: line }));
       }
     }
     const readings = series.map(({ name, values }, place) =>
-      h("span", {}, h("i", { class: `dot series-${place % 7}` }), name, h("b", {}, values[index] === undefined ? "–" : rounded(values[index]))),
+      h(
+        "span",
+        {},
+        h("i", { class: `dot series-${place % 7}` }),
+        name,
+        h("b", {}, values[index] === undefined ? "–" : rounded(values[index])),
+      ),
     );
     const x = this.#x(times[index]);
     const tip = h("div", { class: x > 50 ? "tip left" : "tip" }, clock(times[index]), ...readings);

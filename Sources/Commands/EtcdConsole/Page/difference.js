@@ -30,7 +30,8 @@ export function compare(before, after) {
   for (let i = old.length - 1; common && i >= 0; i--) {
     for (let j = fresh.length - 1; j >= 0; j--) {
       const cell = i * width + j;
-      common[cell] = old[i] === fresh[j] ? common[cell + width + 1] + 1 : Math.max(common[cell + width], common[cell + 1]);
+      common[cell] =
+        old[i] === fresh[j] ? common[cell + width + 1] + 1 : Math.max(common[cell + width], common[cell + 1]);
     }
   }
   /** @param {string} text @returns {Line} */

@@ -1,7 +1,7 @@
 // JSON and YAML for reading. JSON.parse would round large numbers, reorder names and drop repeated ones, so scalars stay
 // as they were written.
 
-/** A scalar as JSON text, a list, or named members. @typedef {string | Tree[] | {members: [string, Tree][]}} Tree */
+/** @import { Tree } from "./tree.js" */
 
 /** Deeper documents are shown as text; this keeps the stack and the indentation small. */
 export const DEEPEST = 64;
@@ -57,7 +57,8 @@ export function toJSON(tree, indent = "") {
 
 /** Quotes whatever YAML could read as something else. @param {string} text */
 function yamlString(text) {
-  const isPlain = /^[A-Za-z_/][\w./@:= -]*$/.test(text) && !/: |[: ]$|^(y|n|yes|no|on|off|true|false|null)$/i.test(text);
+  const isPlain =
+    /^[A-Za-z_/][\w./@:= -]*$/.test(text) && !/: |[: ]$|^(y|n|yes|no|on|off|true|false|null)$/i.test(text);
   return isPlain ? text : JSON.stringify(text);
 }
 

@@ -6,7 +6,18 @@ import { watch } from "./api.js";
 import { shown, typed } from "./bytes.js";
 import { fill, h } from "./dom.js";
 import { clock, counted, number, size } from "./format.js";
-import { badge, button, emptyState, errorState, heading, keyLink, loadingState, searchField, table, turns } from "./parts.js";
+import {
+  badge,
+  button,
+  emptyState,
+  errorState,
+  heading,
+  keyLink,
+  loadingState,
+  searchField,
+  table,
+  turns,
+} from "./parts.js";
 import { adjust } from "./route.js";
 
 /** The newest events, which stay on the page. */
@@ -25,15 +36,21 @@ export function eventsView(root, first, signal) {
 
   function draw() {
     const omitted = skipped ? `, of which ${number(skipped)} came too fast to list` : "";
-    fill(status, badge(isPaused ? "Paused" : "Live", isPaused ? "warning" : "ok"), ` ${counted(seen, "event")}${omitted}`);
+    fill(
+      status,
+      badge(isPaused ? "Paused" : "Live", isPaused ? "warning" : "ok"),
+      ` ${counted(seen, "event")}${omitted}`,
+    );
     if (isPaused || !waiting.length) return;
-    const rows = waiting.reverse().map(({ time, kind, key, revision, size: bytes }) => [
-      h("span", { class: "muted" }, clock(time)),
-      badge(kind, COLOURS[kind]),
-      keyLink(key, { tab: "history", revision }),
-      kind === "deleted" ? "–" : size(bytes),
-      revision,
-    ]);
+    const rows = waiting
+      .reverse()
+      .map(({ time, kind, key, revision, size: bytes }) => [
+        h("span", { class: "muted" }, clock(time)),
+        badge(kind, COLOURS[kind]),
+        keyLink(key, { tab: "history", revision }),
+        kind === "deleted" ? "–" : size(bytes),
+        revision,
+      ]);
     waiting = [];
     const [kept] = list.tBodies;
     kept.prepend(...table(HEADINGS, rows).tBodies[0].rows);
@@ -52,7 +69,8 @@ export function eventsView(root, first, signal) {
     try {
       await watch(prefix, own, (changes) => {
         if (hasBegun && !changes.events.length) return;
-        if (!hasBegun) fill(body, emptyState("bolt", "Waiting for changes", "Puts and deletes appear here as they happen."));
+        if (!hasBegun)
+          fill(body, emptyState("bolt", "Waiting for changes", "Puts and deletes appear here as they happen."));
         hasBegun = true;
         seen += changes.events.length + changes.skipped;
         skipped += changes.skipped;
@@ -62,7 +80,10 @@ export function eventsView(root, first, signal) {
     } catch (error) {
       if (own.aborted) return;
       fill(status);
-      fill(body, errorState(error, () => follow(prefix)));
+      fill(
+        body,
+        errorState(error, () => follow(prefix)),
+      );
     }
   }
 

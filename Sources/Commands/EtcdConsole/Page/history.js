@@ -14,7 +14,8 @@ import { examine, valueBlock } from "./values.js";
 /** @param {Version} version @param {Pair | undefined} current */
 function label({ revision, pair }, current) {
   if (!pair) return [h("strong", {}, revision), badge("deleted", "critical")];
-  const mark = revision === current?.modified ? badge("current", "accent") : pair.version === "1" && badge("created", "ok");
+  const mark =
+    revision === current?.modified ? badge("current", "accent") : pair.version === "1" && badge("created", "ok");
   return [h("strong", {}, revision), mark, h("small", {}, `Version ${pair.version} · ${size(pair.value.length)}`)];
 }
 
@@ -27,9 +28,13 @@ function change({ revision, pair }, before, current, refresh) {
   const action = canRestore && button(`Go back to revision ${target.modified}`, restore, { icon: "undo" });
   const bar = (/** @type {string} */ words) => h("div", { class: "toolbar" }, h("h3", {}, words), action);
   if (!pair) return [bar(`Deleted at revision ${revision}`), before && differenceBlock(before.value, undefined)];
-  if (before) return [bar(`From revision ${before.modified} to ${revision}`), differenceBlock(before.value, pair.value)];
+  if (before)
+    return [bar(`From revision ${before.modified} to ${revision}`), differenceBlock(before.value, pair.value)];
   const value = examine(pair.value);
-  return [bar(`${pair.version === "1" ? "Created" : "The oldest known version,"} at revision ${revision}`), valueBlock(value, value.best)];
+  return [
+    bar(`${pair.version === "1" ? "Created" : "The oldest known version,"} at revision ${revision}`),
+    valueBlock(value, value.best),
+  ];
 }
 
 /** @param {Bytes} key @param {Pair | undefined} current @param {AbortSignal} signal @param {() => void} refresh */
@@ -91,7 +96,8 @@ export async function historyPane(key, current, signal, refresh) {
     [versions.length, through] = [0, revision];
     await fetchPage();
   }
-  if (!versions.length) return [emptyState("clock", "No history", end.textContent || "This key has never been written.")];
+  if (!versions.length)
+    return [emptyState("clock", "No history", end.textContent || "This key has never been written.")];
   const wanted = versions.findIndex((version) => version.revision === revision);
   show(Math.max(0, wanted));
   return [

@@ -18,7 +18,12 @@ import { examine, objectSummary, valueBlock, written } from "./values.js";
 /** @param {Bytes} key @param {Child[]} actions */
 function title(key, ...actions) {
   const folder = foldersOf(key.slice(0, -1)).at(-1) ?? "";
-  const name = h("h2", { class: "mono" }, h("span", { class: "muted" }, shown(folder)), shown(key.slice(folder.length)));
+  const name = h(
+    "h2",
+    { class: "mono" },
+    h("span", { class: "muted" }, shown(folder)),
+    shown(key.slice(folder.length)),
+  );
   const copyLink = iconButton("link", "Copy the link", () => copy(location.href, "Link"));
   return h("header", {}, name, h("div", { class: "actions" }, copyLink, ...actions));
 }
@@ -45,12 +50,19 @@ export async function showKey(place, key, { tab = "value" }, signal, refresh) {
     const { pair } = await call("key", { key }, signal);
     const body = h("div", { class: "pane" });
     const after = (/** @type {() => Promise<unknown>} */ change) => async () => (await change()) && refresh();
-    const create = !session.isReadOnly && button("Create it", after(() => createKey(key)));
+    const create =
+      !session.isReadOnly &&
+      button(
+        "Create it",
+        after(() => createKey(key)),
+      );
     load(body, signal, async () => {
       if (tab === "history") return historyPane(key, pair, signal, refresh);
       if (tab === "access") return [whoMay(await call("access", {}, signal), key)];
       if (pair) return valuePane(pair.value);
-      return [emptyState("file", "This key does not exist", "If it was deleted, its history may still have it.", create)];
+      return [
+        emptyState("file", "This key does not exist", "If it was deleted, its history may still have it.", create),
+      ];
     });
     const tabs = Object.entries({ value: "Value", history: "History", access: "Access" }).map(([name, label]) =>
       h("a", { href: linkWith({ tab: name, revision: undefined }), "aria-current": name === tab }, label),
@@ -59,8 +71,18 @@ export async function showKey(place, key, { tab = "value" }, signal, refresh) {
     return [
       title(
         key,
-        canWrite && button("Delete", after(() => deleteKey(pair)), { icon: "trash", key: "Delete" }),
-        canWrite && button("Edit", after(() => editKey(pair)), { icon: "edit", kind: "primary", key: "e" }),
+        canWrite &&
+          button(
+            "Delete",
+            after(() => deleteKey(pair)),
+            { icon: "trash", key: "Delete" },
+          ),
+        canWrite &&
+          button(
+            "Edit",
+            after(() => editKey(pair)),
+            { icon: "edit", kind: "primary", key: "e" },
+          ),
       ),
       pair &&
         facts({

@@ -22,7 +22,9 @@ const SHORTCUTS = {
 };
 
 export function showShortcuts() {
-  const rows = Object.entries(SHORTCUTS).map(([keys, text]) => h("div", {}, h("dt", {}, text), h("dd", {}, h("kbd", {}, keys))));
+  const rows = Object.entries(SHORTCUTS).map(([keys, text]) =>
+    h("div", {}, h("dt", {}, text), h("dd", {}, h("kbd", {}, keys))),
+  );
   const close = button("Close", () => dialog.close());
   const dialog = openDialog("Keyboard", "", h("dl", { class: "shortcuts" }, ...rows), h("footer", {}, close));
 }
@@ -38,7 +40,12 @@ export function askWhereToGo() {
     go(place ?? link("keys", key.endsWith("/") ? { folder: key } : { key }));
   };
   const label = h("label", {}, "A key, a prefix that ends with /, or a link from any console", input);
-  const footer = h("footer", {}, button("Cancel", () => dialog.close()), h("button", { class: "button primary" }, "Go"));
+  const footer = h(
+    "footer",
+    {},
+    button("Cancel", () => dialog.close()),
+    h("button", { class: "button primary" }, "Go"),
+  );
   const dialog = openDialog("Go to", "", h("form", { onsubmit }, label, footer));
 }
 

@@ -32,7 +32,12 @@ export function keysView(root, first, signal) {
       text && scope === "prefix"
         ? { prefix: text, folds: false }
         : { prefix, folds: !text && layout !== "list", search: text, inValues: scope === "values" };
-    list = new KeyList(query, open, ({ key, count }) => choose(count === undefined ? { key } : { folder: key }), listTurn());
+    list = new KeyList(
+      query,
+      open,
+      ({ key, count }) => choose(count === undefined ? { key } : { folder: key }),
+      listTurn(),
+    );
     fill(listPlace, list.element);
   }
 
@@ -58,7 +63,11 @@ export function keysView(root, first, signal) {
     const turn = detailTurn();
     if (now.key) showKey(detail, now.key, now, turn, refresh);
     else if (now.folder) showFolder(detail, now.folder, turn, refresh);
-    else fill(detail, emptyState("key", "No key is selected", "Choose one to see its value, its history and who may read it."));
+    else
+      fill(
+        detail,
+        emptyState("key", "No key is selected", "Choose one to see its value, its history and who may read it."),
+      );
   }
 
   function mark() {
@@ -88,7 +97,10 @@ export function keysView(root, first, signal) {
     iconButton("refresh", "Reload", refresh, "r"),
     !session.isReadOnly && button("New key", create, { icon: "plus", key: "n" }),
   );
-  fill(root, h("div", { class: "split" }, h("div", { class: "browser" }, head, search.element, options, listPlace), detail));
+  fill(
+    root,
+    h("div", { class: "split" }, h("div", { class: "browser" }, head, search.element, options, listPlace), detail),
+  );
   search.input.value = shown(now.search ?? "");
   if (now.folder) open.add(now.folder);
   drawOptions();

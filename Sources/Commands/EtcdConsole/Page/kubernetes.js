@@ -2,7 +2,7 @@
 // kind; other fields are shown by number, since their names are only in each kind's schema.
 
 /** @import { Bytes } from "./bytes.js" */
-/** @import { Tree } from "./documents.js" */
+/** @import { Tree } from "./tree.js" */
 import { toPlainText } from "./bytes.js";
 import { DEEPEST, parseJSON } from "./documents.js";
 
@@ -122,11 +122,11 @@ const METADATA = of({
   17: ["managedFields", MANAGED_FIELDS, "list"],
 });
 
-/** The kinds whose content is what people come to read. @type {Map<string, Schema>} */
-const KINDS = new Map([
-  ["ConfigMap", { 2: ["data", scalar, "map"], 3: ["binaryData", scalar, "map"], 4: ["immutable", flag] }],
-  ["Secret", { 2: ["data", scalar, "map"], 3: ["type", scalar], 5: ["immutable", flag] }],
-]);
+/** The kinds whose content is what people come to read. @type {Record<string, Schema>} */
+const KINDS = {
+  ConfigMap: { 2: ["data", scalar, "map"], 3: ["binaryData", scalar, "map"], 4: ["immutable", flag] },
+  Secret: { 2: ["data", scalar, "map"], 3: ["type", scalar], 5: ["immutable", flag] },
+};
 
 /** @param {Bytes} value @returns {Tree | null} */
 export function decodeKubernetes(value) {
@@ -134,7 +134,7 @@ export function decodeKubernetes(value) {
   const [type, body] = [field(value.slice(4), 1), field(value.slice(4), 2)];
   const kind = field(type, 2);
   if (typeof kind !== "string" || body === undefined) return null;
-  const object = message(body, { 1: ["metadata", METADATA], ...KINDS.get(kind) });
+  const object = message(body, { 1: ["metadata", METADATA], ...(Object.hasOwn(KINDS, kind) && KINDS[kind]) });
   if (typeof object === "string" || Array.isArray(object)) return null;
   return { members: [["apiVersion", scalar(field(type, 1) ?? "")], ["kind", scalar(kind)], ...object.members] };
 }

@@ -23,7 +23,8 @@ function leaseRow({ id, remaining, granted, count }) {
 function leaseCard(lease, refresh) {
   const { id, remaining, granted, count, keys } = lease;
   const revoke = async () => (await revokeLease(lease)) && refresh();
-  const action = !session.isReadOnly && count !== undefined && button("Revoke", revoke, { icon: "trash", key: "Delete" });
+  const action =
+    !session.isReadOnly && count !== undefined && button("Revoke", revoke, { icon: "trash", key: "Delete" });
   const remark =
     count === undefined
       ? "This user may not see all of its keys."
@@ -53,7 +54,8 @@ export function leasesView(root, first, signal) {
     const [own, offset] = [listTurn(), Math.max(0, Number.parseInt(now.offset ?? "", 10) || 0)];
     await load(list, own, async () => {
       const { total, pageSize, leases } = await call("leases", { offset }, own);
-      if (!total) return [emptyState("clock", "No leases", "Keys that are attached to a lease are deleted when it expires.")];
+      if (!total)
+        return [emptyState("clock", "No leases", "Keys that are attached to a lease are deleted when it expires.")];
       const turnTo = (/** @type {number} */ place) => () => adjust({ offset: String(Math.max(0, place)) });
       const pages = h(
         "div",
@@ -61,7 +63,9 @@ export function leasesView(root, first, signal) {
         offset > 0 && button("Previous", turnTo(offset - pageSize)),
         offset + pageSize < total && button("Next", turnTo(offset + pageSize)),
       );
-      return [card(counted(total, "lease"), pages, table(["Lease", "Remaining", ">Granted", ">Keys"], leases.map(leaseRow)))];
+      return [
+        card(counted(total, "lease"), pages, table(["Lease", "Remaining", ">Granted", ">Keys"], leases.map(leaseRow))),
+      ];
     });
     mark();
   }
@@ -72,7 +76,9 @@ export function leasesView(root, first, signal) {
     if (!id) return fill(detail);
     load(detail, own, async () => {
       const { lease } = await call("lease", { id }, own);
-      return [lease ? leaseCard(lease, refresh) : emptyState("clock", "This lease is gone", "It has expired or was revoked.")];
+      return [
+        lease ? leaseCard(lease, refresh) : emptyState("clock", "This lease is gone", "It has expired or was revoked."),
+      ];
     });
   }
 
@@ -81,7 +87,11 @@ export function leasesView(root, first, signal) {
     drawDetail();
   }
 
-  const head = heading("Leases", "A lease deletes its keys unless it is renewed in time.", iconButton("refresh", "Reload", refresh, "r"));
+  const head = heading(
+    "Leases",
+    "A lease deletes its keys unless it is renewed in time.",
+    iconButton("refresh", "Reload", refresh, "r"),
+  );
   fill(root, h("div", { class: "page" }, head, h("div", { class: "columns even" }, list, detail)));
   refresh();
   return (/** @type {Parameters} */ next) => {

@@ -52,7 +52,12 @@ function sidebar(links) {
   return h(
     "aside",
     { class: "sidebar" },
-    h("p", { class: "brand" }, h("img", { src: "icon.svg", alt: "" }), h("span", {}, h("strong", {}, "etcd"), " console")),
+    h(
+      "p",
+      { class: "brand" },
+      h("img", { src: "icon.svg", alt: "" }),
+      h("span", {}, h("strong", {}, "etcd"), " console"),
+    ),
     button("Go to…", askWhereToGo, { icon: "search", kind: "go", key: "g" }),
     h("nav", { "aria-label": "Views" }, ...links),
     h(
@@ -60,7 +65,12 @@ function sidebar(links) {
       { class: "connection" },
       health(),
       h("p", { class: "mono", title: session.endpoints.join("\n") }, first, others.length > 0 && ` +${others.length}`),
-      h("div", { class: "badges" }, session.user && badge(session.user), session.isReadOnly && badge("Read-only", "warning")),
+      h(
+        "div",
+        { class: "badges" },
+        session.user && badge(session.user),
+        session.isReadOnly && badge("Read-only", "warning"),
+      ),
     ),
     h(
       "div",
@@ -106,6 +116,9 @@ try {
 } catch (error) {
   const isStranger = error instanceof Failure && error.kind === "token";
   const advice = "Open the link that etcdctl console printed in your terminal. Each run has a new one.";
-  fill(main, isStranger ? emptyState("lock", "This browser has no token", advice) : errorState(error, () => location.reload()));
+  fill(
+    main,
+    isStranger ? emptyState("lock", "This browser has no token", advice) : errorState(error, () => location.reload()),
+  );
   fill(document.body, main);
 }

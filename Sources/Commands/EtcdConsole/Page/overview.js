@@ -7,7 +7,19 @@ import { Chart } from "./chart.js";
 import { cluster, observeCluster, refreshCluster, VERDICTS } from "./cluster.js";
 import { fill, h, icon, refill } from "./dom.js";
 import { capitalized, clock, number, size } from "./format.js";
-import { badge, button, card, command, errorState, explained, facts, loadingState, meter, table, toast } from "./parts.js";
+import {
+  badge,
+  button,
+  card,
+  command,
+  errorState,
+  explained,
+  facts,
+  loadingState,
+  meter,
+  table,
+  toast,
+} from "./parts.js";
 
 /** From worst to best. @type {Level[]} */
 const LEVELS = ["critical", "warning", "unchecked", "note", "ok", "skipped"];
@@ -33,7 +45,12 @@ function memberRow({ id, name, url, role, isServing, version, lag, size: total, 
       : h(
           "div",
           { class: "usage" },
-          h("span", {}, size(total), h("small", {}, `${limit ? ` of ${size(limit)}` : ""} · ${size(sizeInUse)} in use`)),
+          h(
+            "span",
+            {},
+            size(total),
+            h("small", {}, `${limit ? ` of ${size(limit)}` : ""} · ${size(sizeInUse)} in use`),
+          ),
           meter(sizeInUse / whole, (total - sizeInUse) / whole),
         ),
   ];
@@ -64,7 +81,10 @@ export function overviewView(root, _, signal) {
   };
   const compare = button("Compare hashes", async () => {
     compare.disabled = true;
-    await call("hashes", {}, signal).then(refreshCluster, (error) => signal.aborted || toast(explained(error), "warning"));
+    await call("hashes", {}, signal).then(
+      refreshCluster,
+      (error) => signal.aborted || toast(explained(error), "warning"),
+    );
     compare.disabled = false;
   });
   [verdict.className, featured.className, compared.className] = ["verdict", "featured", "muted"];
@@ -85,7 +105,12 @@ export function overviewView(root, _, signal) {
     refill(
       verdict,
       h("span", { class: `emblem ${mood}` }, icon(mood)),
-      h("div", {}, h("h1", {}, `The cluster ${VERDICTS[level]}`), h("p", {}, quorum?.text.split(/(?<=\.) /, 2).join(" "))),
+      h(
+        "div",
+        {},
+        h("h1", {}, `The cluster ${VERDICTS[level]}`),
+        h("p", {}, quorum?.text.split(/(?<=\.) /, 2).join(" ")),
+      ),
     );
     refill(numbers, facts({ Revision: overview.revision, Cluster: overview.cluster }));
     refill(faults, findings.some(isFault) && card("What to do", null, findingList(findings.filter(isFault))));
@@ -101,7 +126,9 @@ export function overviewView(root, _, signal) {
       featured,
       ...Object.entries(FEATURED).map(([check, title]) => {
         const own = findings.filter((finding) => finding.check === check);
-        const brief = own.map((one) => (isFault(one) ? { ...one, text: "See “What to do” above.", commands: [] } : one));
+        const brief = own.map((one) =>
+          isFault(one) ? { ...one, text: "See “What to do” above.", commands: [] } : one,
+        );
         return card(title, null, findingList(own.some(isFault) ? brief.filter(isFault).slice(0, 1) : brief, false));
       }),
     );
@@ -111,7 +138,10 @@ export function overviewView(root, _, signal) {
     }
     for (const name of /** @type {const} */ (["latency", "sync"])) {
       const of = (/** @type {Member} */ { id }) => samples.map((sample) => sample[name][id]);
-      charts[name].show(times, overview.members.map((member) => ({ name: member.name, values: of(member) })));
+      charts[name].show(
+        times,
+        overview.members.map((member) => ({ name: member.name, values: of(member) })),
+      );
     }
   }
 

@@ -41,7 +41,13 @@ export function segments(label, options, chosen, choose) {
 
 /** A field that reports its text when typing pauses. @param {string} label @param {string} value @param {(text: string) => void} report */
 export function searchField(label, value, report) {
-  const input = h("input", { type: "search", value, placeholder: label, "aria-label": label, "aria-keyshortcuts": "/" });
+  const input = h("input", {
+    type: "search",
+    value,
+    placeholder: label,
+    "aria-label": label,
+    "aria-keyshortcuts": "/",
+  });
   input.spellcheck = false;
   let timer = 0;
   input.addEventListener("input", () => {
@@ -78,7 +84,11 @@ export function table(headings, rows) {
 /** Named values; those that are missing are left out. @param {Record<string, Child>} values */
 export function facts(values) {
   const known = Object.entries(values).filter(([, value]) => value);
-  return h("dl", { class: "facts" }, ...known.map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
+  return h(
+    "dl",
+    { class: "facts" },
+    ...known.map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))),
+  );
 }
 
 /** A bar of shares between 0 and 1, each paler than the one before. @param {number[]} shares */
@@ -123,7 +133,12 @@ export function errorState(error, retry) {
 
 /** @param {"note" | "warning" | "critical"} level @param {Child[]} content */
 export const notice = (level, ...content) =>
-  h("div", { class: `notice ${level}`, role: level === "note" ? "status" : "alert" }, icon(level), h("p", {}, ...content));
+  h(
+    "div",
+    { class: `notice ${level}`, role: level === "note" ? "status" : "alert" },
+    icon(level),
+    h("p", {}, ...content),
+  );
 
 /** Shows that `content` is loading, and then it or its error. @param {HTMLElement} place @param {AbortSignal} signal @param {() => Promise<Child[]>} content @param {string} [text] */
 export async function load(place, signal, content, text) {

@@ -6,7 +6,20 @@ import { call } from "./api.js";
 import { shown } from "./bytes.js";
 import { fill, h, styled } from "./dom.js";
 import { counted, number, size } from "./format.js";
-import { card, crumbs, emptyState, facts, heading, iconButton, load, meter, notice, segments, table, turns } from "./parts.js";
+import {
+  card,
+  crumbs,
+  emptyState,
+  facts,
+  heading,
+  iconButton,
+  load,
+  meter,
+  notice,
+  segments,
+  table,
+  turns,
+} from "./parts.js";
 import { adjust, link, linkWith } from "./route.js";
 import { squarify } from "./treemap.js";
 
@@ -21,7 +34,8 @@ const MEASURES = {
 /** @param {string} root @param {Usage} usage @param {Usage[]} unsorted @param {(typeof MEASURES)[string]} measure @param {AbortSignal} signal */
 function picture(root, usage, unsorted, measure, signal) {
   const rows = unsorted.toSorted((one, other) => measure.of(other) - measure.of(one));
-  const name = (/** @type {Usage} */ { prefix }) => (prefix ? shown(prefix.slice(root.length) || prefix) : "All others");
+  const name = (/** @type {Usage} */ { prefix }) =>
+    prefix ? shown(prefix.slice(root.length) || prefix) : "All others";
   const target = (/** @type {Usage} */ { prefix, isFolder }) =>
     isFolder ? linkWith({ prefix }) : link("keys", prefix ? { key: prefix } : { prefix: root });
   const weighty = rows.filter((row) => measure.of(row) > 0);
@@ -34,7 +48,12 @@ function picture(root, usage, unsorted, measure, signal) {
       const amount = measure.text(measure.of(row));
       const tile = h(
         "a",
-        { class: `tile series-${Math.min(index, 7)}`, href: target(row), title: `${name(row)}\n${amount}`, tabindex: -1 },
+        {
+          class: `tile series-${Math.min(index, 7)}`,
+          href: target(row),
+          title: `${name(row)}\n${amount}`,
+          tabindex: -1,
+        },
         isRoomy && h("strong", {}, name(row).match(/[^/]*\/?$/)?.[0]),
         isRoomy && h("span", {}, amount),
       );
@@ -74,8 +93,12 @@ export function spaceView(root, first, signal) {
     const content = async () => {
       const { total, rows } = await call("space", { prefix, measure }, own);
       if (!rows.length) return [emptyState("map", "Nothing is stored here", "No key begins with this prefix.")];
-      const note = "History is not counted: this member would have to replay too many revisions. etcdutl du counts it in a snapshot.";
-      return [total.history === undefined && notice("note", note), ...picture(prefix, total, rows, MEASURES[measure], own)];
+      const note =
+        "History is not counted: this member would have to replay too many revisions. etcdutl du counts it in a snapshot.";
+      return [
+        total.history === undefined && notice("note", note),
+        ...picture(prefix, total, rows, MEASURES[measure], own),
+      ];
     };
     load(body, own, content, "Adding up the keys…");
   }
@@ -83,7 +106,10 @@ export function spaceView(root, first, signal) {
   const labels = Object.fromEntries(Object.entries(MEASURES).map(([name, { label }]) => [name, label]));
   const measures = segments("Measure", labels, chosen(), (measure) => adjust({ measure }));
   const subtitle = "Live bytes are the keys as they are now. History is what a compaction would free.";
-  fill(root, h("div", { class: "page" }, heading("Space", subtitle, iconButton("refresh", "Reload", draw, "r"), measures), body));
+  fill(
+    root,
+    h("div", { class: "page" }, heading("Space", subtitle, iconButton("refresh", "Reload", draw, "r"), measures), body),
+  );
   draw();
   return (next) => {
     now = next;

@@ -23,7 +23,9 @@ export function squarify(weights, box) {
     for (const area of strip) {
       const length = area / depth;
       tiles.push(
-        isColumn ? { x, y: y + offset, width: depth, height: length } : { x: x + offset, y, width: length, height: depth },
+        isColumn
+          ? { x, y: y + offset, width: depth, height: length }
+          : { x: x + offset, y, width: length, height: depth },
       );
       offset += length;
     }

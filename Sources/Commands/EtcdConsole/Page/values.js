@@ -1,7 +1,7 @@
 // A value in the forms in which it can be read.
 
 /** @import { Bytes } from "./bytes.js" */
-/** @import { Tree } from "./documents.js" */
+/** @import { Tree } from "./tree.js" */
 import { shown, toHex, toPlainText } from "./bytes.js";
 import { memberOf, membersOf, parseJSON, stringOf, toJSON, toYAML } from "./documents.js";
 import { h } from "./dom.js";
@@ -94,7 +94,9 @@ export function objectSummary({ bytes, tree }) {
   const metadata = memberOf(tree, "metadata");
   if (!kind || !version || !metadata) return null;
   const text = (/** @type {string} */ name) => stringOf(memberOf(metadata, name));
-  const labels = membersOf(memberOf(metadata, "labels")).map(([name, value]) => badge(`${name}=${stringOf(value)}`, "mono"));
+  const labels = membersOf(memberOf(metadata, "labels")).map(([name, value]) =>
+    badge(`${name}=${stringOf(value)}`, "mono"),
+  );
   return h(
     "div",
     { class: "object" },
