@@ -143,7 +143,7 @@ def test_the_first_screen_follows_the_cluster(kind, cluster_with, visit_of, dire
     visit.sees("needs attention", f"{lost.name} does not respond", f"member replace {lost.name}")
     expect(visit.page.get_by_role("row").filter(has_text=lost.name)).to_contain_text("Unreachable")
     others[1].ask("Maintenance.Alarm", action="ACTIVATE", memberID=others[1].id, alarm="NOSPACE")
-    visit.sees("needs attention now", "NOSPACE", "alarm disarm")
+    visit.sees("needs attention now", "NOSPACE", "alarm disarm", "Compared on request")
     visit.audit()
 
     assert visit.console.interrupt() == 0

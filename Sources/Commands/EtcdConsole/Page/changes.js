@@ -77,7 +77,11 @@ function conflict(seen, current) {
 
 /** @param {Bytes} key @param {Bytes} value @param {Pair | undefined} seen @param {Step} [back] @param {Child} [warning] @returns {Step} */
 function review(key, value, seen, back, warning) {
-  const lease = seen?.lease && h("p", { class: "muted" }, `The key keeps its lease ${seen.lease}.`);
+  const lease = h(
+    "p",
+    { class: "muted" },
+    seen?.lease ? `The key keeps its lease ${seen.lease}.` : "The key will have no lease.",
+  );
   return {
     content: [subject(key), warning, differenceBlock(seen?.value, value), lease],
     label: !seen ? "Create" : warning ? "Overwrite" : "Save",

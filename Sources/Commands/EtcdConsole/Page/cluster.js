@@ -8,15 +8,8 @@ const INTERVAL = 1000;
 /** The seconds of samples that are kept, as in etcdctl. */
 const KEPT = 900;
 
-/** @type {Record<Level, string>} */
-export const VERDICTS = {
-  skipped: "is well",
-  ok: "is well",
-  note: "is well",
-  unchecked: "could not be checked in full",
-  warning: "needs attention",
-  critical: "needs attention now",
-};
+/** Notes and skipped checks are no fault. @param {Level} level */
+export const moodOf = (level) => (level === "note" || level === "skipped" ? "ok" : level);
 
 /** @type {{overview?: Overview, error?: unknown}} */
 export const cluster = {};
@@ -44,7 +37,13 @@ export async function refreshCluster() {
 
 export async function followCluster() {
   for (;;) {
-    if (!document.hidden || !cluster.overview) await refreshCluster();
+    if (document.hidden) {
+      // It would be out of date on the user's return. etcdctl keeps the samples.
+      cluster.overview = undefined;
+      updates.dispatchEvent(new Event("update"));
+      await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
+    }
+    await refreshCluster();
     await new Promise((resolve) => setTimeout(resolve, INTERVAL));
   }
 }

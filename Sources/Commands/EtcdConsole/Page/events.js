@@ -23,7 +23,7 @@ import { adjust } from "./route.js";
 /** The newest events, which stay on the page. */
 const KEPT = 300;
 const HEADINGS = ["Seen at", "Change", "Key", ">Size", ">Revision"];
-const COLOURS = { created: "ok", modified: "accent", deleted: "critical" };
+const COLOURS = { created: "ok", modified: "", deleted: "critical" };
 
 /** @type {View} */
 export function eventsView(root, first, signal) {

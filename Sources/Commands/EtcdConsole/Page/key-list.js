@@ -34,6 +34,7 @@ export class KeyList {
   #selected = "";
   #isFolderSelected = false;
   #revealing = 0;
+  #wantsFocus = false;
   #sheet = h("div", { class: "sheet" });
   #tree = h("div", { class: "tree", role: "tree", tabindex: 0, "aria-label": "Keys" }, this.#sheet);
   #status = h("p", { class: "list-status", role: "status" });
@@ -51,7 +52,9 @@ export class KeyList {
     this.#fetch(this.#folder(query.prefix));
   }
 
+  /** Now, or when the first rows appear. */
   focus() {
+    this.#wantsFocus = true;
     this.#tree.focus();
   }
 
@@ -119,7 +122,10 @@ export class KeyList {
     this.#rows = rows;
     const moved = under ? rows.findIndex((row) => row.entry === under) : -1;
     this.#cursor = moved >= 0 ? moved : Math.min(this.#cursor, rows.length - 1);
-    if (!this.#tree.isConnected) fill(this.element, this.#tree, this.#status);
+    if (!this.#tree.isConnected) {
+      fill(this.element, this.#tree, this.#status);
+      if (this.#wantsFocus) this.#tree.focus();
+    }
     this.#sheet.style.height = `${rows.length * ROW_HEIGHT}px`;
     this.#status.textContent = this.#summary(root);
     this.#drawn.clear();

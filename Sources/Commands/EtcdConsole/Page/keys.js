@@ -32,6 +32,7 @@ export function keysView(root, first, signal) {
       text && scope === "prefix"
         ? { prefix: text, folds: false }
         : { prefix, folds: !text && layout !== "list", search: text, inValues: scope === "values" };
+    const hadFocus = listPlace.contains(document.activeElement);
     list = new KeyList(
       query,
       open,
@@ -39,6 +40,7 @@ export function keysView(root, first, signal) {
       listTurn(),
     );
     fill(listPlace, list.element);
+    if (hadFocus) list.focus();
   }
 
   function drawOptions() {

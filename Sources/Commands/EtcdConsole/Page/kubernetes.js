@@ -50,8 +50,11 @@ const flag = (value) => String(value !== 0n);
 /** @type {Reader} */
 const time = (value) => JSON.stringify(new Date(Number(field(value, 1)) * 1000).toJSON()?.replace(".000", "") ?? "");
 
-/** @type {Reader} */
-const embeddedJSON = (value) => parseJSON(toPlainText(String(field(value, 1))) ?? "") ?? scalar(value);
+/** On one line: spread out, the managed fields would be most of every object. @type {Reader} */
+function embeddedJSON(value) {
+  const text = toPlainText(String(field(value, 1))) ?? "";
+  return parseJSON(text) ? text : scalar(value);
+}
 
 /** A field without a schema: text if it looks like text, otherwise a message if it can be one. @param {bigint | Bytes} value @param {number} depth @returns {Tree} */
 function guess(value, depth) {

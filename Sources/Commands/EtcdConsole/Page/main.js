@@ -4,7 +4,7 @@
 /** @import { View } from "./parts.js" */
 import { accessView } from "./access.js";
 import { call, Failure, session, takeToken } from "./api.js";
-import { cluster, followCluster, observeCluster } from "./cluster.js";
+import { cluster, followCluster, moodOf, observeCluster } from "./cluster.js";
 import { fill, h, icon, refill } from "./dom.js";
 import { eventsView } from "./events.js";
 import { askWhereToGo, handleShortcut, showShortcuts } from "./keyboard.js";
@@ -38,8 +38,7 @@ function health() {
   const element = h("a", { class: "health", href: link("overview") });
   const words = { unchecked: "Partly checked", warning: "Needs attention", critical: "Critical", ok: "Well" };
   observeCluster(() => {
-    const level = cluster.overview?.level;
-    const mood = level === "note" || level === "skipped" ? "ok" : level;
+    const mood = cluster.overview && moodOf(cluster.overview.level);
     if (cluster.error) refill(element, icon("critical"), "Disconnected");
     else refill(element, icon(mood ?? "skipped"), mood ? words[mood] : "Connecting…");
   });

@@ -4,7 +4,7 @@
 /** @import { View } from "./parts.js" */
 import { call } from "./api.js";
 import { Chart } from "./chart.js";
-import { cluster, observeCluster, refreshCluster, VERDICTS } from "./cluster.js";
+import { cluster, moodOf, observeCluster, refreshCluster } from "./cluster.js";
 import { fill, h, icon, refill } from "./dom.js";
 import { capitalized, clock, number, size } from "./format.js";
 import {
@@ -23,11 +23,24 @@ import {
 
 /** From worst to best. @type {Level[]} */
 const LEVELS = ["critical", "warning", "unchecked", "note", "ok", "skipped"];
+const VERDICTS = {
+  ok: "is well",
+  unchecked: "could not be checked in full",
+  warning: "needs attention",
+  critical: "needs attention now",
+};
 /** These have cards of their own while they are no fault. */
 const FEATURED = { alarms: "Alarms", backup: "Backup" };
 
 /** @param {Finding} finding */
 const isFault = (finding) => LEVELS.indexOf(finding.level) < LEVELS.indexOf("note");
+
+/** @param {Finding} finding @returns {Finding} */
+function explainSkipped(finding) {
+  const text =
+    finding.check === "hashes" ? "Compared on request, since members read their whole store for it." : "Looking…";
+  return finding.level === "skipped" ? { ...finding, text } : finding;
+}
 
 /** @param {Member} member @param {number} place */
 function memberRow({ id, name, url, role, isServing, version, lag, size: total, sizeInUse = 0, quota }, place) {
@@ -100,7 +113,7 @@ export function overviewView(root, _, signal) {
 
   /** @param {Overview} overview */
   function draw({ level, findings, samples, ...overview }) {
-    const mood = level === "note" || level === "skipped" ? "ok" : level;
+    const mood = moodOf(level);
     const quorum = findings.find((finding) => finding.check === "quorum");
     refill(
       verdict,
@@ -108,7 +121,7 @@ export function overviewView(root, _, signal) {
       h(
         "div",
         {},
-        h("h1", {}, `The cluster ${VERDICTS[level]}`),
+        h("h1", {}, `The cluster ${VERDICTS[mood]}`),
         h("p", {}, quorum?.text.split(/(?<=\.) /, 2).join(" ")),
       ),
     );
@@ -120,7 +133,10 @@ export function overviewView(root, _, signal) {
         ? table(["Member", "Role", "Endpoint", "Version", "Lag", "Database"], overview.members.map(memberRow))
         : h("p", { class: "blank" }, "No member responds."),
     );
-    refill(checks, findingList(findings.filter((finding) => !isFault(finding) && !(finding.check in FEATURED))));
+    refill(
+      checks,
+      findingList(findings.filter((finding) => !isFault(finding) && !(finding.check in FEATURED)).map(explainSkipped)),
+    );
     refill(compared, overview.hashesCompared ? `Compared at ${clock(overview.hashesCompared)}` : "");
     refill(
       featured,

@@ -38,6 +38,7 @@ function picture(root, usage, unsorted, measure, signal) {
     prefix ? shown(prefix.slice(root.length) || prefix) : "All others";
   const target = (/** @type {Usage} */ { prefix, isFolder }) =>
     isFolder ? linkWith({ prefix }) : link("keys", prefix ? { key: prefix } : { prefix: root });
+  const showsHistory = measure === MEASURES.size && usage.history !== undefined;
   const weighty = rows.filter((row) => measure.of(row) > 0);
   // The table below has the same links, in an order that suits the keyboard.
   const map = h("div", { class: "treemap", "aria-hidden": true });
@@ -57,6 +58,7 @@ function picture(root, usage, unsorted, measure, signal) {
         isRoomy && h("strong", {}, name(row).match(/[^/]*\/?$/)?.[0]),
         isRoomy && h("span", {}, amount),
       );
+      if (showsHistory) styled(tile, { "--history": `${((row.history ?? 0) / measure.of(row)) * 100}%` });
       return styled(tile, { left: `${x}px`, top: `${y}px`, width: `${width}px`, height: `${height}px` });
     });
     fill(map, ...(tiles.length ? tiles : [h("p", { class: "blank" }, "Nothing to draw by this measure.")]));
@@ -77,7 +79,13 @@ function picture(root, usage, unsorted, measure, signal) {
   const totals = facts({ Keys: number(usage.keys), Live: size(usage.live), History: history(usage) });
   const path = crumbs(root, (prefix) => linkWith({ prefix }));
   return [
-    h("section", { class: "card" }, h("header", {}, path, totals), map),
+    h(
+      "section",
+      { class: "card" },
+      h("header", {}, path, totals),
+      map,
+      showsHistory && h("p", { class: "legend" }, "The hatched part of a tile is history."),
+    ),
     card("Largest first", null, table(["Prefix", "Share", ">Keys", ">Live", ">History"], cells)),
   ];
 }

@@ -4,7 +4,7 @@
 /** @import { Tree } from "./tree.js" */
 import { shown, toHex, toPlainText } from "./bytes.js";
 import { memberOf, membersOf, parseJSON, stringOf, toJSON, toYAML } from "./documents.js";
-import { h } from "./dom.js";
+import { h, styled } from "./dom.js";
 import { counted } from "./format.js";
 import { decodeKubernetes } from "./kubernetes.js";
 import { badge, button, facts } from "./parts.js";
@@ -57,7 +57,11 @@ export function lineBlock(label, count, line) {
   const block = h("div", { class: "code", tabindex: 0, role: "group", "aria-label": label });
   const draw = (/** @type {number} */ from) => {
     const end = Math.min(count, from + LINES_AT_ONCE);
-    for (let index = from; index < end; index++) block.append(line(index));
+    for (let index = from; index < end; index++) {
+      const element = line(index);
+      // A line that wraps goes on below its own start.
+      block.append(styled(element, { "--indent": Math.min(24, element.textContent.search(/[^ ]|$/)) }));
+    }
     if (end === count) return;
     const more = button(`Show more (${counted(count - end, "line")} left)`, () => {
       block.focus();

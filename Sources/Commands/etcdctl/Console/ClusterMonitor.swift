@@ -23,6 +23,7 @@ actor ClusterMonitor {
     private var samples: [ClusterSample] = []
     private var certificates: [String: Observed<CertificatePeriod>]?
     private var compared: ClusterFacts?
+    private var lastAsked = ContinuousClock.now
 
     init(_ connection: Connection) throws {
         surveyor = try Surveyor(connection)
@@ -33,6 +34,11 @@ actor ClusterMonitor {
     func run() async {
         var certificatesDue = ContinuousClock.now
         repeat {
+            // A console that was forgotten leaves the cluster alone.
+            guard .now - lastAsked < .seconds(Self.keptSeconds) else {
+                latest = nil
+                continue
+            }
             var facts = await surveyor.members()
             let earlier = latest
             latest = facts
@@ -60,23 +66,23 @@ actor ClusterMonitor {
         return latencies
     }
 
-    /// Waits for the first survey.
+    /// Waits for a survey if there is none.
     private func facts() async -> ClusterFacts {
+        lastAsked = .now
         if let latest { return latest }
         return await withCheckedContinuation { waiting.append($0) }
     }
 
     func overview(_ request: Request) async -> ClusterOverview {
         var facts = await facts()
+        if let compared, !compared.describesStores(in: facts) { self.compared = nil }
         (facts.certificates, facts.hashes) = (certificates ?? [:], compared?.hashes ?? [])
         var skipped: Set<Diagnosis.Check> = []
         if certificates == nil { skipped.insert(.certificates) }
-        // An old comparison says nothing of a new member.
-        let voters = { (facts: ClusterFacts) in ClusterView(facts).voters.map(\.id) }
-        if compared.map(voters) != voters(facts) { skipped.insert(.hashes) }
+        if compared == nil { skipped.insert(.hashes) }
         var overview = ClusterOverview(Diagnosis(facts, commands: writer, skipping: skipped))
         overview.samples = samples.filter { $0.time > request.since }
-        overview.hashesCompared = skipped.contains(.hashes) ? nil : compared?.now
+        overview.hashesCompared = compared?.now
         return overview
     }
 
@@ -86,5 +92,17 @@ actor ClusterMonitor {
         await surveyor.addHashes(to: &facts, timeout: Self.hashTimeout)
         if !Task.isCancelled { compared = facts }
         return ConsoleCalls.Nothing()
+    }
+}
+
+extension ClusterFacts {
+    /// Whether hashes that were compared then still count: not for other voters, and not after an alarm, which the doctor
+    /// would advise to disarm because they were equal.
+    fileprivate func describesStores(in later: ClusterFacts) -> Bool {
+        func marks(_ facts: ClusterFacts) -> ([UInt64], Set<ActiveAlarm>) {
+            let voters = ClusterView(facts).voters
+            return (voters.map(\.id), Set(voters.flatMap { $0.status?.errors ?? [] }.compactMap(ActiveAlarm.init)))
+        }
+        return marks(self) == marks(later)
     }
 }
