@@ -3,6 +3,7 @@
 import base64
 import os
 import re
+import shutil
 import stat
 import subprocess
 from contextlib import ExitStack, closing
@@ -292,7 +293,7 @@ def test_a_long_history_and_a_compacted_one(kind, cluster_with, visit_of):
     cluster = cluster_with(kind)
     [member] = cluster.members
     revisions = [put(member, "key", f'{{"count":{number},"same":true}}') for number in range(45)]
-    member.ask("KV.Compaction", revision=revisions[2])
+    member.ask("KV.Compact", revision=revisions[2])
     visit = visit_of(cluster)
     visit.go("keys?key=key&tab=history")
     visit.page.locator(".timeline > button").nth(19).click()
@@ -302,6 +303,29 @@ def test_a_long_history_and_a_compacted_one(kind, cluster_with, visit_of):
     expect(visit.page.locator(".timeline > button")).to_have_count(43)
     visit.go(f"keys?key=key&tab=history&revision={revisions[2]}")
     visit.sees("The oldest known version", '"count": 2,')
+
+
+def test_revisions_beyond_javascripts_numbers(cluster_with, visit_of, directory):
+    cluster = cluster_with(OURS)
+    [member] = cluster.members
+    put(member, "key", "old")
+    etcdctl(member, f"snapshot save {directory}/snapshot")
+    member.kill()
+    shutil.rmtree(member.data_dir)
+    subprocess.run([
+        settings.ETCDUTL_UNDER_TEST, "snapshot", "restore", directory / "snapshot", f"--data-dir={member.data_dir}",
+        f"--name={member.name}", f"--initial-cluster={member.initial_cluster}",
+        f"--initial-advertise-peer-urls={member.peer_url}", f"--bump-revision={2**60}", "--mark-compacted"], check=True)
+    revision = put(member.start(), "key", "new")
+    assert float(revision) != revision
+    visit = visit_of(cluster)
+    visit.sees(str(revision))
+    visit.go("keys?key=key&tab=history")
+    visit.sees(f"From revision 2 to {revision}")
+    visit.page.locator(".timeline > button").last.click()
+    visit.press("Go back to revision 2")
+    visit.confirm("Save")
+    assert stored(member, b"key").value == b"old"
 
 
 @on_both
@@ -399,6 +423,11 @@ def test_users_see_what_they_may(kind, cluster_with, visit_of):
     for change in ("put", "delete", "deletePrefix", "revoke"):
         assert visit.console.call(change, **fields) == (
             403, {"kind": "denied", "message": "the console was started with --read-only"})
+
+
+def test_properties_of_the_pages_parsers(cluster_with, visit_of):
+    script = Path(__file__).with_name("console_properties.js").read_text()
+    assert visit_of(cluster_with(OURS)).page.evaluate(script, list(CONFIG_MAP)) == []
 
 
 def test_only_the_browser_with_the_token_gets_in(cluster_with, console_of, browser, directory):

@@ -12,7 +12,7 @@ package struct Inspector: Sendable {
     static let pageBytes = 8 << 20
 
     package let etcd: Etcd
-    private let user: String?
+    package let user: String?
     /// Usage comes without history from an upstream member that would have to replay more revisions than this.
     package var replayLimit = usualReplayLimit
 

@@ -102,7 +102,7 @@ export function spaceView(root, first, signal) {
       const { total, rows } = await call("space", { prefix, measure }, own);
       if (!rows.length) return [emptyState("map", "Nothing is stored here", "No key begins with this prefix.")];
       const note =
-        "History is not counted: this member would have to replay too many revisions. etcdutl du counts it in a snapshot.";
+        "History is not counted: this member would have to replay too many revisions. etcdctl du --history counts it.";
       return [
         total.history === undefined && notice("note", note),
         ...picture(prefix, total, rows, MEASURES[measure], own),

@@ -36,7 +36,7 @@ extension ConsoleCalls {
             (users, roles) = try await (authentication.users(), Set(authentication.roles()))
             access.isEnabled = try await isAuthenticationEnabled()
         } catch EtcdClient.EtcdError.permissionDenied {
-            guard let user else { throw EtcdClient.EtcdError.permissionDenied }
+            guard let user = inspector.user else { throw EtcdClient.EtcdError.permissionDenied }
             (users, access.isComplete) = ([user], false)
         }
         for name in users {

@@ -2,7 +2,6 @@ import EtcdClient
 import EtcdCommandLine
 import EtcdConsole
 import EtcdInspection
-import EtcdTLS
 
 #if canImport(FoundationEssentials)
     import FoundationEssentials
@@ -12,26 +11,23 @@ import EtcdTLS
 
 /// Answers the page's calls. `Page/api.js` has the same messages, in JavaScript.
 struct ConsoleCalls: Sendable {
+    /// A replay slows upstream etcd's writes, and a click should not do that for more than two seconds.
+    private static let replayLimit = 20_000
+
     let monitor: ClusterMonitor
     let etcd: Etcd
     let inspector: Inspector
-    /// Whom the cluster takes this command for, if that is known.
-    let user: String?
     private let endpoints: [String]
     private let isReadOnly: Bool
 
     init(_ connection: Connection, isReadOnly: Bool) throws {
         monitor = try ClusterMonitor(connection)
         etcd = connection.etcd
-        user = connection.configuration.credentials?.user ?? Self.commonName(connection)
-        inspector = Inspector(etcd, user: user)
+        var inspector = connection.inspector
+        inspector.replayLimit = Self.replayLimit
+        self.inspector = inspector
         endpoints = connection.configuration.endpoints.map(\.description)
         self.isReadOnly = isReadOnly
-    }
-
-    private static func commonName(_ connection: Connection) -> String? {
-        let path = connection.invocation[GlobalFlags.certificate]
-        return connection.configuration.token == nil && !path.isEmpty ? CertificateNames(ofFile: path)?.commonName : nil
     }
 
     struct Nothing: Codable {}
@@ -56,7 +52,8 @@ struct ConsoleCalls: Sendable {
         }
         do {
             switch name {
-            case "session": return try reply(Session(endpoints: endpoints, user: user, isReadOnly: isReadOnly))
+            case "session":
+                return try reply(Session(endpoints: endpoints, user: inspector.user, isReadOnly: isReadOnly))
             case "overview": return try reply(await monitor.overview(request()))
             case "hashes": return try reply(await monitor.compareHashes())
             case "keys": return try reply(await keys(request()))

@@ -7,8 +7,6 @@ extension ConsoleCalls {
     private static let mapRows = 60
     /// A folder with this share of all bytes is replaced by its content: a map of one tile says nothing.
     private static let dominantShare = 0.9
-    /// Each costs upstream etcd a read of the folder. Two reach the resources below Kubernetes' `/registry/`.
-    private static let mostOpenedFolders = 2
 
     struct SpaceRequest: Decodable {
         var prefix: PageBytes
@@ -36,13 +34,13 @@ extension ConsoleCalls {
         }
         let top = try await report(request.prefix.array)
         var (rows, others) = (top.rows, top.others)
-        for _ in 0..<Self.mostOpenedFolders {
-            let least = Double(top.total.bytes) * Self.dominantShare
-            guard let place = rows.firstIndex(where: { $0.isFolder && Double($0.usage.bytes) >= least }) else { break }
+        let least = Double(top.total.bytes) * Self.dominantShare
+        if let place = rows.firstIndex(where: { $0.isFolder && Double($0.usage.bytes) >= least }) {
             let inner = try await report(rows[place].name)
-            guard inner.others.bytes < inner.total.bytes / 2, inner.hasHistory == top.hasHistory else { break }
-            rows.replaceSubrange(place...place, with: inner.rows)
-            others += inner.others
+            if inner.others.bytes < inner.total.bytes / 2, inner.hasHistory == top.hasHistory {
+                rows.replaceSubrange(place...place, with: inner.rows)
+                others += inner.others
+            }
         }
         func row(_ usage: Usage, _ named: UsageRow? = nil) -> Space.Row {
             Space.Row(
