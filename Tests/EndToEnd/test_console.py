@@ -147,8 +147,10 @@ def test_the_first_screen_follows_the_cluster(kind, cluster_with, visit_of, dire
     visit.sees("needs attention now", "NOSPACE", "alarm disarm", "Compared on request")
     visit.audit()
 
+    cluster.kill_all()
+    visit.sees("No member responds.")
     assert visit.console.interrupt() == 0
-    visit.sees("etcdctl does not respond")
+    visit.sees("no response from etcdctl")
 
 
 @on_both
@@ -215,7 +217,7 @@ def test_every_change_is_shown_first_and_notices_conflicts(kind, cluster_with, v
     visit.press("New key")
     page.get_by_label("Key, with").fill(r"/a/\xff\x00\\")
     page.get_by_role("textbox", name="Value").fill("one\nü")
-    visit.press("Review")
+    visit.button("Review").dblclick()
     visit.confirm("Create")
     first = stored(member, key)
     assert first.value == "one\nü".encode()

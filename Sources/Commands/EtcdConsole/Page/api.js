@@ -80,7 +80,7 @@ const decode = (text) =>
 /** @param {unknown} error @param {AbortSignal} [signal] @returns {never} */
 function lost(error, signal) {
   if (signal?.aborted || error instanceof Failure) throw error;
-  throw new Failure("gone", "etcdctl does not respond.", "If it has ended, run etcdctl console again.");
+  throw new Failure("gone", "There is no response from etcdctl.", "If it has ended, run etcdctl console again.");
 }
 
 /** @param {string} name @param {object} request @param {AbortSignal} [signal] */

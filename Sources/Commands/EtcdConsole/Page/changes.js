@@ -28,8 +28,9 @@ function ask(title, kind, first) {
     const { back } = step;
     fill(form, ...step.content, problem, h("footer", {}, back && button("Back", () => show(back)), cancel, submit));
     /** @type {HTMLElement} */ (form.querySelector("input, textarea") ?? (step.destroys ? cancel : submit)).focus();
+    // Neither a double click nor a key that is held down may confirm what has only just been shown.
+    submit.onclick = (event) => event.detail < 2;
     form.onkeydown = (event) => {
-      // A key that is held down must not confirm what has only just been shown.
       if (event.key === "Enter" && event.repeat && !(event.target instanceof HTMLTextAreaElement))
         event.preventDefault();
       else if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && !event.repeat) form.requestSubmit();

@@ -10,6 +10,9 @@ import { KeyList } from "./key-list.js";
 import { button, emptyState, iconButton, searchField, segments, turns } from "./parts.js";
 import { adjust, go, linkWith } from "./route.js";
 
+/** The folders that are opened to show a selected key. Each costs a request. */
+const DEEPEST_OPENED = 32;
+
 /** @type {View} */
 export function keysView(root, first, signal) {
   let now = first;
@@ -74,7 +77,7 @@ export function keysView(root, first, signal) {
 
   function mark() {
     const target = now.key ?? now.folder ?? "";
-    for (const folder of foldersOf(now.key ? target : target.slice(0, -1))) open.add(folder);
+    for (const folder of foldersOf(now.key ? target : target.slice(0, -1)).slice(0, DEEPEST_OPENED)) open.add(folder);
     list.select(target, !now.key);
   }
 

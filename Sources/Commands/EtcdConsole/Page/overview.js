@@ -32,8 +32,9 @@ const VERDICTS = {
 /** These have cards of their own while they are no fault. */
 const FEATURED = { alarms: "Alarms", backup: "Backup" };
 
-/** @param {Finding} finding */
-const isFault = (finding) => LEVELS.indexOf(finding.level) < LEVELS.indexOf("note");
+/** A member that cannot be asked leaves most checks open, but only that of the members says why. @param {Finding} finding */
+const isFault = ({ level, check }) =>
+  level === "critical" || level === "warning" || (level === "unchecked" && check === "members");
 
 /** @param {Finding} finding @returns {Finding} */
 function explainSkipped(finding) {

@@ -87,6 +87,8 @@ extension ConsoleFailure {
             self.init(.denied, "permission denied", hint: "The user's roles do not allow this.")
         case let error as EtcdError where error.mayHaveHappened:
             self.init(.cluster, error.message, hint: "If this was a change, it may have been made: reload to see.")
+        case let error as EtcdError where error.reasonOfSilence != nil:
+            self.init(.cluster, "no member could be reached", hint: error.reasonOfSilence)
         default:
             let failure = CommandFailure(error)
             self.init(.cluster, failure.description, hint: failure.hint)
