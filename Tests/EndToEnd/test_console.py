@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import expect
+from playwright.sync_api import Error, expect
 
 from harness import settings
 from harness.cluster import OURS
@@ -370,7 +370,8 @@ def test_every_view_keeps_text_as_text_and_is_accessible(kind, cluster_with, vis
     put(member, "elsewhere")
     revision = put(member, MARKUP, "12345")
     member.ask("KV.DeleteRange", key=MARKUP.encode())
-    visit.lists("tbody td:not(:first-child)", ["deleted", MARKUP, "–", str(revision + 1), "created", MARKUP, "5 B", str(revision)])
+    visit.lists(
+        "tbody td:not(:first-child)", ["deleted", MARKUP, "–", str(revision + 1), "created", MARKUP, "5 B", str(revision)])
     check("2 events")
 
     visit.go("keys?key=torn")
@@ -452,7 +453,8 @@ def test_only_the_browser_with_the_token_gets_in(cluster_with, console_of, brows
         page.goto(file.as_uri(), wait_until="commit")
         expect(page.locator("main")).to_contain_text("Members")
         assert console.token not in page.url and context.cookies() == [] and not file.exists()
-        assert "TrustedHTML" in page.evaluate("() => { try { document.body.innerHTML = '<b>' } catch (error) { return `${error}` } }")
+        with pytest.raises(Error, match="TrustedHTML"):
+            page.evaluate("document.body.innerHTML = '<b>'")
 
     token, here = {"Authorization": f"Bearer {console.token}"}, f"127.0.0.1:{console.port}"
     for expected, method, path, headers in [

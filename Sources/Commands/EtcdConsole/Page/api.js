@@ -14,7 +14,7 @@
  *   hashesCompared?: number}} Overview
  * @typedef {{key: Bytes, value: Bytes, created: string, modified: string, version: string, lease?: string}} Pair
  * @typedef {{key: Bytes, count?: number}} Entry A key, or a folder with the number of its keys.
- * @typedef {{entries: Entry[], next?: Bytes, total?: number, scanned: number, isRestricted: boolean}} KeyPage
+ * @typedef {{entries: Entry[], next?: Bytes, total?: number, scanned: number, chunk?: number, isRestricted: boolean}} KeyPage
  * @typedef {{revision: string, pair?: Pair}} Version A deletion has no pair.
  * @typedef {{isDone: boolean, current?: Pair}} Outcome
  * @typedef {{prefix?: Bytes, isFolder: boolean, keys: number, live: number, history?: number}} Usage A sum has no prefix.
@@ -32,7 +32,7 @@
  * @property {[{}, Session]} session
  * @property {[{since: number}, Overview]} overview
  * @property {[{}, {}]} hashes
- * @property {[{prefix: Bytes, next?: Bytes, folds?: boolean, search?: Bytes, inValues?: boolean, counts: boolean}, KeyPage]} keys
+ * @property {[{prefix: Bytes, next?: Bytes, folds?: boolean, search?: Bytes, inValues?: boolean, chunk?: number, counts: boolean}, KeyPage]} keys
  * @property {[{key: Bytes}, {pair?: Pair}]} key
  * @property {[{key: Bytes, through?: string}, {versions: Version[], through?: string, compacted?: string}]} history
  * @property {[{prefix: Bytes}, {count: number, revision: string}]} count

@@ -9,7 +9,7 @@ import { counted, number } from "./format.js";
 import { emptyState, errorState, explained, loadingState } from "./parts.js";
 
 /** @typedef {{prefix: Bytes, folds: boolean, search?: Bytes, inValues?: boolean}} Query */
-/** What is known of one prefix. @typedef {{prefix: Bytes, entries: Entry[], next?: Bytes, isComplete: boolean, isLoading: boolean, error?: unknown}} Folder */
+/** What is known of one prefix. @typedef {{prefix: Bytes, entries: Entry[], next?: Bytes, chunk?: number, isComplete: boolean, isLoading: boolean, error?: unknown}} Folder */
 /** A row without an entry stands for what is still to be fetched. @typedef {{folder: Folder, depth: number, entry?: Entry}} Row */
 
 const ROW_HEIGHT = 28;
@@ -76,16 +76,16 @@ export class KeyList {
     if (folder.isLoading || folder.isComplete || this.signal.aborted) return;
     [folder.isLoading, folder.error] = [true, undefined];
     try {
-      const { prefix, next } = folder;
+      const { prefix, next, chunk } = folder;
       const isRoot = prefix === this.query.prefix;
-      const page = await call("keys", { ...this.query, prefix, next, counts: isRoot && !next }, this.signal);
+      const page = await call("keys", { ...this.query, prefix, next, chunk, counts: isRoot && !next }, this.signal);
       if (isRoot) {
         this.#total = page.total ?? this.#total;
         this.#scanned += page.scanned;
         this.#isRestricted = page.isRestricted;
       }
       folder.entries.push(...page.entries);
-      [folder.next, folder.isComplete] = [page.next, page.next === undefined];
+      [folder.next, folder.chunk, folder.isComplete] = [page.next, page.chunk, page.next === undefined];
       // A folder that is alone in its own offers no choice.
       const [only, second] = folder.entries;
       if (folder.isComplete && only?.count && !second) this.open.add(only.key);

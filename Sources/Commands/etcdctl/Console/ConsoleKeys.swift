@@ -13,7 +13,7 @@ extension ConsoleCalls {
     /// The target size of a chunk. A request can limit only the number of keys, which follows from the sizes seen so far.
     private static let searchChunkBytes = 2 << 20
     /// Values can suddenly be far larger than those before them, so their chunks are shorter.
-    private static let searchChunkValues = 2_000
+    private static let searchChunkValues = 5_000
 
     struct KeysRequest: Decodable {
         var prefix: PageBytes
@@ -23,6 +23,8 @@ extension ConsoleCalls {
         var folds: Bool?
         var search: PageBytes?
         var inValues: Bool?
+        /// As in the page before.
+        var chunk: Int?
         /// Whether the total is wanted.
         var counts: Bool?
     }
@@ -33,6 +35,8 @@ extension ConsoleCalls {
         var total: Int?
         /// The keys that a search has looked at.
         var scanned = 0
+        /// How many keys a search has come to read at a time. The next page goes on with that.
+        var chunk: Int?
         var isRestricted: Bool
     }
 
@@ -56,13 +60,15 @@ extension ConsoleCalls {
     private func scan(_ ranges: [Etcd.KeyRange], _ request: KeysRequest, into page: inout KeyPage) async throws {
         let (pattern, inValues) = (SearchPattern(request.search?.array ?? []), request.inValues == true)
         let deadline = ContinuousClock.now + Self.searchTime
-        var limit = inValues ? 8 : Self.pageRows
+        let most = inValues ? Self.searchChunkValues : Self.searchChunkKeys
+        var limit = request.chunk.map { max(1, min($0, most)) } ?? (inValues ? 8 : Self.pageRows)
         var cursor = Etcd.Bytes(request.next?.array ?? [])
         for range in ranges {
             while range.contains(max(cursor, range.start)) {
                 cursor = max(cursor, range.start)
-                if page.entries.count == Self.pageRows || (page.scanned > 0 && ContinuousClock.now > deadline) {
-                    page.next = PageBytes(cursor.array)
+                let isFull = page.entries.count == Self.pageRows
+                if isFull || (page.scanned > 0 && ContinuousClock.now > deadline) {
+                    (page.next, page.chunk) = (PageBytes(cursor.array), isFull ? nil : limit)
                     return
                 }
                 var read = Etcd.Read(.range(cursor, to: range.end))
@@ -82,8 +88,7 @@ extension ConsoleCalls {
                 }
                 guard listing.hasMore, let last = listing.last else { break }
                 cursor = Etcd.Bytes(last.key.array + [0])
-                let most = inValues ? Self.searchChunkValues : Self.searchChunkKeys
-                limit = max(1, min(Self.searchChunkBytes / largest, limit * (inValues ? 4 : 64), most))
+                limit = max(1, min(Self.searchChunkBytes / largest, limit * 4, most))
             }
         }
     }
