@@ -89,7 +89,8 @@ class Visit:
 @pytest.fixture
 def visit_of(browser, console_of):
     with ExitStack() as stack:
-        yield lambda cluster, *flags: stack.enter_context(closing(Visit(browser, console_of(cluster.endpoints(), *flags))))
+        yield lambda cluster, *flags: stack.enter_context(
+            closing(Visit(browser, console_of(cluster.endpoints(), "--command-timeout=30s", *flags))))
 
 
 def put(member, key, value=b"", **fields):
@@ -139,11 +140,11 @@ def test_the_first_screen_follows_the_cluster(kind, cluster_with, visit_of, dire
     visit.press("Compare hashes")
     visit.sees("Compared at")
 
-    lost, *others = cluster.followers() + [cluster.leader()]
+    lost, other = cluster.followers()
     lost.kill()
     visit.sees("needs attention", f"{lost.name} does not respond", f"member replace {lost.name}")
     expect(visit.page.get_by_role("row").filter(has_text=lost.name)).to_contain_text("Unreachable")
-    others[1].ask("Maintenance.Alarm", action="ACTIVATE", memberID=others[1].id, alarm="NOSPACE")
+    other.ask("Maintenance.Alarm", action="ACTIVATE", memberID=other.id, alarm="NOSPACE")
     visit.sees("needs attention now", "NOSPACE", "alarm disarm", "Compared on request")
     visit.audit()
 
