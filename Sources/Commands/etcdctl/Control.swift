@@ -20,6 +20,9 @@ enum Control {
                     "Cluster maintenance commands",
                     [Endpoints.command, Member.command] + Maintenance.commands + [Doctor.command])
                 + group("Concurrency commands", [Lock.command, Elect.command])
+                + group(
+                    "Service discovery commands",
+                    [Register.command, Services.command].map { $0.with { $0.isAddition = true } })
                 + group("Authentication commands", [Authentication.command, User.command, Role.command])
                 + group(
                     utilities,

@@ -18,6 +18,8 @@ package protocol Surroundings: AnyObject, Sendable {
     func schedule(at time: NIODeadline, _ body: @escaping () -> Void) -> ScheduledWork
     /// Resolves `endpoint` to addresses, in the order to try them, and calls back asynchronously.
     func findRoutes(to endpoint: Etcd.Endpoint, _ found: @escaping (Result<[any Route], EtcdError>) -> Void)
+    /// The surroundings of a health check, whose connections have their own TLS settings and application protocol.
+    func ofHealthCheck(at endpoint: Etcd.Endpoint, tls: Etcd.TLS?, speaking name: String) -> any Surroundings
 }
 
 extension Surroundings {

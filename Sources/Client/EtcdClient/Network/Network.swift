@@ -14,8 +14,10 @@ internal import NIOPosix
 final class Network: Surroundings {
     private let loop: any EventLoop
     private let configuration: Configuration
+    private let protocolName: String
 
-    init(on loop: any EventLoop, _ configuration: Configuration) {
+    init(on loop: any EventLoop, _ configuration: Configuration, speaking protocolName: String = "h2") {
+        self.protocolName = protocolName
         self.loop = loop
         self.configuration = configuration
     }
@@ -45,9 +47,9 @@ final class Network: Surroundings {
     func findRoutes(to endpoint: Endpoint, _ found: @escaping (Result<[any Route], EtcdError>) -> Void) {
         let tls = configuration.isSecure(endpoint) ? configuration.tls ?? TLS() : nil
         let found = NIOLoopBound(found, eventLoop: loop)
-        let work: @Sendable () -> Void = { [loop] in
+        let work: @Sendable () -> Void = { [loop, protocolName] in
             let result = Result<[SocketRoute], any Error> {
-                let handlers = try tls?.dialling(host: endpoint.serverName)
+                let handlers = try tls?.dialling(host: endpoint.serverName, protocols: [protocolName])
                 return try Self.addresses(of: endpoint).map { SocketRoute(address: $0, tls: handlers, loop: loop) }
             }
             loop.execute { found.value(result.map { $0 }.mapError { EtcdError(.unavailable, SocketWire.reason($0)) }) }
@@ -89,5 +91,13 @@ final class Network: Surroundings {
         let preferred = all.filter { $0.protocol == all.first?.protocol }
         let others = all.filter { $0.protocol != all.first?.protocol }
         return all.indices.flatMap { preferred.dropFirst($0).prefix(1) + others.dropFirst($0).prefix(1) }
+    }
+}
+
+extension Surroundings {
+    package func ofHealthCheck(at endpoint: Etcd.Endpoint, tls: Etcd.TLS?, speaking name: String) -> any Surroundings {
+        var configuration = Configuration(endpoints: [endpoint])
+        configuration.tls = tls
+        return Network(on: MultiThreadedEventLoopGroup.singleton.next(), configuration, speaking: name)
     }
 }

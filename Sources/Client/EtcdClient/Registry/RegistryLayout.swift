@@ -1,12 +1,16 @@
 extension Etcd {
     /// How instances are stored in keys, for compatibility with other frameworks.
     public struct RegistryLayout: Sendable {
+        /// What all keys begin with.
+        package let root: String
         /// The keys of a service's instances.
-        let keys: @Sendable (_ service: String) -> KeyRange
+        package let keys: @Sendable (_ service: String) -> KeyRange
         let key: @Sendable (ServiceInstance) -> String
         let encode: @Sendable (ServiceInstance) throws -> Bytes
         /// The instances that a pair encodes; empty if it is something else.
         let decode: @Sendable (_ service: String, KeyValue) -> [ServiceInstance]
+        /// Whether a key below the root is a domain name in reverse.
+        package var hasNamesAsKeys = false
 
         /// Everything about an instance as JSON, in `/services/NAME/ID`.
         public static let standard = standard(prefix: "/services/")
@@ -14,7 +18,7 @@ extension Etcd {
         /// Like ``standard``, under another prefix.
         public static func standard(prefix: String) -> RegistryLayout {
             RegistryLayout(
-                keys: { .prefix("\(prefix)\($0)/") }, key: { "\(prefix)\($0.service)/\($0.id)" },
+                root: prefix, keys: { .prefix("\(prefix)\($0)/") }, key: { "\(prefix)\($0.service)/\($0.id)" },
                 encode: { try Bytes(json: StandardInstance($0)) },
                 decode: { service, pair in
                     guard let found = try? pair.value.decoded(as: StandardInstance.self) else { return [] }
@@ -27,25 +31,67 @@ extension Etcd {
             // Slashes would begin another level.
             @Sendable func flat(_ name: String) -> String { String(name.map { $0 == "/" ? "-" : $0 }) }
             return RegistryLayout(
-                keys: { .prefix("\(prefix)\(flat($0))/") }, key: { "\(prefix)\(flat($0.service))/\(flat($0.id))" },
+                root: prefix, keys: { .prefix("\(prefix)\(flat($0))/") },
+                key: { "\(prefix)\(flat($0.service))/\(flat($0.id))" },
                 encode: { try Bytes(json: GoMicroService($0)) },
                 decode: { _, pair in (try? pair.value.decoded(as: GoMicroService.self))?.instances ?? [] })
         }
 
         /// The layout of go-kit's registrar for etcd, as its examples use it: the address is the value of `NAME/ADDRESS`.
-        public static let goKit = RegistryLayout(
-            keys: { .prefix($0 + "/") }, key: { "\($0.service)/\($0.address)" }, encode: { Bytes($0.address) },
-            decode: { service, pair in [ServiceInstance(service, address: pair.value.string)] })
+        public static let goKit = goKit(under: "")
+
+        static func goKit(under prefix: String) -> RegistryLayout {
+            RegistryLayout(
+                root: prefix, keys: { .prefix("\(prefix)\($0)/") }, key: { "\(prefix)\($0.service)/\($0.address)" },
+                encode: { Bytes($0.address) },
+                decode: { service, pair in [ServiceInstance(service, address: pair.value.string)] })
+        }
 
         /// The layout of the package `naming` of etcd's own client, from which gRPC for Go resolves names. Metadata that is not text
         /// is given as JSON, and under the name `value` if it is not an object.
-        public static let grpc = RegistryLayout(
-            keys: { .prefix($0 + "/") }, key: { "\($0.service)/\($0.id)" },
-            encode: { try Bytes(json: GRPCEndpoint($0)) },
-            decode: { service, pair in
-                guard let endpoint = try? pair.value.decoded(as: GRPCEndpoint.self) else { return [] }
-                return [ServiceInstance(service, address: endpoint.Addr, metadata: endpoint.Metadata?.texts ?? [:])]
-            })
+        public static let grpc = grpc(under: "")
+
+        static func grpc(under prefix: String) -> RegistryLayout {
+            RegistryLayout(
+                root: prefix, keys: { .prefix("\(prefix)\($0)/") }, key: { "\(prefix)\($0.service)/\($0.id)" },
+                encode: { try Bytes(json: GRPCEndpoint($0)) },
+                decode: { service, pair in
+                    guard let endpoint = try? pair.value.decoded(as: GRPCEndpoint.self) else { return [] }
+                    var details = endpoint.Metadata?.texts ?? [:]
+                    let tags = InstanceTags.take(from: &details)
+                    return [ServiceInstance(service, address: endpoint.Addr, tags: tags, metadata: details)]
+                })
+        }
+    }
+}
+
+/// An instance's tags. What other programs write under that name may be any JSON, and their instances must still be found.
+struct InstanceTags: Codable {
+    /// Where a layout has no field for tags, they are a JSON list under this name in the metadata.
+    private static let metadataName = "serviceTags"
+
+    var words: [String]
+
+    init?(_ words: [String]) {
+        guard !words.isEmpty else { return nil }
+        self.words = words
+    }
+
+    init(from decoder: any Decoder) { words = (try? [String](from: decoder)) ?? [] }
+
+    func encode(to encoder: any Encoder) throws { try words.encode(to: encoder) }
+
+    static func metadata(of instance: ServiceInstance) -> [String: String] {
+        var details = instance.metadata
+        if !instance.tags.isEmpty { details[metadataName] = (try? Bytes(json: instance.tags))?.string }
+        return details
+    }
+
+    static func take(from details: inout [String: String]) -> [String] {
+        guard let text = details[metadataName], let words = try? Bytes(text).decoded(as: [String].self)
+        else { return [] }
+        details[metadataName] = nil
+        return words
     }
 }
 
@@ -57,6 +103,7 @@ private struct StandardInstance: Codable {
     var weight: Double?
     var load: Double?
     var healthy: Bool?
+    var tags: InstanceTags?
 
     init(_ instance: ServiceInstance) {
         id = instance.id
@@ -66,13 +113,16 @@ private struct StandardInstance: Codable {
         weight = instance.weight
         load = instance.load
         healthy = instance.isHealthy
+        tags = InstanceTags(instance.tags)
     }
 
     func instance(of service: String) -> ServiceInstance {
-        ServiceInstance(
+        var instance = ServiceInstance(
             service, id: id, address: address, version: version ?? "", metadata: metadata?.texts ?? [:],
             weight: weight ?? 1,
             load: load ?? 0, isHealthy: healthy ?? true)
+        instance.tags = tags?.words ?? []
+        return instance
     }
 }
 
@@ -103,7 +153,7 @@ private struct GoMicroService: Codable {
         version = instance.version
         metadata = nil
         endpoints = []
-        var details = instance.metadata
+        var details = InstanceTags.metadata(of: instance)
         if instance.weight != 1 { details[Self.weight] = "\(instance.weight)" }
         if instance.load != 0 { details[Self.load] = "\(instance.load)" }
         if !instance.isHealthy { details[Self.health] = "false" }
@@ -127,10 +177,13 @@ private struct GoMicroService: Codable {
             let weight = details.removeValue(forKey: Self.weight).flatMap(Self.number) ?? 1
             let load = details.removeValue(forKey: Self.load).flatMap(Self.number) ?? 0
             let isHealthy = details.removeValue(forKey: Self.health) != "false"
-            return ServiceInstance(
+            let tags = InstanceTags.take(from: &details)
+            var instance = ServiceInstance(
                 name, id: node.id, address: node.address, version: version, metadata: details, weight: weight,
                 load: load,
                 isHealthy: isHealthy)
+            instance.tags = tags
+            return instance
         }
     }
 }
@@ -143,6 +196,7 @@ private struct GRPCEndpoint: Codable {
 
     init(_ instance: ServiceInstance) {
         Addr = instance.address
-        Metadata = instance.metadata.isEmpty ? nil : InstanceMetadata(instance.metadata)
+        let details = InstanceTags.metadata(of: instance)
+        Metadata = details.isEmpty ? nil : InstanceMetadata(details)
     }
 }

@@ -16,6 +16,8 @@ extension Etcd {
         public var load: Double
         /// Whether it accepts requests.
         public var isHealthy: Bool
+        /// Words by which clients select some of a service's instances, such as `canary`.
+        public var tags: [String] = []
 
         /// An instance of `service` at `address`.
         public init(
@@ -31,6 +33,33 @@ extension Etcd {
             self.weight = weight
             self.load = load
             self.isHealthy = isHealthy
+        }
+
+        /// An instance with tags.
+        public init(
+            _ service: String, id: String? = nil, address: String, tags: [String], version: String = "",
+            metadata: [String: String] = [:], weight: Double = 1
+        ) {
+            self.init(service, id: id, address: address, version: version, metadata: metadata, weight: weight)
+            self.tags = tags
+        }
+
+        /// The parts of `host:port`, `[host]:port` or a host alone, also inside a URL; nil if the address is none of them.
+        package var hostAndPort: (host: String, port: UInt16?)? {
+            var rest = address[...]
+            if let slash = rest.firstIndex(of: "/") {
+                guard rest[..<slash].last == ":", rest[slash...].hasPrefix("//") else { return nil }
+                rest = rest[slash...].dropFirst(2).prefix { $0 != "/" }
+            }
+            var port: UInt16?
+            let isBare = rest.first != "[" && rest.utf8.count { $0 == UInt8(ascii: ":") } > 1
+            if !isBare, rest.last != "]", let colon = rest.lastIndex(of: ":") {
+                port = UInt16(rest[colon...].dropFirst())
+                guard port != nil else { return nil }
+                rest = rest[..<colon]
+            }
+            if rest.first == "[", rest.last == "]" { rest = rest.dropFirst().dropLast() }
+            return rest.isEmpty ? nil : (String(rest), port)
         }
     }
 }

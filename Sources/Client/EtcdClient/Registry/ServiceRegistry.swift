@@ -65,11 +65,15 @@ extension Etcd {
     public final class Registration: Sendable {
         private struct State {
             var instance: ServiceInstance
-            var lease: LeaseID?
+            /// The leases that the key may be bound to; the last one is current.
+            var leases: [LeaseID] = []
             var keeper: Task<Void, Never>?
             var changes = 0
             var hasEnded = false
         }
+
+        /// Each failed attempt to register leaves a lease. Beyond this many, the oldest is revoked before the next attempt.
+        private static let mostLeases = 4
 
         private let registry: ServiceRegistry
         private let duration: Duration
@@ -82,9 +86,9 @@ extension Etcd {
         }
 
         deinit {
-            let (lease, keeper, etcd) = state.withLock { ($0.hasEnded ? nil : $0.lease, $0.keeper, registry.etcd) }
+            let (leases, keeper, etcd) = state.withLock { ($0.hasEnded ? [] : $0.leases, $0.keeper, registry.etcd) }
             keeper?.cancel()
-            if let lease { etcd.spawn { _ = try? await etcd.endLease(lease) } }
+            for lease in leases { etcd.spawn { _ = try? await etcd.endLease(lease) } }
         }
 
         /// The instance as it is registered.
@@ -115,16 +119,27 @@ extension Etcd {
 
         private func write() async throws -> Lease {
             let etcd = registry.etcd
-            // The cluster may still have the last lease, and a late write would bind the key to it again.
-            if let last = state.withLock(\.lease) { try await etcd.endLease(last) }
+            try await revokeLeases(keeping: Self.mostLeases - 1)
             let lease = try await etcd.grantLease(duration)
-            let hasEnded = state.withLock { state in
-                state.lease = lease.id
-                return state.hasEnded
+            let (hasEnded, isFirst) = state.withLock { state in
+                state.leases.append(lease.id)
+                return (state.hasEnded, state.leases.count == 1)
             }
             guard !hasEnded else { throw CancellationError() }
             try await publish(with: lease.id)
+            guard !isFirst else { return lease }
+            // A new leader extends all leases, so the key has survived a lost quorum. It has changed its lease without a gap.
+            try await revokeLeases(keeping: 1)
+            // A late write may have bound it to an old lease again.
+            try await publish(with: lease.id)
             return lease
+        }
+
+        private func revokeLeases(keeping count: Int) async throws {
+            for lease in state.withLock({ $0.leases.dropLast(count) }) {
+                try await registry.etcd.endLease(lease)
+                state.withLock { $0.leases.removeAll { $0 == lease } }
+            }
         }
 
         /// Writes the instance until it has not changed meanwhile: writes of several tasks arrive in any order.
@@ -144,19 +159,19 @@ extension Etcd {
                 change(&state.instance)
                 (state.instance.service, state.instance.id) = (service, id)
                 state.changes += 1
-                return state.lease
+                return state.leases.last
             }
             try await publish(with: lease)
         }
 
         /// Deregisters the instance at once.
         public func end() async throws {
-            let (lease, keeper) = state.withLock { state in
+            let (leases, keeper) = state.withLock { state in
                 state.hasEnded = true
-                return (state.lease, state.keeper)
+                return (state.leases, state.keeper)
             }
             keeper?.cancel()
-            if let lease { try await registry.etcd.endLease(lease) }
+            for lease in leases.reversed() { try await registry.etcd.endLease(lease) }
         }
     }
 }

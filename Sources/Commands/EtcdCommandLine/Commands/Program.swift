@@ -26,8 +26,9 @@ package enum Program {
 
     /// Runs the program that `words` name and waits for it to exit. `variables` are added to its environment. It gets
     /// no standard input, which belongs to the loop or script that started this process.
+    /// - Parameter started: is given the process ID.
     package static func run(
-        _ words: [String], variables: [(String, String)]
+        _ words: [String], variables: [(String, String)], started: (Int32) -> Void = { _ in }
     ) async throws(CommandFailure) -> Status {
         StandardOutput.flush()
         if let name = variables.first(where: { $0.1.utf8.contains(0) })?.0 {
@@ -74,6 +75,7 @@ package enum Program {
             throw CommandFailure(.error, "fork/exec \(words[0]): \(String(cString: strerror(failure)).lowercased())")
         }
         let child = process
+        started(child)
         let status = await withUnsafeContinuation { continuation in
             // A dedicated thread, because `waitpid` blocks.
             DispatchQueue(label: "program").async {

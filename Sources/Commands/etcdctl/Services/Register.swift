@@ -1,0 +1,181 @@
+import EtcdClient
+import EtcdCommandLine
+
+#if canImport(Glibc)
+    import Glibc
+#elseif canImport(Musl)
+    import Musl
+#else
+    import Darwin
+#endif
+
+/// `etcdctl register`: keeps an instance of a service registered while its check passes.
+enum Register {
+    private static let id = Flag("id", nil, "", "the instance's ID; by default its address")
+    private static let tags = Flag(
+        "tag", nil, [String](), "comma-separated tags, by which DNS and HTTP select instances")
+    private static let weight = Flag("weight", nil, 1, "the instance's share of the requests, from 0 to 65535")
+    private static let metadata = Flag("meta", nil, [String](), "metadata as name=value; may be repeated")
+    private static let ttl = Flag(
+        "ttl", nil, 10, "lease TTL in seconds: the instance is gone this long after the process dies")
+
+    static let command = Command(
+        cluster: "register", "<name> <host:port> [-- command arg1 arg2 ...]",
+        "Keeps an instance of a service registered while its check passes",
+        flags: [id.definition, tags.definition, weight.definition, metadata.definition, ttl.definition]
+            + LayoutFlags.all + CheckFlags.all
+    ) { invocation in
+        let program = Array(invocation.words.drop { $0 != "--" }.dropFirst())
+        guard invocation.arguments.count == program.count + 2 else {
+            throw CommandFailure(.badArguments, "register takes a name and host:port, and a command only after --")
+        }
+        guard invocation[ttl] > 0 else { throw CommandFailure(.badArguments, "--ttl must be positive") }
+        let layout = try LayoutFlags.layout(invocation)
+        let instance = try instance(invocation, in: layout)
+        let check = try CheckFlags.check(invocation, of: instance)
+        let connection = try await Connection(invocation)
+        let registry = connection.etcd.timingOut(after: connection.answerTimeout).registry(layout)
+        let keep: @Sendable () async throws -> Void = {
+            try await registry.keepRegistered(instance, while: check, for: .seconds(invocation[ttl])) {
+                report($0, of: instance)
+            }
+        }
+        guard !program.isEmpty else {
+            _ = try await untilInterrupted { _ in try await keep() }
+            return
+        }
+        try await run(program, keep)
+    }.with {
+        $0.examples = """
+              etcdctl register web 10.0.0.7:8080 --check-http /health --tag canary
+              etcdctl register cache 10.0.0.7:6379 --check-tcp -- redis-server
+            """
+    }
+
+    private static func instance(_ invocation: Invocation, in layout: Etcd.RegistryLayout) throws
+        -> Etcd.ServiceInstance
+    {
+        var instance = Etcd.ServiceInstance(
+            invocation.arguments[0], id: invocation[id].isEmpty ? nil : invocation[id],
+            address: invocation.arguments[1],
+            tags: invocation[tags], weight: Double(invocation[weight]))
+        // A value may have commas.
+        for text in invocation.texts(of: metadata.definition) ?? [] {
+            guard case (let name, let value?) = RawText.cut(text, at: "="), !name.isEmpty else {
+                throw CommandFailure(.badArguments, "--meta takes name=value")
+            }
+            instance.metadata[name] = value
+        }
+        for word in [instance.service] + instance.tags where !isName(word) {
+            throw CommandFailure(
+                .badArguments,
+                "\(Words.shown(word)) cannot be in a DNS name: use letters, digits, - and _, up to 63 between two dots")
+        }
+        guard let (host, port) = instance.hostAndPort, let port, port != 0, !instance.address.contains("/"),
+            host.contains(":") || isName(host.last == "." ? String(host.dropLast()) : host)
+        else { throw CommandFailure(.badArguments, "the address must have the form host:port or [host]:port") }
+        guard host != "0.0.0.0", host != "::" else {
+            throw CommandFailure(.badArguments, "register the address at which clients reach the instance, not \(host)")
+        }
+        guard (0...65_535).contains(invocation[weight]) else {
+            throw CommandFailure(.badArguments, "--weight must be from 0 to 65535")
+        }
+        let stored = layout.instances(of: instance.service, in: try refusing { try layout.pair(for: instance) }).first
+        let kept = [
+            (tags.name, stored?.tags == instance.tags), (weight.name, stored?.weight == instance.weight),
+            (
+                metadata.name,
+                instance.metadata.isEmpty || layout.hasNamesAsKeys || stored?.metadata == instance.metadata
+            ),
+        ]
+        if let (lost, _) = kept.first(where: { !$0.1 }) {
+            throw CommandFailure(.badArguments, "this layout cannot store that --\(lost)")
+        }
+        return instance
+    }
+
+    private static func isName(_ text: String) -> Bool {
+        text.split(separator: ".", omittingEmptySubsequences: false).allSatisfy { label in
+            (1...63).contains(label.count)
+                && label.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "-_".contains($0)) }
+        }
+    }
+
+    /// To standard error: standard output is the service's.
+    private static func report(_ event: Etcd.ServiceRegistry.Event, of instance: Etcd.ServiceInstance) {
+        let text =
+            switch event {
+            case .registered: "registered"
+            case .deregistered: "deregistered"
+            case .checkFailed(let reason): "check failed: \(reason)"
+            case .writeFailed(let reason): "cannot write to the cluster, and will try again: \(reason)"
+            }
+        complain("\(instance.service) \(instance.address): \(TerminalText.isPlain(text) ? text : Words.shown(text))")
+    }
+
+    // MARK: Running the service
+
+    /// Runs the service whatever the cluster does. At a signal, clients lose the instance before it is told to stop.
+    private static func run(_ program: [String], _ keep: @escaping @Sendable () async throws -> Void) async throws {
+        enum Happening {
+            case started(Int32)
+            case signal
+            case left((any Error)?)
+            case ended(Result<Program.Status, any Error>)
+        }
+        let (happenings, tell) = AsyncStream.makeStream(of: Happening.self)
+        try await Signals.trapping {
+            tell.yield(.signal)
+        } during: {
+            Task {
+                do {
+                    tell.yield(
+                        .ended(.success(try await Program.run(program, variables: []) { tell.yield(.started($0)) })))
+                } catch {
+                    tell.yield(.ended(.failure(error)))
+                }
+            }
+            var (process, keeper): (Int32?, Task<Void, Never>?) = (nil, nil)
+            var (isStopping, failure): (Bool, (any Error)?) = (false, nil)
+            for await happening in happenings {
+                switch happening {
+                case .started(let id):
+                    process = id
+                    keeper = Task {
+                        do {
+                            try await keep()
+                            tell.yield(.left(nil))
+                        } catch {
+                            tell.yield(.left(error))
+                        }
+                    }
+                    if isStopping { keeper?.cancel() }
+                case .signal:
+                    // A second signal does not wait for the cluster.
+                    if isStopping, let process { kill(process, SIGTERM) }
+                    isStopping = true
+                    keeper?.cancel()
+                case .left(let error):
+                    failure = error
+                    if let process { kill(process, SIGTERM) }
+                case .ended(let outcome):
+                    keeper?.cancel()
+                    await keeper?.value
+                    if let failure { throw failure }
+                    return try end(try outcome.get(), wasAsked: isStopping)
+                }
+            }
+        }
+    }
+
+    /// Exits as the service did, in the way of shells.
+    private static func end(_ status: Program.Status, wasAsked: Bool) throws {
+        switch status {
+        case .exited(0): return
+        case .exited(let code): throw CommandFailure(exitCode: code, "\(status)")
+        case .signalled(let signal):
+            guard !wasAsked || (signal != SIGTERM && signal != SIGINT) else { return }
+            throw CommandFailure(exitCode: 128 + signal, "\(status)")
+        }
+    }
+}

@@ -1,0 +1,144 @@
+import EtcdClient
+import EtcdCommandLine
+import EtcdGoText
+
+/// `etcdctl services`: lists the registered instances, and follows their changes.
+enum Services {
+    private static let follow = Flag(
+        "follow", "f", false, "go on, and print a line for each instance that comes, changes or goes")
+    private static let tags = Flag("tag", nil, [String](), "only instances that have all of these tags")
+
+    static let command = Command(
+        cluster: "services", "[name]", "Lists the registered instances of services, or follows them",
+        flags: [follow.definition, tags.definition] + LayoutFlags.all
+    ) { invocation in
+        guard invocation.arguments.count <= 1 else {
+            throw CommandFailure(.badArguments, "services command takes one name at most")
+        }
+        let (name, layout) = (invocation.arguments.first, try LayoutFlags.layout(invocation))
+        let keys = try name.map(layout.keys) ?? refusing { try layout.allKeys() }
+        let connection = try await Connection(invocation)
+        let output = connection.output
+        guard [.simple, .json].contains(output.form) || (output.form == .table && !invocation[follow]) else {
+            throw output.refusal
+        }
+        func decode(_ pair: Etcd.KeyValue) -> [Etcd.ServiceInstance] {
+            let found = name.map { layout.instances(of: $0, in: pair) } ?? layout.instances(in: pair)
+            // The keys of one name in SkyDNS's layout include those of longer names.
+            if found.isEmpty, layout.instances(in: pair).isEmpty {
+                complain(
+                    "left out \(Words.shown(RawText.decode(pair.key.array))): the value is no instance in this layout")
+            }
+            return found.filter { invocation[tags].allSatisfy($0.tags.contains) }
+        }
+        guard invocation[follow] else {
+            var instances: [Etcd.ServiceInstance] = []
+            for try await pairs in Listings(keys: keys, content: .pairs, etcd: connection.etcd) {
+                for pair in pairs { instances += decode(pair) }
+            }
+            return show(instances, output.form)
+        }
+        try await connection.waitForMember()
+        var changes = InstanceChanges()
+        for try await step in connection.etcd.timingOut(after: nil).mirror(keys) {
+            for (change, instance) in changes.take(step, decode: decode) {
+                if output.form == .json {
+                    var json = JSONBuilder()
+                    describe(instance, change: change, in: &json)
+                    StandardOutput.write(json.bytes + [UInt8(ascii: "\n")])
+                } else {
+                    StandardOutput.write(([change.rawValue] + cells(instance)).joined(separator: ", ") + "\n")
+                }
+            }
+            StandardOutput.flush()
+        }
+    }
+
+    private static func show(_ instances: [Etcd.ServiceInstance], _ form: OutputForm) {
+        guard form == .json else {
+            let table = Table(["service", "id", "address", "health", "weight", "tags"], instances.map(cells))
+            return StandardOutput.write(form == .table ? table.drawn : table.lines.map { $0 + "\n" }.joined())
+        }
+        var json = JSONBuilder()
+        json.beginList()
+        for instance in instances { describe(instance, change: nil, in: &json) }
+        json.endList()
+        json.endLine()
+        StandardOutput.write(json.bytes)
+    }
+
+    private static func cells(_ instance: Etcd.ServiceInstance) -> [String] {
+        [instance.service, instance.id, instance.address].map(Words.shown) + [
+            instance.isHealthy ? "healthy" : "unhealthy", text(instance.weight),
+            instance.tags.map(Words.shown).joined(separator: " "),
+        ]
+    }
+
+    private static func text(_ number: Double) -> String { Int(exactly: number).map { "\($0)" } ?? "\(number)" }
+
+    private static func describe(
+        _ instance: Etcd.ServiceInstance, change: InstanceChanges.Kind?, in json: inout JSONBuilder
+    ) {
+        json.beginObject()
+        let texts = [
+            ("change", change?.rawValue), ("service", instance.service), ("id", instance.id),
+            ("address", instance.address),
+            ("version", instance.version),
+        ]
+        for case (let name, let text?) in texts {
+            json.name(name)
+            json.string(text)
+        }
+        for (name, literal) in [
+            ("healthy", "\(instance.isHealthy)"), ("weight", text(instance.weight)), ("load", text(instance.load)),
+        ] {
+            json.name(name)
+            json.literal(literal)
+        }
+        json.name("tags")
+        json.beginList()
+        for tag in instance.tags { json.string(tag) }
+        json.endList()
+        json.name("metadata")
+        json.beginObject()
+        for (name, value) in instance.metadata.sorted(by: { $0.key < $1.key }) {
+            json.name(name)
+            json.string(value)
+        }
+        json.endObject()
+        json.endObject()
+    }
+}
+
+/// Turns the steps of a mirror into changes of instances. A new listing, as after a compaction, shows only what differs.
+struct InstanceChanges {
+    enum Kind: String {
+        case added, changed, removed
+    }
+
+    private var known: [Etcd.Bytes: [Etcd.ServiceInstance]] = [:]
+    private var unlisted: Set<Etcd.Bytes> = []
+
+    mutating func take(
+        _ step: Etcd.Mirror.Step, decode: (Etcd.KeyValue) -> [Etcd.ServiceInstance]
+    ) -> [(Kind, Etcd.ServiceInstance)] {
+        switch step {
+        case .page(let pairs, let isFirst, let isLast, _):
+            if isFirst { unlisted = Set(known.keys) }
+            unlisted.subtract(pairs.map(\.key))
+            let found = pairs.flatMap { replace($0.key, by: decode($0)) }
+            return found + (isLast ? unlisted.sorted() : []).flatMap { replace($0, by: []) }
+        case .changes(let batch):
+            return batch.events.flatMap { replace($0.key, by: $0.kind == .deleted ? [] : decode($0.pair)) }
+        }
+    }
+
+    private mutating func replace(_ key: Etcd.Bytes, by new: [Etcd.ServiceInstance]) -> [(Kind, Etcd.ServiceInstance)] {
+        let old = known[key] ?? []
+        known[key] = new.isEmpty ? nil : new
+        let gone = old.filter { one in !new.contains { $0.id == one.id } }
+        return gone.map { (.removed, $0) }
+            + new.filter { !old.contains($0) }.map { one in (old.contains { $0.id == one.id } ? .changed : .added, one)
+            }
+    }
+}
