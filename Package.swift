@@ -233,6 +233,7 @@ let memberTargets = group(
 let networkTargets = group(
     "Network",
     [
+        library("EtcdDNS"),
         library("EtcdServiceRecords", ["CEtcdResolver"]),
         library(
             "EtcdTLS",
@@ -411,9 +412,17 @@ let commandsTargets = group(
                 "EtcdJSONGateway", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC",
                 "EtcdServiceRecords", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", log,
             ] + nio),
+        library(
+            "EtcdServices",
+            [
+                "EtcdClient", "EtcdCommandLine", "EtcdDNS", "EtcdGoText", "EtcdMetrics", "EtcdSockets", "EtcdThreads",
+                log,
+            ]
+                + nio),
         shippedProgram(
             "etcd",
             [
+                "EtcdServices",
                 "EtcdBackup", "EtcdBackupStorage",
                 "EtcdCommandLine", "EtcdConfiguration", "EtcdFileText", "EtcdFlags", "EtcdGateway", "EtcdInvariants",
                 "EtcdLogOutput", "EtcdProxy", "EtcdServer", "EtcdSockets", log,
@@ -441,6 +450,7 @@ let commandsTargets = group(
     tests: [
         tests("CommandLineTests", ["EtcdCommandLine", "TestSupport"]),
         tests("ControlTests", ["EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
+        tests("ServicesTests", ["EtcdClient", "EtcdDNS", "EtcdServices", "etcdctl", "TestSupport"] + nio),
         tests("GatewayTests", ["EtcdGateway"]),
         tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", "TestSupport", protobuf]),
     ])

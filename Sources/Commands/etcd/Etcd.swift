@@ -10,6 +10,7 @@ import EtcdLogOutput
 import EtcdProxy
 import EtcdRelease
 import EtcdServer
+import EtcdServices
 import EtcdSockets
 import Glibc
 import Logging
@@ -20,7 +21,7 @@ struct Etcd {
     static func main() {
         DescriptorBudget.raiseLimit()
         let command = (try? ProcessArguments.read())?.dropFirst().first
-        if command == "gateway" || command == "grpc-proxy" { startProxy() }
+        if command == "gateway" || command == "grpc-proxy" || command == "services" { startProxy() }
         // Before any other thread exists: each inherits the mask from here.
         let signals = TerminationSignals()
         let configuration = self.configuration()
@@ -66,11 +67,12 @@ struct Etcd {
         signals.deliver()
     }
 
-    /// Runs `etcd gateway` or `etcd grpc-proxy` instead of a member.
+    /// Runs `etcd gateway`, `etcd grpc-proxy` or `etcd services` instead of a member.
     private static func startProxy() -> Never {
         let tellReady: @Sendable (Logger) -> Void = { ServiceManager.tell("READY=1", $0) }
         let commands = [
             GatewayCommand.command(proxyLog, tellReady: tellReady),
+            ServicesCommand.command(proxyLog, tellReady: tellReady),
             ProxyCommand.command(
                 { isVerbose in
                     let logger = proxyLog()

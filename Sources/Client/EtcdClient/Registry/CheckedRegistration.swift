@@ -4,7 +4,9 @@ internal import Synchronization
 extension Etcd.ServiceRegistry {
     /// What happens to an instance in ``keepRegistered(_:while:for:report:)``.
     public enum Event: Hashable, Sendable {
+        /// The cluster has the instance.
         case registered
+        /// The cluster has removed it.
         case deregistered
         /// A check has failed, for another reason than the one before it.
         case checkFailed(reason: String)

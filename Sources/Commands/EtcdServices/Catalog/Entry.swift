@@ -1,0 +1,74 @@
+import EtcdClient
+import EtcdDNS
+
+/// What one key holds. Decoding is the slow part of a change, so it is done before the catalog is locked.
+struct Entry: Sendable {
+    /// Why a key is left out.
+    enum Flaw: String, Error {
+        case unreadable = "the value is no instance in this layout"
+        case tooLarge = "the entry has over 64 instances, over 64 tags, or over 32 KiB of names and metadata"
+        case tooMany = "there are as many keys as --max-instances allows"
+    }
+
+    /// Each tag is a name in the index. Consul's users have a dozen.
+    static let mostTags = 64
+    /// go-micro writes one to a key, and can read more.
+    static let mostInstances = 64
+    /// Consul allows about as much metadata.
+    static let mostBytes = 32 << 10
+
+    /// Lets the instances of a page share the memory of equal names and tags.
+    struct Shared {
+        fileprivate var names: Set<String> = []
+        fileprivate var tags: Set<[String]> = []
+    }
+
+    let key: [UInt8]
+    /// Nil if the key is deleted or left out.
+    private(set) var first: Instance?
+    private(set) var flaw: Flaw?
+
+    init(deleting key: [UInt8]) { self.key = key }
+
+    init(_ pair: Etcd.KeyValue, in layout: Etcd.RegistryLayout, sharing shared: inout Shared) {
+        key = pair.key.array
+        let found = layout.instances(in: pair)
+        if found.isEmpty || found.contains(where: { $0.address.isEmpty || $0.service.isEmpty }) {
+            flaw = .unreadable
+        } else if found.count > Self.mostInstances || found.contains(where: { $0.tags.count > Self.mostTags })
+            || found.reduce(0, { $0 + Self.size(of: $1) }) > Self.mostBytes
+        {
+            flaw = .tooLarge
+        } else {
+            let digest = Digest.of(pair.value.array, after: Digest.of(key))
+            for (number, var instance) in found.enumerated().reversed() {
+                instance.service = shared.names.insert(instance.service).memberAfterInsert
+                instance.tags = shared.tags.insert(instance.tags).memberAfterInsert
+                first = Instance(instance, key: key, number: number, digest: digest, next: first)
+            }
+        }
+    }
+
+    private static func size(of instance: Etcd.ServiceInstance) -> Int {
+        let texts = [instance.service, instance.id, instance.address, instance.version] + instance.tags
+        return texts.reduce(0) { $0 + $1.utf8.count }
+            + instance.metadata.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count }
+    }
+}
+
+/// Hashes that are the same in every process, so that a long poll may go on at another server.
+enum Digest {
+    /// FNV-1a, mixed so that sums of similar texts' hashes differ.
+    static func of(_ bytes: [UInt8], after start: UInt64 = 0xCBF2_9CE4_8422_2325) -> UInt64 {
+        var hash = start
+        for byte in bytes { hash = (hash ^ UInt64(byte)) &* 0x100_0000_01B3 }
+        return mixed(hash)
+    }
+
+    /// The last steps of SplitMix64.
+    static func mixed(_ number: UInt64) -> UInt64 {
+        var number = (number ^ number >> 30) &* 0xBF58_476D_1CE4_E5B9
+        number = (number ^ number >> 27) &* 0x94D0_49BB_1331_11EB
+        return number ^ number >> 31
+    }
+}

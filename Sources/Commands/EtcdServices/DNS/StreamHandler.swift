@@ -1,0 +1,80 @@
+import NIOCore
+
+/// DNS over one TCP connection (RFC 7766): any number of queries, each behind its length, also before the last is answered.
+final class StreamHandler: ChannelDuplexHandler {
+    typealias InboundIn = ByteBuffer
+    typealias OutboundIn = ByteBuffer
+    typealias OutboundOut = ByteBuffer
+
+    /// How long a connection may go without a whole query. The RFC recommends seconds.
+    private static let idleTimeout = TimeAmount.seconds(10)
+
+    private let server: ServicesServer
+    private var input = ByteBuffer()
+    private var timer: Scheduled<Void>?
+    private var isReadWanted = false
+    private var hasInputEnded = false
+    private var isAnswering = false
+
+    init(_ server: ServicesServer) { self.server = server }
+
+    func channelActive(context: ChannelHandlerContext) { restartTimer(context) }
+
+    func channelInactive(context: ChannelHandlerContext) { timer?.cancel() }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        input.writeImmutableBuffer(unwrapInboundIn(data))
+    }
+
+    func channelReadComplete(context: ChannelHandlerContext) { answer(context) }
+
+    func channelWritabilityChanged(context: ChannelHandlerContext) { answer(context) }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard event as? ChannelEvent == .inputClosed else { return }
+        hasInputEnded = true
+        answer(context)
+    }
+
+    /// A client that does not read its responses is not read from.
+    func read(context: ChannelHandlerContext) {
+        if context.channel.isWritable { context.read() } else { isReadWanted = true }
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
+
+    private func answer(_ context: ChannelHandlerContext) {
+        // Writing changes the writability, which calls this again.
+        guard !isAnswering else { return }
+        isAnswering = true
+        defer { isAnswering = false }
+        while context.channel.isActive, context.channel.isWritable,
+            let query = input.readLengthPrefixedSlice(as: UInt16.self)
+        {
+            guard let response = query.withUnsafeReadableBytes({ server.respond(to: $0, over: .tcp) }) else {
+                return context.close(promise: nil)
+            }
+            var output = context.channel.allocator.buffer(capacity: response.count + 2)
+            output.writeInteger(UInt16(response.count))
+            output.writeBytes(response)
+            context.writeAndFlush(wrapOutboundOut(output), promise: nil)
+            restartTimer(context)
+        }
+        input.discardReadBytes()
+        guard context.channel.isWritable else { return }
+        if hasInputEnded {
+            context.writeAndFlush(wrapOutboundOut(ByteBuffer())).assumeIsolated().whenComplete { _ in
+                context.close(promise: nil)
+            }
+        } else if isReadWanted {
+            isReadWanted = false
+            context.read()
+        }
+    }
+
+    private func restartTimer(_ context: ChannelHandlerContext) {
+        timer?.cancel()
+        guard context.channel.isActive else { return }
+        timer = context.eventLoop.assumeIsolated().scheduleTask(in: Self.idleTimeout) { context.close(promise: nil) }
+    }
+}

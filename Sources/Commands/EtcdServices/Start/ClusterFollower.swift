@@ -1,0 +1,64 @@
+import EtcdClient
+import Logging
+
+/// Keeps the directory's copy of one cluster current.
+struct ClusterFollower: Sendable {
+    /// A prefix full of foreign keys must not flood the log: this many are named for each page or batch.
+    private static let mostFlawsLogged = 10
+
+    let etcd: Etcd
+    let origin: Directory.Origin
+    let layouts: [Etcd.RegistryLayout]
+    let server: ServicesServer
+
+    /// Never returns.
+    func run() async {
+        await withDiscardingTaskGroup { group in
+            for layout in layouts.indices { group.addTask { await follow(layout) } }
+            group.addTask { await confirm() }
+        }
+    }
+
+    private func follow(_ index: Int) async {
+        let layout = layouts[index]
+        repeat {
+            do {
+                for try await step in etcd.mirror(.prefix(layout.root)) {
+                    let decoded = Directory.Step(step, in: layout)
+                    report(server.change(origin) { $0.take(decoded, from: origin, layout: index) })
+                }
+            } catch {
+                let reason = "\(layout.root): \(Self.reason(error))"
+                server.change(origin) { $0[origin].freshness.interrupted(layout: index, reason: reason) }
+            }
+        } while (try? await Task.sleep(for: Freshness.interval)) != nil
+    }
+
+    /// These reads also let the client notice a frozen member, and move the watches away from it.
+    private func confirm() async {
+        let client = etcd.timingOut(after: Freshness.timeout)
+        repeat {
+            var failure: String?
+            do { _ = try await client.count(.key(layouts[0].root)) } catch { failure = Self.reason(error) }
+            server.change(origin) { $0[origin].freshness.read(failure: failure) }
+        } while (try? await Task.sleep(for: Freshness.interval)) != nil
+    }
+
+    private static func reason(_ error: any Error) -> String { (error as? EtcdError)?.reasonOfSilence ?? "\(error)" }
+
+    private func report(_ flaws: [(key: [UInt8], flaw: Entry.Flaw)]) {
+        server.metrics.leftOut.add(flaws.count)
+        for (key, flaw) in flaws.prefix(Self.mostFlawsLogged) {
+            server.logger.warning(
+                "an entry is left out",
+                metadata: [
+                    "cluster": "\(origin)", "key": "\(Etcd.Bytes(Array(key.prefix(512))))",
+                    "reason": "\(flaw.rawValue)",
+                ])
+        }
+        guard flaws.count > Self.mostFlawsLogged else { return }
+        server.logger.warning(
+            "more entries are left out",
+            metadata: ["cluster": "\(origin)", "count": .stringConvertible(flaws.count - Self.mostFlawsLogged)])
+    }
+}
