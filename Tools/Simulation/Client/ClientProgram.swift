@@ -18,6 +18,7 @@ final class ClientProgram: @unchecked Sendable {
     let ledger: Ledger
     var random: SimulationRandom
     private(set) var running = 0
+    private(set) var isEnding = false
     private var tasks: [Task<Void, Never>] = []
     /// What must hold at any time.
     var checks: [() -> Void] = []
@@ -66,6 +67,7 @@ final class ClientProgram: @unchecked Sendable {
         start { try await self.watch(self.random.pick(["key/1", "secret/", "forbidden/"])) }
         if random.one(in: 2) { start { try await self.takeLocks(tasks: self.random.pick([1, 2])) } }
         if random.one(in: 4) { start { try await self.fetchSnapshot() } }
+        if random.one(in: 2) { start { try await self.keepRegistered() } }
     }
 
     /// Does `step` again and again, until the program ends.
@@ -87,6 +89,7 @@ final class ClientProgram: @unchecked Sendable {
 
     func end() {
         checks = []
+        isEnding = true
         for task in tasks { task.cancel() }
         Task(executorPreference: surroundings) { [self] in await etcd.close() }
     }

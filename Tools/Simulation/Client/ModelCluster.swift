@@ -40,6 +40,8 @@ final class ModelCluster {
     /// The tokens before this one are ahead of the log, since a restore.
     private var firstKnownToken = 0
     var lastLease: Int64 = 0
+    /// Told of each lease before it ends, by the key that they observe.
+    var leaseObservers: [[UInt8]: (Int64) -> Void] = [:]
 
     var now: Int64 { simulator.now }
 
@@ -75,6 +77,7 @@ final class ModelCluster {
     }
 
     func revoke(_ lease: Int64) -> Bool {
+        for pair in store.pairs([0], [0]) where pair.lease == lease { leaseObservers[pair.key]?(lease) }
         guard store.revoke(lease) else { return false }
         leaseEnds[lease] = now
         changed()

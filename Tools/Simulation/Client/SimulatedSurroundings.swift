@@ -30,6 +30,9 @@ final class SimulatedSurroundings: Surroundings, TaskExecutor, @unchecked Sendab
     /// Called for each connection that is made.
     var dialled: ((ModelConnection, ModelMember) -> Void)?
 
+    /// What the program's health check connects to.
+    var service: ModelService?
+
     private var simulator: Simulator { cluster.simulator }
 
     init(_ number: Int, _ cluster: ModelCluster) {
@@ -80,7 +83,13 @@ final class SimulatedSurroundings: Surroundings, TaskExecutor, @unchecked Sendab
         }
     }
 
+    func ofHealthCheck(at endpoint: Etcd.Endpoint, tls: Etcd.TLS?, speaking name: String) -> any Surroundings { self }
+
     func findRoutes(to endpoint: Etcd.Endpoint, _ found: @escaping (Result<[any Route], EtcdError>) -> Void) {
+        if let service, endpoint.host == ModelService.host {
+            let wrong: [any Route] = random.one(in: 2) ? [WrongRoute(refuses: true, simulator: simulator)] : []
+            return simulator.after(100) { found(.success(wrong + [service])) }
+        }
         let voters = cluster.members.filter { !$0.isLearner }
         turn += 1
         let member = cluster.members.first { endpoint.host == "m\($0.number)" } ?? voters[turn % voters.count]
