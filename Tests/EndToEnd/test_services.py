@@ -1,0 +1,358 @@
+"""`etcdctl register`, `etcdctl services` and `etcd services start`, with dig, CoreDNS and upstream etcd."""
+
+import http.client
+import http.server
+import json
+import os
+import signal
+import socket
+import ssl
+import struct
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import grpc
+import pytest
+
+from harness import settings
+from harness.member import clean_environment
+from harness.ports import free_port
+from harness.waiting import halt, wait_until
+
+pytestmark = pytest.mark.ours_only
+COREDNS = Path(os.environ.get("COREDNS", settings.REPOSITORY / ".coredns/bin/coredns"))
+# A long timeout, so that a busy machine fails no check.
+QUICK = ("--check-interval=100ms", "--check-timeout=30s")
+
+
+class Program:
+    """A program in the background, and all that it has printed."""
+
+    def __init__(self, log: Path, command, environment):
+        self.log = log
+        with log.open("wb") as file:
+            self.process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, env=clean_environment() | environment,
+                start_new_session=True,
+            )
+
+    def says(self, text, times=1):
+        try:
+            wait_until(lambda: self.log.read_text().count(text) >= times, text)
+        except TimeoutError:
+            pytest.fail(f"{text!r} is not {times} times in\n{self.log.read_text()}")
+
+    def ends(self, number=None):
+        if number:
+            self.process.send_signal(number)
+        return self.process.wait(settings.COMMAND_TIMEOUT)
+
+
+@pytest.fixture
+def start(directory):
+    programs = []
+
+    def start(*command, **environment):
+        programs.append(Program(directory / f"program-{len(programs)}.log", [str(word) for word in command], environment))
+        return programs[-1]
+
+    yield start
+    for program in programs:
+        if program.process.poll() is None:
+            os.killpg(program.process.pid, signal.SIGKILL)
+            program.process.wait()
+
+
+@pytest.fixture
+def member(member_with):
+    """Upstream etcd: the manual's test has ours."""
+    return member_with(settings.GENUINE).start()
+
+
+def control(member, *words):
+    return [settings.ETCDCTL_UNDER_TEST, f"--endpoints={member.endpoint}", *words]
+
+
+def run(member, *words, stdin="", check=True):
+    return subprocess.run(
+        control(member, *words), input=stdin, capture_output=True, text=True, env=clean_environment(), check=check,
+        timeout=settings.COMMAND_TIMEOUT,
+    )
+
+
+def dig(port, *words, server="127.0.0.1"):
+    command = ["dig", "-r", f"@{server}", "-p", str(port), "+tries=1", "+time=30", *words]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+
+def short(port, *words):
+    return sorted(dig(port, "+short", *words).splitlines())
+
+
+class Server:
+    def __init__(self, start, member, *flags, **environment):
+        self.dns, self.http = free_port(), free_port()
+        self.program = start(
+            settings.UNDER_TEST, "services", "start", f"--endpoints={member.endpoint}", f"--dns-addr=:{self.dns}",
+            f"--http-addr=:{self.http}", *flags, **environment,
+        )
+        self.program.says("serving services")
+
+    def get(self, path, method="GET"):
+        connection = http.client.HTTPConnection("127.0.0.1", self.http, timeout=settings.COMMAND_TIMEOUT)
+        connection.request(method, path)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+    def json(self, path):
+        return json.loads(self.get(path)[1])
+
+    def finds(self, name, *addresses):
+        wait_until(lambda: short(self.dns, name) == sorted(addresses), f"{name} to be {addresses}", interval=0.1)
+
+
+@pytest.mark.parametrize("kind", ["http", "https", "tcp", "grpc", "command"])
+def test_an_instance_follows_its_check(start, member, directory, kind):
+    port, flag = free_port(), directory / "healthy"
+
+    class Page(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(204 if flag.exists() and self.path == "/health?deep" else 503)
+            self.end_headers()
+
+    def serve():
+        if kind == "grpc":
+            server = grpc.server(ThreadPoolExecutor(1))
+            check = grpc.unary_unary_rpc_method_handler(
+                lambda request, _: b"\x08\x01" if flag.exists() and request == b"\x0a\x04shop" else b"\x08\x02")
+            server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("grpc.health.v1.Health", {"Check": check})])
+            server.add_insecure_port(f"127.0.0.1:{port}")
+            server.start()
+            return lambda: server.stop(0).wait()
+        server = http.server.HTTPServer(("127.0.0.1", port), Page)
+        if kind == "https":
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(directory / "cert", directory / "key")
+            server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        return lambda: (server.shutdown(), server.server_close())
+
+    if kind == "https":
+        subprocess.run(
+            "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj /CN=web "
+            "-addext subjectAltName=IP:127.0.0.1".split(), cwd=directory, check=True, capture_output=True)
+    flags, reason = {
+        "http": (["--check-http=/health?deep"], "HTTP status 503"),
+        "https": (["--check-http=/health?deep", f"--check-cacert={directory}/cert"], "HTTP status 503"),
+        "tcp": (["--check-tcp"], "Connection refused"),
+        "grpc": (["--check-grpc", "--check-grpc-service=shop"], "the service is not serving"),
+        "command": ([f"--check-command=test -e {flag}"], "exit status 1"),
+    }[kind]
+    follower = start(*control(member, "services", "--follow"))
+    register = start(*control(member, "register", "web", f"127.0.0.1:{port}", "--id=one", *QUICK, *flags))
+    register.says("check failed")
+    assert run(member, "services").stdout == ""
+    flag.touch()
+    stop = serve()
+    try:
+        follower.says(f"added, web, one, 127.0.0.1:{port}, healthy, 1")
+        flag.unlink()
+        if kind == "tcp":
+            stop()
+        follower.says("removed, web, one")
+        register.says(f"check failed: {reason}")
+        flag.touch()
+        if kind == "tcp":
+            stop = serve()
+        register.says(": registered", 2)
+        assert register.ends(signal.SIGTERM) == 0
+        assert run(member, "services").stdout == ""
+    finally:
+        stop()
+
+
+def test_a_command_that_hangs_is_killed_with_its_children(start, member, directory):
+    command = f"--check-command=sleep 1000 & echo $! >>{directory}/children; wait"
+    register = start(*control(member, "register", "web", "10.0.0.1:80", command, "--check-timeout=300ms", "--check-interval=1ms"))
+    register.says("check failed: no result within the timeout")
+    children = directory / "children"
+    wait_until(lambda: children.exists() and len(children.read_text().split()) >= 2, "a second check")
+    assert register.ends(signal.SIGINT) == 0
+
+    def runs(child):
+        try:
+            return "sleep" in Path(f"/proc/{child}/cmdline").read_text()
+        except OSError:
+            return False
+
+    wait_until(lambda: not any(map(runs, children.read_text().split())), "the checks' children to end")
+
+
+def test_running_the_service(start, member, directory):
+    def service(script):
+        register = start(*control(member, "register", "web", "10.0.0.1:80", "--ttl=600", "--", "sh", "-c", script))
+        register.says(": registered")
+        return register
+
+    register = service(f"until [ -e {directory}/end ]; do sleep 0.05; done; exit 7")
+    # Whatever removes the key, it comes back.
+    run(member, "del", "--prefix", "/services/")
+    wait_until(lambda: run(member, "services").stdout, "the key to be written again")
+    (directory / "end").touch()
+    assert register.ends() == 7
+    assert run(member, "services").stdout == ""
+
+    # It is deregistered before it is told to stop.
+    listing = " ".join(control(member, "services", "-w", "json"))
+    register = service(f"trap '{listing}; exit 0' TERM; echo trapped; while :; do sleep 0.05; done")
+    register.says("trapped")
+    assert register.ends(signal.SIGTERM) == 0
+    register.says("deregistered\n[]\n")
+
+    missing = run(member, "register", "web", "10.0.0.1:80", "--", "no-such-program", check=False)
+    assert (missing.returncode, "not found" in missing.stderr) == (1, True)
+
+
+def test_mistakes_are_refused(member):
+    for words, complaint in [
+        ("web", "a name and host:port"), ("web 10.0.0.1", "host:port"), ("web 0.0.0.0:80", "clients reach"),
+        ("a/b h:1", "DNS name"), ("web h:1 --tag=a,", "DNS name"), ("web h:1 --check-tcp --check-grpc", "only one"),
+        ("web h:1 --check-interval=1s", "without a check"), ("web h:1 --check-tcp --check-tls", "on this check"),
+        ("web h:1 --check-http=health", "http://host"), ("web h:1 --check-command=", "empty"),
+        ("web h:1 --layout=go-kit --tag=a", "cannot store"), ("web h:1 --layout=consul", "none of"), ("web h:1 true", "after --"),
+    ]:
+        done = run(member, "register", *words.split(), check=False)
+        assert (done.returncode, complaint in done.stderr) == (128, True), f"{words}: {done.stderr}"
+    for flag, complaint in [
+        ("--dns-addr=name:53", "IP address"), (f"--http-addr=:{member.port}", "already in use"), ("--domain=a..b", "domain name"),
+        ("--layout=grpc", "prefix"), ("--layout=standard,grpc=/", "overlap"), ("--user=a", "ETCD_SERVICES_PASSWORD"),
+        ("--fallback-user=a", "needs --fallback-endpoints"), ("--dns-ttl=1ms", "whole seconds"),
+    ]:
+        command = [settings.UNDER_TEST, "services", "start", f"--endpoints={member.endpoint}", "--dns-addr=",
+                   f"--http-addr=:{free_port()}", flag]
+        done = subprocess.run(command, capture_output=True, text=True, env=clean_environment(), check=False, timeout=60)
+        assert (done.returncode, complaint in done.stderr) == (1, True), f"{flag}: {done.stderr}"
+
+
+def test_dns_over_both_transports(start, member):
+    puts = "".join(f'put /services/big/{n} {{"address":"10.0.0.{n}:80"}}\n' for n in range(100))
+    run(member, "txn", stdin=f"\n{puts}put /services/big/broken nonsense\n\n\n")
+    server = Server(start, member)
+    server.finds("big.service.etcd", *(f"10.0.0.{n}" for n in range(100)))
+    server.program.says('"key":"/services/big/broken"')
+    assert "flags: qr aa tc rd;" in dig(server.dns, "+ignore", "big.service.etcd")
+    assert "ANSWER: 100, AUTHORITY: 0, ADDITIONAL: 101" in dig(server.dns, "+tcp", "_BIG._tcp.service.etcd", "SRV")
+    assert "status: BADVERS" in dig(server.dns, "+edns=1", "+noednsneg", "big.service.etcd")
+    assert "status: NXDOMAIN" in dig(server.dns, "none.service.etcd")
+
+    # Queries that do not wait for each other, cut anywhere, with more responses than the sockets hold, and then no more input.
+    question = b"\x03big\x07service\x04etcd\x00\x00\x21\x00\x01"
+    queries = b"".join(struct.pack("!7H", 12 + len(question), n, 0, 1, 0, 0, 0) + question for n in range(100))
+    with socket.socket() as connection:
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        connection.settimeout(60)
+        connection.connect(("127.0.0.1", server.dns))
+        for place in range(0, len(queries), 7):
+            connection.sendall(queries[place:place + 7])
+        connection.shutdown(socket.SHUT_WR)
+        responses = connection.makefile("rb")
+        ids = [int.from_bytes(responses.read(int.from_bytes(responses.read(2)))[:2]) for _ in range(100)]
+        assert (ids, responses.read()) == (list(range(100)), b"")
+
+    assert len(server.json("/v1/http_sd")) == 100
+    assert [server.get("/v1/services", method)[0] for method in ("HEAD", "PUT")] == [200, 405]
+    metrics = server.get("/metrics")[1]
+    assert 'swift_etcd_services_instances{cluster="primary"} 100\n' in metrics
+    assert "swift_etcd_services_entries_left_out_total 1\n" in metrics
+
+
+@pytest.mark.parametrize("everywhere", ["0.0.0.0", "[::]"])
+def test_a_datagram_comes_from_the_address_that_was_asked(everywhere):
+    """In a network of its own, in which nobody else reaches a listener on every address."""
+    isolated = ["unshare", "--net", "--pid", "--kill-child"]
+    if subprocess.run([*isolated, "true"], check=False).returncode != 0 or not Path("/proc/net/if_inet6").exists():
+        pytest.skip("no namespaces or no IPv6 here")
+    script = f"""ip link set lo up; {settings.UNDER_TEST} services start --dns-addr '{everywhere}:53' &
+        until dig -r @127.0.0.9 -b 127.0.0.1 +tries=1 web.service.etcd; do sleep 0.1; done"""
+    done = subprocess.run([*isolated, "sh", "-c", script], capture_output=True, text=True, timeout=60, check=True)
+    assert "status: SERVFAIL" in done.stdout and "EDE: 14" in done.stdout
+
+
+def test_long_polls_staleness_and_a_second_cluster(start, member, member_with):
+    other = member_with(settings.GENUINE).start()
+    run(other, "put", "/services/web/far", '{"address":"10.9.0.1:80"}')
+    server = Server(start, member, f"--fallback-endpoints={other.endpoint}")
+    server.program.says("the services are current", 2)
+    server.finds("web.service.etcd", "10.9.0.1")
+    last = server.json("/v1/services/web")
+    assert last["cluster"] == "fallback"
+    assert server.json(f"/v1/services/web?digest={last['digest']}&wait=50ms") == last
+
+    def after(change, holds):
+        nonlocal last
+        with ThreadPoolExecutor(1) as pool:
+            poll = pool.submit(server.json, f"/v1/services/web?digest={last['digest']}&wait=10m")
+            change()
+            last = poll.result()
+        while not holds():
+            last = server.json(f"/v1/services/web?digest={last['digest']}&wait=10m")
+
+    after(lambda: run(member, "put", "/services/web/near", '{"address":"10.0.0.1:80"}'), lambda: last["cluster"] == "primary")
+    after(lambda: halt(member.process.pid), lambda: last["stale"])
+    assert [instance["address"] for instance in last["instances"]] == ["10.0.0.1:80"]
+    server.program.says("serving the services as last known")
+    after(lambda: member.process.send_signal(signal.SIGCONT), lambda: not last["stale"])
+    after(lambda: run(member, "del", "/services/web/near"), lambda: last["cluster"] == "fallback")
+
+
+def test_users_need_only_the_prefix(start, member):
+    for words in ("user add root:r", "user grant-role root root", "user add dns:secret", "role add dns",
+                  "user grant-role dns dns", "role grant-permission dns --prefix read /services/", "auth enable"):
+        run(member, *words.split())
+    refused = run(member, "--user=dns:secret", "register", "web", "10.0.0.1:80", "--", "sleep", "1000", check=False)
+    assert (refused.returncode, "permission denied" in refused.stderr) == (1, True)
+    start(*control(member, "--user=root:r", "register", "web", "10.0.0.1:80"))
+    Server(start, member, "--user=dns", ETCD_SERVICES_PASSWORD="secret").finds("web.service.etcd", "10.0.0.1")
+
+
+@pytest.mark.skipif(not COREDNS.exists(), reason="no CoreDNS here")
+def test_coredns_and_we_answer_for_each_other(start, member, directory):
+    port = free_port()
+    (directory / "Corefile").write_text(
+        f"example.test:{port} {{\n bind 127.0.0.1\n etcd {{\n endpoint {member.endpoint}\n }}\n}}\n")
+    start(COREDNS, "-conf", directory / "Corefile").says("CoreDNS-")
+    layout = ("--layout=skydns", "--domain=example.test")
+    server = Server(start, member, *layout)
+    first, second = (
+        start(*control(member, "register", "Web", address, f"--weight={weight}", "--tag=a", *layout))
+        for address, weight in (("10.0.0.1:80", 3), ("[fd00::2]:81", 1))
+    )
+    for key, record in {
+        "db": '{"host":"10.0.1.1"}', "mail/east/x1": '{"Host":"10.0.1.2","Port":25,"priority":5}',
+        "mail/west/x1": '{"host":"fd00::3","port":25,"ttl":60}', "alias": '{"host":"db.example.test"}',
+    }.items():
+        run(member, "put", f"/skydns/test/example/{key}", record)
+    wait_until(lambda: len(server.json("/v1/http_sd")) == 6, "all records")
+
+    def both(name, kind):
+        """The answers, with the addresses of SRV targets in place of their names and weights."""
+        def answers(asked):
+            lines = short(asked, f"{name}.example.test", kind)
+            if kind != "SRV":
+                return lines
+            fields = [line.split() for line in lines]
+            return sorted((one[0], one[2], *short(asked, one[3], "A", one[3], "AAAA")) for one in fields)
+        theirs, ours = answers(port), answers(server.dns)
+        assert theirs == ours, f"{name} {kind}"
+        return ours
+
+    assert both("web", "SRV") == [("10", "80", "10.0.0.1"), ("10", "81", "fd00::2")]
+    assert [line.split()[1] for line in short(port, "web.example.test", "SRV")] == ["25", "75"]
+    for name, kind in [("web", "A"), ("web", "AAAA"), ("db", "A"), ("db", "SRV"), ("mail", "SRV"), ("east.mail", "A"),
+                       ("x1.west.mail", "AAAA"), ("alias", "A")]:
+        assert both(name, kind)
+    assert (first.ends(signal.SIGTERM), second.ends(signal.SIGTERM)) == (0, 0)
+    server.finds("web.example.test")
+    assert "NXDOMAIN" in dig(port, "web.example.test")
