@@ -237,6 +237,7 @@ let memberTargets = group(
 let networkTargets = group(
     "Network",
     [
+        library("EtcdDNS"),
         library("EtcdServiceRecords", ["CEtcdResolver"]),
         library(
             "EtcdTLS",
@@ -429,9 +430,17 @@ let commandsTargets = group(
                 "EtcdJSONGateway", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC",
                 "EtcdServiceRecords", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", "EtcdProfiling", log,
             ] + nio),
+        library(
+            "EtcdServices",
+            [
+                "EtcdClient", "EtcdCommandLine", "EtcdDNS", "EtcdGoText", "EtcdMetrics", "EtcdSockets", "EtcdThreads",
+                log,
+            ]
+                + nio),
         shippedProgram(
             "etcd",
             [
+                "EtcdServices",
                 "EtcdBackup", "EtcdBackupStorage",
                 "EtcdCommandLine", "EtcdConfiguration", "EtcdFileText", "EtcdFlags", "EtcdGateway", "EtcdInvariants",
                 "EtcdLogOutput", "EtcdProfiling", "EtcdProxy", "EtcdServer", "EtcdSockets", log,
@@ -465,6 +474,7 @@ let commandsTargets = group(
         tests(
             "ControlTests",
             ["EtcdClient", "EtcdInspection", "EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
+        tests("ServicesTests", ["EtcdClient", "EtcdDNS", "EtcdServices", "etcdctl", "TestSupport"] + nio),
         tests("GatewayTests", ["EtcdGateway"]),
         tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", "TestSupport", protobuf]),
     ])
