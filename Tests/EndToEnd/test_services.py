@@ -10,6 +10,7 @@ import ssl
 import struct
 import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -215,6 +216,24 @@ def test_running_the_service(start, member, directory):
     assert (missing.returncode, "not found" in missing.stderr) == (1, True)
 
 
+def test_an_instance_has_no_gap_after_a_long_outage(start, member_with):
+    """The client has given its lease up, and the new leader has extended it."""
+    member = member_with().start()
+
+    def pair():
+        return json.loads(run(member, "get", "--prefix", "/services/", "-w", "json").stdout).get("kvs", [{}])[0]
+
+    start(*control(member, "register", "web", "10.0.0.1:80", "--ttl=3"))
+    before = wait_until(pair, "the registration", interval=0.1)
+    member.kill()
+    # Nothing shows that the TTL is over.
+    time.sleep(4)
+    # Leases are extended by the election timeout, which leaves the client time to come back.
+    member.start("--election-timeout=50000")
+    wait_until(lambda: f"{before['lease']:x}" not in run(member, "lease", "list").stdout, "the old lease to end", interval=0.1)
+    assert pair().get("create_revision") == before["create_revision"]
+
+
 def test_mistakes_are_refused(member):
     for words, complaint in [
         ("web", "a name and host:port"), ("web 10.0.0.1", "host:port"), ("web 0.0.0.0:80", "clients reach"),
@@ -249,17 +268,17 @@ def test_dns_over_both_transports(start, member):
 
     # Queries that do not wait for each other, cut anywhere, with more responses than the sockets hold, and then no more input.
     question = b"\x03big\x07service\x04etcd\x00\x00\x21\x00\x01"
-    queries = b"".join(struct.pack("!7H", 12 + len(question), n, 0, 1, 0, 0, 0) + question for n in range(100))
+    queries = b"".join(struct.pack("!7H", 12 + len(question), n, 0, 1, 0, 0, 0) + question for n in range(1000))
     with socket.socket() as connection:
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         connection.settimeout(60)
         connection.connect(("127.0.0.1", server.dns))
-        for place in range(0, len(queries), 7):
-            connection.sendall(queries[place:place + 7])
+        for place in range(0, len(queries), 701):
+            connection.sendall(queries[place:place + 701])
         connection.shutdown(socket.SHUT_WR)
         responses = connection.makefile("rb")
-        ids = [int.from_bytes(responses.read(int.from_bytes(responses.read(2)))[:2]) for _ in range(100)]
-        assert (ids, responses.read()) == (list(range(100)), b"")
+        ids = [int.from_bytes(responses.read(int.from_bytes(responses.read(2)))[:2]) for _ in range(1000)]
+        assert (ids, responses.read()) == (list(range(1000)), b"")
 
     assert len(server.json("/v1/http_sd")) == 100
     assert [server.get("/v1/services", method)[0] for method in ("HEAD", "PUT")] == [200, 405]

@@ -45,6 +45,9 @@ extension MemberConfiguration {
           etcd grpc-proxy start [flags]
             Run a gRPC proxy that caches reads and coalesces watches.
 
+          etcd services start [flags]
+            Serve the registered instances of services by DNS and HTTP.
+
         Each flag is also an environment variable: --data-dir is ETCD_DATA_DIR.
 
         """
