@@ -9,11 +9,7 @@ extension SimulatedMachine {
         let path = MemberPaths(configuration).database
         guard DataDirectory.exists(configuration, on: disk) else { return }
         let checksums = runs % 4 == 0 ? nil : ChecksumFile(beside: path, on: disk)
-        if checksums == nil {
-            mayLackChecksums = true
-            // Its copy counts transactions from the beginning, and so may get the meta page of a young database.
-            withoutFaults { try? ChecksumFile(beside: path, on: disk)?.remove() }
-        }
+        if checksums == nil { mayLackChecksums = true }
         do {
             let backend = try Backend(disk: disk, path: path, options: BackendOptions(checksums: checksums))
             defer { backend.close() }

@@ -127,7 +127,7 @@ final class SimulatedMachine {
     private func checkChecksums(of process: MemberProcess) {
         let database = process.core.applier.backend.database
         world.recorder.check(mayLackChecksums || !database.hasNewChecksums, "m\(number) has lost its checksums")
-        mayLackChecksums = disk.faults.spaceLimit != nil || !database.storesChecksums
+        mayLackChecksums = disk.faults.spaceLimit != nil || !database.storesChecksums || database.mayBeFreshCopy
     }
 
     /// Whether the database is damaged or may be.

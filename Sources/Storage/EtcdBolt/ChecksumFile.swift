@@ -28,6 +28,15 @@ package struct ChecksumFile: Sendable {
         var chain = ChecksumFile.seed
         /// Whether something other than zeros follows.
         var isBroken = false
+
+        /// Whether these are the checksums of `database` in the state `meta`. Where the meta page cannot tell, the bytes do.
+        func belong(to database: any DiskFile, _ meta: Meta) throws(DiskError) -> Bool {
+            guard states.contains(meta) else { return false }
+            guard meta.mayBeFreshCopy else { return true }
+            let found = try ChecksumTable(of: database, meta)
+            let sectors = Int(Format.firstDataPage) * meta.pageSize / SectorChecksum.size..<found.count
+            return table.count >= found.count && sectors.allSatisfy { table[$0] == found[$0] }
+        }
     }
 
     enum Kind: UInt32 { case checksums = 1, states }

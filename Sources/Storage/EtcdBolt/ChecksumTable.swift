@@ -57,6 +57,23 @@ struct ChecksumTable {
     }
 }
 
+extension ChecksumTable {
+    /// The database is read in chunks of this size.
+    private static let chunkSize = 1 << 20
+
+    /// The checksums of what `database` holds now, as far as the state `meta` reaches.
+    init(of database: any DiskFile, _ meta: Meta) throws(DiskError) {
+        self.init()
+        let length = Int(meta.pageCount) * meta.pageSize
+        reserve(length / SectorChecksum.size)
+        for offset in stride(from: 0, to: length, by: Self.chunkSize) {
+            let chunk = try database.read(at: offset, count: min(Self.chunkSize, length - offset))
+            chunk.withUnsafeBytes { _ = note($0, at: offset) }
+        }
+        extend(to: length / SectorChecksum.size)
+    }
+}
+
 /// The mapping of a file that has checksums. Where the file was truncated or cannot be read, it shows zeros, which fail
 /// their checksum; otherwise the process would die of SIGBUS.
 final class GuardedMapping: FileMapping {

@@ -44,7 +44,7 @@ package struct DamagedFile {
         let own = try? Database.currentMeta(of: file, length: Self.largestFile).meta
         let length = own.map { Int($0.pageCount) * $0.pageSize } ?? min((try? file.size()) ?? 0, Self.largestFile)
         let stored = [checksums, checksums?.next].lazy.compactMap { $0?.read(sectors: length / SectorChecksum.size) }
-            .first { contents in own.map(contents.states.contains) ?? true }
+            .first { contents in own.map { (try? contents.belong(to: file, $0)) ?? true } ?? true }
         guard let meta = own ?? stored?.states.first, meta.pageCount <= Self.largestFile / meta.pageSize else {
             throw .invalidFile(path: file.path, reason: "neither meta page is valid")
         }

@@ -160,7 +160,8 @@ public final class Database: @unchecked Sendable {
     /// The number of the transaction that changes the state of `meta`. Its parity decides which meta page it is written
     /// to. That page must not be the only one that describes the newest state, so a number may be skipped.
     func nextTransaction(after meta: Meta) -> UInt64 {
-        let next = max(meta.transaction &+ 1, leastTransaction)
+        let first = file.checksums == nil ? 0 : Meta.firstTransactionWithChecksums
+        let next = max(meta.transaction &+ 1, leastTransaction, first)
         return next & 1 == currentSlot && !otherSlotIsSame ? next &+ 1 : next
     }
 
@@ -196,6 +197,9 @@ public final class Database: @unchecked Sendable {
     package func isNamed(_ path: String, on disk: any Disk) throws(DiskError) -> Bool {
         try file.file.isNamed(path, on: disk)
     }
+
+    /// Whether the next opening would take a change of the file for another program's work. The first commit ends that.
+    package var mayBeFreshCopy: Bool { shared.withLock { $0.meta.mayBeFreshCopy } }
 
     /// The size of the file's pages, in bytes.
     public var pageSize: Int { shared.withLock { $0.meta.pageSize } }

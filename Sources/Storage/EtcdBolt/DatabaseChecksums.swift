@@ -20,8 +20,6 @@ package enum ChecksumOrigin: Sendable {
 final class DatabaseChecksums {
     /// After a failure, this many commits pass before the file is written again: all of it, on a disk that may be full.
     private static let commitsBetweenAttempts = 100
-    /// The database is read in chunks of this size when its checksums are made.
-    private static let chunkSize = 1 << 20
 
     let origin: ChecksumOrigin
     private(set) var table: ChecksumTable
@@ -36,8 +34,7 @@ final class DatabaseChecksums {
 
     /// The checksums of the state `meta` of `database`. Unless it is only read, they are made if `place` lacks them.
     init(_ place: ChecksumFile, of database: any DiskFile, _ meta: Meta, readOnly: Bool) throws(DiskError) {
-        let length = Int(meta.pageCount) * meta.pageSize
-        let sectors = length / SectorChecksum.size
+        let sectors = Int(meta.pageCount) * meta.pageSize / SectorChecksum.size
         var contents = place.read(sectors: sectors)
         var isNext = false
         if contents?.states.contains(meta) != true, let next = place.next.read(sectors: sectors),
@@ -47,7 +44,7 @@ final class DatabaseChecksums {
         }
         self.place = place
         states = (meta, meta)
-        if let contents, contents.states.contains(meta) {
+        if let contents, try contents.belong(to: database, meta) {
             (origin, table) = (.stored, contents.table)
         } else {
             (origin, table) = (contents.map { $0.isBroken ? .corrupt : .outdated } ?? .missing, ChecksumTable())
@@ -64,12 +61,7 @@ final class DatabaseChecksums {
             }
             return
         }
-        table.reserve(sectors)
-        for offset in stride(from: 0, to: length, by: Self.chunkSize) {
-            let chunk = try database.read(at: offset, count: min(Self.chunkSize, length - offset))
-            chunk.withUnsafeBytes { _ = table.note($0, at: offset) }
-        }
-        table.extend(to: sectors)
+        table = try ChecksumTable(of: database, meta)
         try store(meta, after: meta, synchronizes: true)
     }
 

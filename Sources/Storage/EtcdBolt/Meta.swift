@@ -20,6 +20,12 @@ struct Meta: Equatable {
     /// No file has seen this many transactions; beyond, the numbers could wrap round.
     private static let lastTransaction = UInt64.max >> 1
 
+    /// Checksums name their state by its meta page, and etcd's defragmentation counts transactions from zero again. So commits
+    /// with checksums count from here, far above what another program's file has.
+    static let firstTransactionWithChecksums: UInt64 = 1 << 32
+    /// No program that defragments commits less than this at a time, on average: etcd 10,000 records, `bbolt compact` 64 KiB.
+    private static let leastCopiedPerTransaction = 32 << 10
+
     init(pageSize: Int, root: UInt64, sequence: UInt64, freeList: UInt64, pageCount: UInt64, transaction: UInt64) {
         self.pageSize = pageSize
         self.root = root
@@ -71,6 +77,11 @@ struct Meta: Equatable {
             if let start = buffer.baseAddress { store(at: start, slot: slot) }
         }
         return bytes
+    }
+
+    /// Whether another program's defragmentation may have written this, whose next one may give other contents the same meta page.
+    var mayBeFreshCopy: Bool {
+        transaction >= 2 && transaction - 2 <= pageCount * UInt64(pageSize) / UInt64(Self.leastCopiedPerTransaction)
     }
 
     /// Whether both describe the same state, transaction numbers aside.

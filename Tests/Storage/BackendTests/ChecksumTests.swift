@@ -118,6 +118,29 @@ struct BackendChecksumTests {
         #expect(try reopened() == .stored)
     }
 
+    @Test("takes no defragmentation by another program for damage, however few commits came before", arguments: 0...3)
+    func foreignDefragmentation(commits: Int) throws {
+        var index: UInt64 = 0
+        func commit(to backend: Backend) throws {
+            index += 1
+            backend.setConsistentIndex(index, term: 1)
+            try backend.commitNow()
+        }
+        for round in 0..<4 {
+            let own = try open()
+            #expect(own.database.checksumOrigin == (round == 0 ? .missing : .outdated))
+            #expect(own.consistentIndex == index)
+            for _ in 0..<commits { try commit(to: own) }
+            disk.endProcess()
+            #expect(try open().database.checksumOrigin == .stored)
+            disk.endProcess()
+            let other = try Backend(disk: disk, path: "db")
+            try commit(to: other)
+            try other.defragment()
+            disk.endProcess()
+        }
+    }
+
     @Test("commits into free pages of a full disk, and stores its checksums again later", arguments: [false, true])
     func fullDisk(isIdle: Bool) throws {
         let backend = try filled()
