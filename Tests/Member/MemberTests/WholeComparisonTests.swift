@@ -10,6 +10,7 @@ import Testing
     private var scene: SnapshotTests.Scene
     private var leader: SimulatedMember { scene.leader }
     private var wholeComparisons = 0
+    private var lateAnswers = false
 
     init() throws {
         scene = try SnapshotTests.Scene()
@@ -33,7 +34,9 @@ import Testing
                 case .digest(let span):
                     if span.after == nil { wholeComparisons += 1 }
                     outcome = HistoryDigest(of: span, in: leader.store.view()).map { .digest($0) } ?? .failed
-                case .ask(let member, .history(let span), _) where member.id != scene.lateID && follower != .etcd:
+                case .ask(let member, .history, _) where member.id == scene.lateID:
+                    if lateAnswers { outcome = .history(HistoryReport(index: 0, revision: 1)) }
+                case .ask(_, .history(let span), _) where follower != .etcd:
                     if span.after == nil && !answersWhole {
                         leader.errands.append(errand)
                         continue
@@ -49,8 +52,9 @@ import Testing
         }
     }
 
-    @Test(arguments: Follower.allCases)
-    mutating func noSnapshotLeavesBeforeThoseWhoCanCompareHaveAgreed(follower: Follower) throws {
+    @Test(arguments: Follower.allCases, [false, true])
+    mutating func noSnapshotLeavesBeforeThoseWhoCanCompareHaveAgreed(follower: Follower, lateAnswers: Bool) throws {
+        self.lateAnswers = lateAnswers
         try pass(seconds: 6, follower, answersWhole: false)
         #expect(scene.trio.carried.isEmpty == (follower != .etcd))
         try pass(seconds: 2, follower)

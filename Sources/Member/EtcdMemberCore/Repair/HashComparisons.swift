@@ -76,6 +76,7 @@ extension MemberLoop {
 
     func startComparisons() {
         comparisons.hasStarted = true
+        if otherVoters.isEmpty { comparisons.isUnverified = false }
         comparisons.revision = core.applier.store.currentRevision
         awaitComparison()
     }
@@ -127,7 +128,6 @@ extension MemberLoop {
             pause(pace.comparisonPause / HashComparisons.lead) { [unowned self] in
                 guard !comparesNoMore else { return }
                 compareNew(own, of: store) { [unowned self] in
-                    if !comparisons.isAnswered { comparisons.isUnverified = false }
                     if isWholeDue && comparisons.isAnswered { compareWhole(own, of: store) }
                     awaitComparison()
                 }
@@ -141,6 +141,10 @@ extension MemberLoop {
         let comparison = Comparison(span, own: own, of: store)
         compare(comparison, timeout: HashComparisons.timeout) { [unowned self] verdict in
             comparisons.isAnswered = !comparison.reports.isEmpty
+            // A voter that needs a snapshot has nothing to compare before it gets one.
+            if comparison.reports.allSatisfy({ $0.report.index < core.log.firstIndex - 1 }) {
+                comparisons.isUnverified = false
+            }
             if verdict == .agreed {
                 comparisons.revision = own.revision
                 comparisons.undecided = 0
