@@ -340,7 +340,7 @@ let serverTargets = group(
         library(
             "EtcdBackupStorage", ["EtcdAge", "EtcdBackup", "EtcdBucket", "EtcdDisk", "EtcdObjectStore", "EtcdZstd"]),
         library("EtcdCoordination", ["EtcdAPI", "EtcdRPC", protobuf] + nio),
-        library("EtcdAuditLog", ["EtcdAPI", "EtcdGoText", "EtcdWireFormat", crypto, protobuf]),
+        library("EtcdAuditLog", ["EtcdAPI", "EtcdGoText", "EtcdUsage", "EtcdWireFormat", crypto, protobuf]),
         library("EtcdJSONGateway", ["EtcdGoText", "EtcdInvariants", "EtcdJSONMapping", "EtcdRPC"] + nio),
         library("EtcdTracing", ["EtcdInvariants", "EtcdRPC", "EtcdTLS", "EtcdWireFormat"] + nio),
         library(
@@ -489,7 +489,7 @@ let toolTargets = place(
         library(
             "Simulation",
             [
-                "EtcdBackup", "EtcdObjectStore",
+                "EtcdBackup", "EtcdObjectStore", "EtcdUsage",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdClient", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMessages",
                 "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat",

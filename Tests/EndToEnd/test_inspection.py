@@ -19,6 +19,8 @@ from harness.api import Client, Failure, api
 from harness.auth import User, UserCalls, log_in, set_up
 from harness.etcdctl import Session
 from harness.member import clean_environment
+from harness.ports import free_port
+from harness.proxy import Proxy
 from harness.waiting import halt, wait_until
 
 pytestmark = pytest.mark.ours_only
@@ -258,6 +260,15 @@ def test_the_service_checks_its_callers_and_their_requests(store_with):
         assert outcome("root", "Usage", extreme.SerializeToString()) == "OK"
 
 
+def test_the_audit_log_names_the_keys_that_were_inspected(store_with, directory):
+    path = directory / "audit.log"
+    store = store_with("ours", f"--audit-log-path={path}")
+    store.says("du", "/a/")
+    store.says("history", "/b")
+    for about in ({"op": "usage", "key": "/a/", "end": "/a0"}, {"op": "history", "key": "/b"}):
+        wait_until(lambda about=about: json.dumps(about, separators=(",", ":")) in path.read_text(), about["op"])
+
+
 def test_files_and_backups_are_read_like_the_cluster(store_with, directory):
     url = f"file://{directory}/backup"
     store = store_with("ours", f"--backup-url={url}")
@@ -374,7 +385,7 @@ def test_an_interrupted_rollback_goes_on_after_a_compaction(store_with):
     whole = store.plan.read_bytes()
     store.plan.write_bytes(whole[:-1] + b"!")
     damaged = store.ctl("rollback", "--resume", store.plan)
-    assert "254 of 300 keys are rolled back" in damaged.errors and "corrupt" in damaged.errors
+    assert "256 of 300 keys are rolled back" in damaged.errors and "corrupt" in damaged.errors
     # As after a kill, the plan does not know of all that was written.
     store.plan.write_bytes(whole)
     store.compact(store.put_many([]))
@@ -382,16 +393,58 @@ def test_an_interrupted_rollback_goes_on_after_a_compaction(store_with):
     assert store.values() == wanted and {line["version"] for line in store.lines("history", "/p/200", "-w", "json")} == {1}
 
 
-def test_an_export_says_when_a_compaction_has_cut_it_short(store_with):
+@pytest.mark.parametrize("kind", ALL_KINDS)
+def test_a_rollback_writes_nothing_that_a_put_could_not(store_with, kind):
+    store = store_with(kind, "--bcrypt-cost=4")
+    good = store.put_many([(b"/p/a", b"old"), (b"/p/b", b"old")])
+    now = store.put_many([(b"/p/a", b"new"), (b"/p/b", b"new")])
+    member = store.call("KV.Range", key=b"x").header.member_id
+    store.call("Maintenance.Alarm", action="ACTIVATE", memberID=member, alarm="NOSPACE")
+    assert "space exceeded" in store.ctl("rollback", "/p/", "--rev", good, "--yes", "--plan", store.plan).errors
+    store.call("Maintenance.Alarm", action="DEACTIVATE", memberID=member, alarm="NOSPACE")
+    with closing(UserCalls(store.member)) as calls:
+        set_up(calls, ("anna", [("READ", "/p/", "/p0")]))
+    assert "permission denied" in store.ctl("rollback", "--resume", store.plan, "--user=anna:anna").errors
+    assert store.lines("du", "--history=false", "--user=root:root", "-w", "json")[0]["revision"] == now
+
+
+@pytest.mark.parametrize("end", ["compaction", "kill"])
+def test_no_rollback_takes_an_export_that_was_cut_short(store_with, directory, end):
     store = store_with("ours")
     # The first page is more than a pipe holds, so the tool waits there.
     store.put_many((b"%02d" % number, b"v" * 100_000) for number in range(12))
     command = [settings.ETCDCTL_UNDER_TEST, "--endpoints", store.member.endpoint, "export"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=clean_environment()) as export:
-        export.stdout.readline()
-        store.compact(store.put_many([(b"11", b"newer")]))
+    with subprocess.Popen(command, bufsize=0, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=clean_environment()) as export:
+        first = export.stdout.read(1)
+        if end == "kill":
+            export.kill()
+        else:
+            store.compact(store.put_many([(b"11", b"newer")]))
         output, errors = export.communicate(timeout=60)
-    assert export.returncode == 1 and b"the export is incomplete" in errors and b"newer" not in output
+    assert end == "kill" or (export.returncode == 1 and b"the export is incomplete" in errors and b"newer" not in output)
+    (directory / "export").write_bytes(first + output)
+    refused = store.ctl("rollback", "", "--from", directory / "export", "--yes", "--keys-only")
+    assert refused.code == 3 and "the export is incomplete" in refused.errors and len(store.values()) == 12
+
+
+@pytest.mark.parametrize("kind, namespace", [("3.5", b""), ("ours", b"/a")])
+def test_history_is_found_behind_a_proxy(store_with, directory, kind, namespace):
+    """Upstream's answers no progress request, and a namespace hides the last revision."""
+    store = store_with(kind)
+    store.churn(6, 40)
+    store.put(b"/a/x", b"v")
+    store.delete(b"/a/x")
+    store.put(b"/outside", b"v")
+    port = free_port()
+    flags = f"--advertise-client-url=127.0.0.1:{port}", f"--namespace={namespace.decode()}"
+    with closing(Proxy("grpc-proxy", [store.member.endpoint], directory, *flags, port=port, binary=store.member.binary)) as proxy:
+        proxy.etcdctl = settings.ETCDCTL_UNDER_TEST
+        with closing(Session(proxy)) as session:
+            prefix = b"/a/".removeprefix(namespace).decode()
+            report = json.loads(session.quiet("du", prefix, "-w", "json").output)
+            history = session.quiet("history", f"{prefix}x").output
+    assert report["total"]["revisions"] == sum(row["revisions"] for row in store.usage(b"/a/", 1).values())
+    assert history == store.says("history", "/a/x")
 
 
 @contextmanager

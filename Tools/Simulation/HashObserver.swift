@@ -17,6 +17,7 @@ final class HashObserver {
     /// A member has applied a compaction at `revision`; `view` shows its store before that.
     func compacted(_ view: StoreView, at revision: Int64, on process: MemberProcess) {
         if process.machine.isInjured { return }
+        process.checkUsage(of: view)
         let machine = process.machine.number
         do {
             let found = try view.hashByRevision(revision)

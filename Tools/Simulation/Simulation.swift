@@ -136,6 +136,7 @@ package struct Simulation {
             guard let process = machine.process else { continue }
             do {
                 let store = process.core.applier.store
+                process.checkUsage(of: store.view())
                 while store.compactionStep() {}
                 hashes.append(try store.view().hashByRevision(0))
                 world.observer.checkMembers(of: process)

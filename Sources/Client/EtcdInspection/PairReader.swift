@@ -8,17 +8,10 @@ package protocol PairSource {
 
 /// The key-values of some ranges at one revision. It throws if that is compacted meanwhile: it never mixes revisions.
 package struct PairReader: PairSource {
-    /// The target page size. A request can limit only the number of keys, which is derived from the sizes seen so far.
-    private static let pageBytes = 8 << 20
-    /// This many values of the default maximum size are about a page.
-    private static let firstPage = 8
-    /// Long, since upstream etcd counts the rest of the range for each page; but the next values may be far larger.
-    private static let longestPage = 5_000
-
     private let etcd: Etcd
     private let revision: Int
     private var ranges: [Etcd.KeyRange]
-    private var limit = firstPage
+    private var length = PageLength()
 
     package init(_ etcd: Etcd, _ ranges: [Etcd.KeyRange], at revision: Int) {
         (self.etcd, self.ranges, self.revision) = (etcd, ranges, revision)
@@ -27,19 +20,46 @@ package struct PairReader: PairSource {
     package mutating func nextPage() async throws -> [Etcd.KeyValue]? {
         while let range = ranges.first {
             var read = Etcd.Read(range)
-            (read.revision, read.limit) = (revision, limit)
-            let listing = try await etcd.read(read)
+            (read.revision, read.limit) = (revision, length.keys)
+            let listing: Etcd.Listing
+            do {
+                listing = try await etcd.read(read)
+            } catch let error as EtcdError {
+                guard length.shorten(after: error) else { throw error }
+                continue
+            }
             guard listing.hasMore, let last = listing.last else {
                 ranges.removeFirst()
                 if listing.isEmpty { continue }
                 return listing.pairs
             }
             ranges = ranges.starting(at: last.key.array + [0])
-            let largest = listing.pairs.reduce(1) { max($0, $1.size) }
-            limit = max(1, min(Self.pageBytes / largest, listing.count * 2, Self.longestPage))
+            length.adapt(toLargest: listing.pairs.reduce(1) { max($0, $1.size) })
             return listing.pairs
         }
         return nil
+    }
+}
+
+/// How many keys to ask for. A request cannot limit its bytes, so the number is derived from the sizes seen so far.
+struct PageLength {
+    private static let targetBytes = 8 << 20
+    /// This many values of the default maximum size are about a page.
+    private static let first = 8
+
+    private(set) var keys = first
+    /// Long, since upstream etcd counts the rest of the range for each page; but the next values may be far larger.
+    private var most = 5_000
+
+    mutating func adapt(toLargest bytes: Int) { keys = max(1, min(Self.targetBytes / bytes, keys * 2, most)) }
+
+    /// Whether a shorter page is worth a try, since this one may have run into far larger values.
+    mutating func shorten(after error: EtcdError) -> Bool {
+        guard keys > Self.first, error.code == .deadlineExceeded || error.code == .resourceExhausted else {
+            return false
+        }
+        (keys, most) = (Self.first, max(Self.first, keys / 4))
+        return true
     }
 }
 

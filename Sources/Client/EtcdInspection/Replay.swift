@@ -12,6 +12,8 @@ extension Inspector {
     private static let patience = Duration.seconds(60)
     /// Three of the periods in which upstream etcd serves its unsynced watchers.
     private static let pause = Duration.milliseconds(300)
+    /// After so long without an event or an answer, a proxy may be in between, and a replay tries another way.
+    private static let doubt = Duration.milliseconds(1_500)
 
     /// The revision of the last compaction, 0 if there was none. Only a watch is told that.
     func compactRevision(for keys: Etcd.KeyRange) async throws -> Int {
@@ -31,10 +33,6 @@ extension Inspector {
     }
 
     /// Visits the events after the revision `compacted` through `last`, in order.
-    ///
-    /// A watch does not say when it has caught up. A progress request does, but older members, such as 3.4.23,
-    /// answer it at once. So the watch counts as caught up only if no event came before that answer although the
-    /// member had served its unsynced watchers twice.
     func replay(
         _ keys: Etcd.KeyRange, after compacted: Int, through last: Int, previous: Bool,
         _ visit: (Etcd.WatchEvent) throws -> Void
@@ -42,47 +40,101 @@ extension Inspector {
         // Revision 1 is the empty store.
         guard last > max(compacted, 1) else { return }
         do {
-            let watch = try await etcd.watch(keys, from: compacted + 1, previous: previous)
-            // Answers to repeated requests may still come, and say nothing of a later round.
-            var spare = 0
-            while true {
-                for _ in 0..<2 { try await awaitSync(at: last) }
-                var isQuiet = true
-                watch.requestProgress()
-                while true {
-                    let (batch, hasAskedAgain) = try await Self.nextBatch(of: watch)
-                    if hasAskedAgain { spare = min(spare + 1, 2) }
-                    guard let newest = batch.events.last else {
-                        isQuiet = isQuiet && batch.revision >= last
-                        break
-                    }
-                    isQuiet = false
-                    for event in batch.events where event.revision <= last { try visit(event) }
-                    if newest.revision >= last { return }
-                }
-                guard isQuiet else { continue }
-                if spare == 0 { return }
-                spare -= 1
+            guard let reached = try await follow(keys, after: compacted, through: last, previous: previous, visit)
+            else { return }
+            // Upstream etcd's proxy answers no progress request. A watch of all keys needs none: it gets an event of `last`.
+            let watch = try await etcd.watch(.all, from: reached + 1, previous: previous)
+            while let (batch, _) = try await Self.nextBatch(of: watch, within: Self.patience) {
+                for event in batch.events where event.revision <= last && keys.contains(event.key) { try visit(event) }
+                if batch.events.last?.revision ?? 0 >= last { return }
             }
+            throw ReplayStalledError()
         } catch is Etcd.WatchCompactedError {
             throw EtcdError.compacted
         }
     }
 
-    /// Returns when the member has served its unsynced watchers: a watch of all keys is sure to get an event of `revision`.
-    /// A user who may not read all keys can only wait.
-    private func awaitSync(at revision: Int) async throws {
+    /// Replays with a watch of only `keys`. Returns nil when it is done, or else the revision from which a watch of all keys
+    /// can take over.
+    ///
+    /// A watch does not say when it has caught up. A progress request does, but older members, such as 3.4.23,
+    /// answer it at once. So the watch counts as caught up only if no event came before that answer although the
+    /// member had served its unsynced watchers twice.
+    private func follow(
+        _ keys: Etcd.KeyRange, after compacted: Int, through last: Int, previous: Bool,
+        _ visit: (Etcd.WatchEvent) throws -> Void
+    ) async throws -> Int? {
+        let watch = try await etcd.watch(keys, from: compacted + 1, previous: previous)
+        // Answers to repeated requests may still come, and say nothing of a later round.
+        var (spare, reached, sync) = (0, compacted, Sync.seen)
+        while true {
+            for _ in 0..<2 where sync != .needless { sync = try await awaitSync(at: last) }
+            var isQuiet = true
+            watch.requestProgress()
+            while true {
+                let limit = sync == .seen ? Self.doubt : Self.patience
+                guard let (batch, hasAskedAgain) = try await Self.nextBatch(of: watch, within: limit) else {
+                    guard sync == .seen else { throw ReplayStalledError() }
+                    return reached
+                }
+                if hasAskedAgain { spare = min(spare + 1, 2) }
+                guard let newest = batch.events.last else {
+                    isQuiet = isQuiet && batch.revision >= last
+                    break
+                }
+                (isQuiet, reached) = (false, newest.revision)
+                for event in batch.events where event.revision <= last { try visit(event) }
+                if reached >= last { return nil }
+            }
+            guard isQuiet else { continue }
+            if spare == 0 { return nil }
+            spare -= 1
+        }
+    }
+
+    private enum Sync {
+        /// A watch of all keys got the event.
+        case seen
+        /// The user may not read all keys, and could only wait.
+        case assumed
+        /// The event did not come, but the member's answers to progress requests can be trusted.
+        case needless
+    }
+
+    /// Returns when the member has served its unsynced watchers: a watch of all keys is sure to get an event of `revision`,
+    /// unless a proxy confines it to a namespace.
+    private func awaitSync(at revision: Int) async throws -> Sync {
         do {
             _ = try await etcd.read(.probe(.all))
         } catch EtcdError.permissionDenied {
-            return try await Task.sleep(for: Self.pause)
+            try await Task.sleep(for: Self.pause)
+            return .assumed
         } catch EtcdError.futureRevision {}
-        let watch = try await etcd.watch(.all, from: revision)
-        try await Self.patiently { for try await _ in watch { return } }
+        func awaitEvent(within limit: Duration) async throws -> Sync {
+            let watch = try await etcd.watch(.all, from: revision)
+            try await Self.patiently(limit) { for try await _ in watch { return } }
+            return .seen
+        }
+        do {
+            return try await awaitEvent(within: Self.doubt)
+        } catch is ReplayStalledError {
+            return await reportsTrueProgress() ? .needless : try await awaitEvent(within: Self.patience)
+        }
     }
 
-    /// Later members drop a progress request while a watcher is unsynced, so it is repeated.
-    private static func nextBatch(of watch: Etcd.Watch) async throws -> (Etcd.WatchBatch, hasAskedAgain: Bool) {
+    /// Since 3.5.13, a member answers a progress request only when the watch has caught up.
+    private func reportsTrueProgress() async -> Bool {
+        guard let versions = try? await etcd.maintenance.versions() else { return false }
+        return !versions.contains {
+            $0.split(separator: ".").map { Int($0) ?? 0 }.lexicographicallyPrecedes([3, 5, 13])
+        }
+    }
+
+    /// Later members drop a progress request while a watcher is unsynced, so it is repeated. Nil if nothing came in
+    /// time; the watch is then of no further use.
+    private static func nextBatch(
+        of watch: Etcd.Watch, within limit: Duration
+    ) async throws -> (Etcd.WatchBatch, hasAskedAgain: Bool)? {
         try await withThrowingTaskGroup(of: Etcd.WatchBatch?.self) { group in
             defer { group.cancelAll() }
             group.addTask {
@@ -90,7 +142,7 @@ extension Inspector {
                 guard let batch = try await batches.next() else { throw EtcdError.closed }
                 return batch
             }
-            for round in 0..<Int(patience / pause) {
+            for round in 0..<Int(limit / pause) {
                 group.addTask {
                     try await Task.sleep(for: pause)
                     return nil
@@ -98,16 +150,18 @@ extension Inspector {
                 if case let batch?? = try await group.next() { return (batch, round > 0) }
                 watch.requestProgress()
             }
-            throw ReplayStalledError()
+            return nil
         }
     }
 
-    private static func patiently(_ work: @escaping @Sendable () async throws -> Void) async throws {
+    private static func patiently(_ limit: Duration = patience, _ work: @escaping @Sendable () async throws -> Void)
+        async throws
+    {
         try await withThrowingTaskGroup(of: Void.self) { group in
             defer { group.cancelAll() }
             group.addTask { try await work() }
             group.addTask {
-                try await Task.sleep(for: patience)
+                try await Task.sleep(for: limit)
                 throw ReplayStalledError()
             }
             try await group.next()

@@ -23,10 +23,10 @@ package struct RollbackStep: Hashable, Sendable {
     /// Its bytes in a request, roughly: the key is there twice.
     package var size: Int { 2 * key.count + (value?.count ?? 0) + 48 }
 
-    fileprivate var transaction: Etcd.Transaction {
-        Etcd.Transaction(
-            if: [.modRevision(key) == expectedRevision],
-            then: [value.map { .put(key, $0, lease: lease) } ?? .delete(key)])
+    /// What became of the step, if its key is now as `pair` says; nil if it can still be written.
+    fileprivate func outcome(given pair: Etcd.KeyValue?) -> RollbackWriter.Outcome? {
+        guard pair?.modRevision ?? 0 != expectedRevision else { return nil }
+        return pair?.value.array == value && pair?.lease == lease ? .done : .changedMeanwhile
     }
 }
 
@@ -45,8 +45,8 @@ package struct RollbackWriter: Sendable {
     private static let attempts = 3
 
     private let etcd: Etcd
-    /// etcd's default limit is 128 operations, of which a nested transaction takes one more.
-    private var mostSteps = 127
+    /// etcd's default `--max-txn-ops`.
+    private var mostSteps = 128
     /// Below etcd's default limit of 1.5 MiB. Both limits are lowered when a member refuses.
     private var mostBytes = 1 << 20
 
@@ -60,7 +60,8 @@ package struct RollbackWriter: Sendable {
         let bytes = steps.reduce(0) { $0 + $1.size }
         if fits(steps: steps.count, bytes: bytes) {
             do {
-                return try await outcomes(of: steps, written: commit(steps))
+                if let outcomes = try await writeUnchanged(steps) { return outcomes }
+                if steps.count == 1 { return [.changedMeanwhile] }
             } catch EtcdError.leaseNotFound {
                 if steps.count == 1 { return [.leaseExpired] }
             } catch EtcdError.tooManyOperations where steps.count > 1 {
@@ -76,33 +77,37 @@ package struct RollbackWriter: Sendable {
         return try await first + write(steps[middle...])
     }
 
-    /// Each step is a nested transaction, so that one changed key does not hold up the others.
-    private func commit(_ steps: ArraySlice<RollbackStep>) async throws -> [Bool] {
+    /// Writes the steps whose keys are unchanged in one transaction. Nil, with nothing written, if a key came and went again
+    /// before it could be found.
+    private func writeUnchanged(_ steps: ArraySlice<RollbackStep>) async throws -> [Outcome]? {
+        var (outcomes, pending) = (steps.map { _ in Outcome.done }, Array(steps.enumerated()))
+        while !pending.isEmpty, try await !commit(pending.map(\.element)) {
+            let tried = pending
+            pending = []
+            for (index, step) in tried {
+                if let outcome = step.outcome(given: try await etcd.get(step.key)) {
+                    outcomes[index] = outcome
+                } else {
+                    pending.append((index, step))
+                }
+            }
+            if pending.count == tried.count { return nil }
+        }
+        return outcomes
+    }
+
+    /// Nothing is nested: upstream etcd does not hold nested writes to its quota, nor, in older releases, to permissions.
+    private func commit(_ steps: [RollbackStep]) async throws -> Bool {
+        let transaction = Etcd.Transaction(
+            if: steps.map { .modRevision($0.key) == $0.expectedRevision },
+            then: steps.map { step in step.value.map { .put(step.key, $0, lease: step.lease) } ?? .delete(step.key) })
         var attempt = 1
         while true {
             do {
-                if steps.count == 1, let step = steps.first {
-                    return [try await etcd.commit(step.transaction).succeeded]
-                }
-                let results = try await etcd.transaction(then: steps.map { .transaction($0.transaction) }).results
-                guard results.count == steps.count else { throw EtcdError(.internal, "the response lacks results") }
-                return results.map { if case .transaction(let nested) = $0 { nested.succeeded } else { false } }
+                return try await etcd.commit(transaction).succeeded
             } catch let error as EtcdError where error.mayHaveHappened && attempt < Self.attempts {
                 attempt += 1
             }
         }
-    }
-
-    private func outcomes(of steps: ArraySlice<RollbackStep>, written: [Bool]) async throws -> [Outcome] {
-        var outcomes: [Outcome] = []
-        for (step, isWritten) in zip(steps, written) {
-            var isDone = isWritten
-            if !isDone {
-                let pair = try await etcd.get(step.key)
-                isDone = pair?.value.array == step.value && pair?.lease == step.lease
-            }
-            outcomes.append(isDone ? .done : .changedMeanwhile)
-        }
-        return outcomes
     }
 }

@@ -23,11 +23,6 @@ package enum KeyText {
         lease == 0 ? "" : ",\"lease\":\"\(NumberText.hex(UInt64(bitPattern: lease)))\""
     }
 
-    /// A line of an export.
-    package static func exportLine(key: some Collection<UInt8>, value: some Collection<UInt8>, lease: Int64) -> String {
-        "{\(member("key", key)),\(member("value", value))\(leaseMember(lease))}\n"
-    }
-
     /// Columns of figures, aligned at the right, and a last one of names, which may have any length.
     package static func columns(_ headings: [String], _ rows: [[String]]) -> String {
         let all = [headings.map { $0.uppercased() }] + rows

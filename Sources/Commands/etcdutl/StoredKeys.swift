@@ -73,17 +73,19 @@ enum StoredKeys {
     private static func write(_ prefix: String, in view: StoreView, at revision: Int, check: () throws -> Void) throws {
         let (key, end) = range(of: RawText.bytes(prefix))
         var failure: (any Error)?
+        var writer = ExportWriter()
         try view.scan(from: key, to: end, revision: Int64(revision)) { pair in
             do {
                 try check()
                 let fields = try StoredKeyValue.fields(pair.encoded)
-                StandardOutput.write(KeyText.exportLine(key: fields.key, value: fields.value, lease: fields.lease))
+                writer.add(key: fields.key, value: fields.value, lease: fields.lease)
             } catch {
                 failure = error
             }
             return failure == nil
         }
         if let failure { throw failure }
+        writer.finish()
     }
 
     // MARK: Files

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdUsage
 import EtcdWireFormat
 import SwiftProtobuf
 
@@ -32,8 +33,18 @@ struct AuditSubject: Equatable {
 /// What the requests of each method are about. For a request that cannot be decoded, there is nothing to record.
 enum AuditSubjects {
     static func of(_ request: [UInt8], method path: String) -> [AuditSubject] {
+        if let method = InspectionMethod(rawValue: path) { return (try? inspection(request, method)) ?? [] }
         guard let method = EtcdMethod(path: path) else { return [] }
         return (try? subjects(request, method)) ?? []
+    }
+
+    private static func inspection(_ request: [UInt8], _ method: InspectionMethod) throws -> [AuditSubject] {
+        let request = try InspectionRequest(decoding: request)
+        switch method {
+        case .usage: return [.keys("usage", request.key, request.rangeEnd)]
+        case .lastChange: return [.keys("history", request.key)]
+        case .readable, .activity: return []
+        }
     }
 
     private static func subjects(_ request: [UInt8], _ method: EtcdMethod) throws -> [AuditSubject] {

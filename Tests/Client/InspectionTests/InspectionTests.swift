@@ -100,6 +100,18 @@ private func sums(_ keys: [[UInt8]], _ grouping: Grouping) -> [UsageRow] {
         }
     }
 
+    @Test func aPageThatRunsIntoLargeValuesIsAskedForAgainShorter() {
+        var length = PageLength()
+        for _ in 0..<20 { length.adapt(toLargest: 10) }
+        let long = length.keys
+        let retries = [EtcdError.compacted, .deadlineExceeded, .deadlineExceeded].map { length.shorten(after: $0) }
+        #expect(retries == [false, true, false])
+        for _ in 0..<20 { length.adapt(toLargest: 10) }
+        #expect(length.keys == long / 4)
+        length.adapt(toLargest: 1 << 20)
+        #expect(length.keys == 8)
+    }
+
     @Test func theBusiestNameIsCountedExactlyAmongManyRareOnes() {
         var tally = ActivityTally()
         for number in 0..<3 * ActivityTally.capacity {

@@ -56,6 +56,15 @@ extension Etcd {
             try await member(at: endpoint).call(.status, isRepeatable: true).read(MemberStatus.init(decoding:))
         }
 
+        /// The etcd version of the member at each configured endpoint.
+        package func versions() async throws -> [String] {
+            var versions: [String] = []
+            for endpoint in etcd.engine.configuration.endpoints {
+                versions.append(try await status(of: endpoint).version)
+            }
+            return versions
+        }
+
         /// Defragments the database of the member at `endpoint`, returning free space to the file system. The member
         /// may be unavailable meanwhile.
         public func defragment(_ endpoint: Endpoint) async throws {

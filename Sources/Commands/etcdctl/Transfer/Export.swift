@@ -30,20 +30,18 @@ enum Export {
         let keys = [Etcd.KeyRange.prefix(RawText.bytes(invocation.arguments.first ?? ""))]
         var reader = PairReader(
             connection.etcd, keys, at: try await Inspector(connection.etcd).revision(wanted, of: keys))
-        var count = 0
+        var writer = ExportWriter()
         do {
             while let pairs = try await reader.nextPage() {
                 for pair in pairs {
-                    StandardOutput.write(
-                        KeyText.exportLine(
-                            key: pair.key.array, value: pair.value.array, lease: pair.lease?.rawValue ?? 0))
+                    writer.add(key: pair.key.array, value: pair.value.array, lease: pair.lease?.rawValue ?? 0)
                 }
-                count += pairs.count
             }
-        } catch  where count > 0 {
+            writer.finish()
+        } catch  where writer.count > 0 {
             let failure = CommandFailure(error)
             throw failure.reworded(
-                exitCode: failure.code, "\(failure) (the export is incomplete: it ends after \(count) keys)")
+                exitCode: failure.code, "\(failure) (the export is incomplete: it ends after \(writer.count) keys)")
         }
     }.with {
         $0.details = """

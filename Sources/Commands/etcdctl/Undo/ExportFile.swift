@@ -73,7 +73,9 @@ final class ExportFile: PairSource {
             lastKey = pair.key.array
             return pair
         } catch {
-            throw CommandFailure(.invalidInput, "\(path): line \(lineNumber) \(error.reason)")
+            let isCut = isAtEnd && line.first == UInt8(ascii: "{") && line.last != UInt8(ascii: "}")
+            let reason = isCut ? "is cut short: the export is incomplete" : error.reason
+            throw CommandFailure(.invalidInput, "\(path): line \(lineNumber) \(reason)")
         }
     }
 

@@ -47,7 +47,7 @@ struct Rollback {
             Takes a prefix back to a revision or an export: puts the old values, and deletes the keys that were not there. It
             shows the difference and asks. These are new writes, at new revisions, and watchers see them.
 
-            A key that somebody changes after the difference was made is left alone and named, and the exit code is 1. Up to 127
+            A key that somebody changes after the difference was made is left alone and named, and the exit code is 1. Up to 128
             keys and 1 MiB are written in one transaction. An interrupted rollback prints the command that goes on with it.
 
             A key gets its old lease back. If that is gone, the key is skipped: it would never expire, and may be a lock.
@@ -70,9 +70,10 @@ struct Rollback {
         let header = try await Inspector(etcd).header(for: .prefix(prefix))
         let directory = ProcessEnvironment.value("TMPDIR") ?? "/tmp"
         let fresh = "\(directory)/etcdctl-rollback-\(NumberText.hex(UInt64.random(in: 0 ... .max), padded: 16))"
-        var plan = try RollbackPlan(creating: invocation.has(Self.planPath) ? invocation[Self.planPath] : fresh)
-        defer { plan.release() }
-        (plan.state.clusterID, plan.state.revision) = (header.clusterID, header.revision)
+        let path = invocation.has(Self.planPath) ? invocation[Self.planPath] : fresh
+        var plan = invocation[Self.dryRun] ? nil : try RollbackPlan(creating: path)
+        defer { plan?.release() }
+        plan?.state = RollbackPlan.State(clusterID: header.clusterID, revision: header.revision)
         let now = PairReader(etcd, [.prefix(prefix)], at: header.revision)
         do {
             if invocation.has(Self.export) {
@@ -95,11 +96,11 @@ struct Rollback {
                 + (skipped > 0 ? ", \(skipped) skipped since their leases are gone (see --restore-expired)\n" : "\n"))
         guard counts.total > 0, !invocation[Self.dryRun] else { return nil }
         if !invocation[Self.yes] { try confirm() }
-        try plan.save()
-        return plan.path
+        try plan?.save()
+        return path
     }
 
-    private mutating func fill<Source>(_ plan: inout RollbackPlan, _ reader: ChangeReader<PairReader, Source>)
+    private mutating func fill<Source>(_ plan: inout RollbackPlan?, _ reader: ChangeReader<PairReader, Source>)
         async throws
     {
         var reader = reader
@@ -114,7 +115,7 @@ struct Rollback {
                 if change.old?.value == change.new?.value, change.old?.lease == nil { continue }
             }
             counts.add(change)
-            try plan.add(RollbackStep(change))
+            try plan?.add(RollbackStep(change))
             let values = !invocation[Diff.keysOnly]
             for line in ChangeText.lines(change, words: ("create", "change", "delete"), values: values) {
                 StandardOutput.write(line + "\n")

@@ -48,7 +48,7 @@ final class AuditTrail: Sendable {
     /// The method at `path`, with its calls recorded. Calls of gRPC's own services are not: they do nothing to the
     /// data.
     func guarding(_ method: Method, at path: String, _ authority: Authority) -> Method {
-        guard EtcdMethod(path: path) != nil || InspectionMethod(rawValue: path) != nil else { return method }
+        guard Self.records(path) else { return method }
         switch method {
         case .unary(let body):
             return .unary { [self] call, message in
@@ -65,6 +65,10 @@ final class AuditTrail: Sendable {
         }
     }
 
+    private static func records(_ path: String) -> Bool {
+        EtcdMethod(path: path) != nil || InspectionMethod(rawValue: path) != nil
+    }
+
     private func follow(_ call: UnaryCall, _ path: String, _ message: [UInt8], _ authority: Authority) {
         let start = NIODeadline.now()
         let caller = AuditedCaller(call, peer: call.peer, authority)
@@ -78,7 +82,7 @@ final class AuditTrail: Sendable {
     /// loop.
     func noteUnheard(_ call: UnaryCall, _ path: String, _ code: Status.Code, _ authority: Authority) {
         // A call that its client canceled has requested nothing.
-        guard code != .cancelled, EtcdMethod(path: path) != nil else { return }
+        guard code != .cancelled, Self.records(path) else { return }
         note(.call, path, nil, AuditedCaller(call, peer: call.peer, authority), code, since: .now())
     }
 
