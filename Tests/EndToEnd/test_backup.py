@@ -354,6 +354,46 @@ def test_a_takeover_with_a_wrong_url_or_without_the_key_is_refused(backing_up, u
     assert "at revision 2 " in succeeds(*restore, url, "--key-file", KEY)
 
 
+def test_a_takeover_needs_the_key_of_a_later_line(with_standby, url, directory):
+    with_standby.stop()
+    with_standby.flags = [*with_standby.flags, "--backup-key-file", str(KEY)]
+    ask(with_standby.start(), "KV.Put", key=b"b", value=b"1")
+    backed_up(with_standby)
+    restore = ["backup", "restore", url, "--data-dir", directory / "standby"]
+    assert "cannot catch up" in utl(*restore).stderr
+    assert "restored line 2 at revision 3 " in succeeds(*restore, "--key-file", KEY)
+
+
+@pytest.mark.parametrize("token", ["etcd-cluster", "other"])
+def test_a_standby_is_not_replaced_by_the_backup_of_another_cluster(with_standby, member_with, url, directory, token):
+    with_standby.stop()
+    other = member_with(None, "--backup-url", f"{url}-other", "--initial-cluster-token", token).start()
+    for key in (b"x", b"y"):
+        ask(other, "KV.Put", key=key, value=key)
+    backed_up(other)
+    restore = ["backup", "restore", "--data-dir", directory / "standby"]
+    for flags in ([], ["--line", 1]):
+        done = utl(*restore, f"{url}-other", *flags)
+        assert done.returncode == 1 and "not known to continue" in done.stderr, done
+    assert "at revision 2 " in succeeds(*restore, url)
+
+
+def test_a_drill_with_the_same_url_does_not_pass_for_production(with_standby, member_with, url, directory):
+    with_standby.stop()
+    drill = member_with(None, "--backup-url", url)
+    succeeds("backup", "restore", url, "--data-dir", drill.data_dir)
+    backed_up(drill.start())
+    drill.stop()
+    with following(url, directory / "standby") as says:
+        says("following line 2 ")
+    ask(with_standby.start(), "KV.Put", key=b"b", value=b"1")
+    backed_up(with_standby)
+    restore = ["backup", "restore", url, "--data-dir", directory / "standby"]
+    done = utl(*restore)
+    assert done.returncode == 1 and "choose one with --line" in done.stderr, done
+    assert "restored line 1 at revision 3 " in succeeds(*restore, "--line", 1)
+
+
 def test_a_damaged_standby_does_not_take_over(with_standby, url, directory):
     [database] = (directory / "standby/standby").glob("db-*[0-9]")
     database.write_bytes(database.read_bytes().replace(b"precious", b"spurious"))

@@ -30,6 +30,8 @@ package struct LineEnd: Equatable, Sendable {
     var reached: Moment?
     /// The log files that were listed to find the end.
     var logFiles = 0
+    /// When its newest base was taken, if the bases were listed.
+    var baseTime: Int64 = 0
 
     package init(line: BackupLine, head: BackupHeader?, hasBase: Bool) {
         (self.line, self.head, self.hasBase) = (line, head, hasBase)
@@ -42,14 +44,16 @@ package struct LineEnd: Equatable, Sendable {
 
     package var start: Moment { line.opening.end }
     package var end: Moment { head?.end ?? reached ?? start }
+    /// The last time at which its cluster is known to have run.
+    var lastSeen: Int64 { max(end.time, baseTime) }
 
     /// Whether this line took the place of `earlier`, as after a gap or a restore. If not, they are of two clusters that share the
     /// URL, or this one has lost what the other had.
     package func supersedes(_ earlier: LineEnd) -> Bool {
         let (own, other) = (line.opening, earlier.line.opening)
-        let overlap =
-            own.clusterID != other.clusterID ? 0 : own.suffix == other.suffix ? Self.handover : Self.rollingRestart
-        return end.revision >= earlier.end.revision && earlier.end.time <= start.time &+ overlap
+        guard end.revision >= earlier.end.revision else { return false }
+        guard own.clusterID == other.clusterID else { return earlier.lastSeen <= start.time }
+        return earlier.end.time <= start.time &+ (own.suffix == other.suffix ? Self.handover : Self.rollingRestart)
     }
 }
 
@@ -143,7 +147,14 @@ package struct BackupArchive: Sendable {
 
     /// Where a line ends now. What is `known` of it saves requests.
     package func end(of line: BackupLine, known: LineEnd? = nil) throws -> LineEnd {
-        let hasBase = try known?.hasBase == true || !list(line.number, part: "base/").files.bases.isEmpty
+        if known?.hasBase == true { return try logEnd(of: line, known: known, hasBase: true) }
+        let bases = try list(line.number, part: "base/").files.bases
+        var end = try logEnd(of: line, known: known, hasBase: !bases.isEmpty)
+        end.baseTime = (bases.last?.milliseconds ?? 0) &* 1_000_000
+        return end
+    }
+
+    private func logEnd(of line: BackupLine, known: LineEnd?, hasBase: Bool) throws -> LineEnd {
         let knownFirst = known?.head.flatMap { $0 == line.opening ? nil : $0.first }
         let after = knownFirst.map { line.name(of: .log(first: $0 - 1)) }
         let logs = try list(line.number, part: "log/", after: after).files.logs

@@ -28,7 +28,7 @@ import Testing
         let moment = { (hour: Int64) in Moment(index: UInt64(hour), revision: hour, time: hour * Self.hour * 1_000_000)
         }
         var line = BackupLine(number: number, opening: BackupHeader())
-        line.opening.clusterID = cluster
+        (line.opening.clusterID, line.opening.lineID) = (cluster, UInt64(number))
         line.opening = line.header(for: .line, writer: 1)
         (line.opening.restoredFrom, line.opening.end) = (restored, moment(hours.lowerBound))
         _ = try site.archive.create(.line, of: line, line.opening)
@@ -59,6 +59,67 @@ import Testing
         try line(2, cluster: 1, 1...19)
         try line(3, cluster: 2, from: 1, 20...50)
         #expect(try linesAfterExpiry(line(4, cluster: 3, from: 2, 51...now), at: now) == left)
+    }
+
+    /// The drill begins at hour 20 and runs for long. Production has had a gap, and goes on, or not.
+    @Test(arguments: [(26, [1, 2, 3]), (14, [3])] as [(Int64, [Int])])
+    func aDrillTakesNothingFromAClusterThatWentOn(until: Int64, left: [Int]) throws {
+        try line(1, cluster: 1, 1...7)
+        try line(2, cluster: 1, 8...until)
+        #expect(try linesAfterExpiry(line(3, cluster: 2, from: 1, 20...300), at: 300) == left)
+    }
+
+    @Test func anIdleClusterShowsWithOneBaseThatADrillHasNotReplacedIt() throws {
+        let member = site.member(leads: true)
+        site.apply("a", on: member)
+        site.run(5, member)
+        var upkeep = Upkeep(pace: site.pace, baseInterval: 6 * Self.hour, retention: 0)
+        func bases(afterHour hour: Int64) throws -> Int {
+            site.run(61, member)
+            let (position, time) = (try #require(member.shipper.position), hour * Self.hour * 1_000_000)
+            for _ in 0..<20 {
+                switch upkeep.next(position, now: site.now, timeOfDay: time) {
+                case nil: break
+                case .store(let request): upkeep.finish(site.archive.perform(request), now: site.now)
+                case .saveBase(let line):
+                    let moment = Moment(index: position.end.index, revision: position.end.revision, time: time)
+                    var header = line.header(for: .info(.init(moment)), writer: 1)
+                    header.end = moment
+                    site.store.objects[line.name(of: .database(.init(moment)))] = []
+                    upkeep.finish(.saved(header, bytes: 1), now: site.now)
+                }
+            }
+            return try site.archive.files(of: position.line).bases.count
+        }
+        #expect(try [bases(afterHour: 1), bases(afterHour: 19)] == [1, 1])
+        let drill = try line(2, cluster: 2, from: 1, 20...300)
+        #expect(try BackupCatalog(site.archive).line(for: .newest).line.number == 2)
+        #expect(try [bases(afterHour: 21), bases(afterHour: 40)] == [2, 2])
+        #expect(throws: BackupError.self) { try BackupCatalog(site.archive).line(for: .newest) }
+        #expect(try linesAfterExpiry(drill, at: 300) == [1, 2])
+    }
+
+    /// Lines are given as their cluster, the one that it was restored from, and their hours.
+    @Test(
+        arguments: [
+            // A gap; a restore; a stranger; a drill beside production, seen from both; and a gap after a drill and a stranger.
+            ([(1, 0, 1...7), (1, 0, 8...14)], 1, 2, false),
+            ([(1, 0, 1...7), (2, 1, 8...14)], 1, 2, false),
+            ([(1, 0, 1...7), (2, 0, 8...14)], 1, nil, true),
+            ([(1, 0, 1...13), (2, 1, 8...14)], 1, nil, true),
+            ([(1, 0, 1...13), (2, 1, 8...14)], 2, nil, true),
+            ([(1, 0, 1...13), (2, 1, 8...26), (1, 0, 15...21)], 1, 3, true),
+            ([(1, 0, 1...13), (2, 0, 8...26), (1, 0, 15...21)], 1, 3, false),
+            // A real restore after a drill.
+            ([(1, 0, 1...13), (2, 1, 8...14), (3, 1, 15...21)], 2, 3, false),
+        ] as [([(UInt64, UInt64, ClosedRange<Int64>)], Int, Int?, Bool)])
+    func whereAStandbyMoves(lines: [(UInt64, UInt64, ClosedRange<Int64>)], own: Int, next: Int?, hasRival: Bool) throws
+    {
+        let made = try lines.enumerated().map { try line($0 + 1, cluster: $1.0, from: $1.1, $1.2) }
+        let succession = Succession(
+            try BackupCatalog(site.archive), own: own, origin: made[own - 1].opening, wanted: nil)
+        #expect((try? succession.line.get()) == next)
+        #expect(succession.hasRival == hasRival)
     }
 
     @Test func whatALateWriterAddsToAnExpiredLineIsIgnoredAndRemoved() throws {

@@ -109,22 +109,28 @@ extension RestoreBackup {
         do {
             if standby.replay != nil { try awaitStore(check: check) }
             try standby.catchUp(surveys: true)
+            // It has moved on within its own cluster. A second look refuses, as it would have for a standby that was there already.
+            if standby.hasRival { try standby.catchUp(surveys: true) }
         } catch let error where !(error is StandbyFailure) && standby.replay != nil {
             try check()
             endProgress()
             // The operator can mend these, and would otherwise lose writes that the backup has.
-            let isMistake = standby.missesItsLine || (error as? ObjectStoreError)?.kind == .permanent
+            let isMistake =
+                standby.missesItsLine || standby.hasRival || (error as? ObjectStoreError)?.kind == .permanent
             if isMistake, target == .newest, let moment = standby.replay?.moment {
                 throw CommandFailure(
                     .error,
-                    "the standby cannot catch up: \(error)\ncheck the URL, the credentials and the key, or take over at "
-                        + "\(moment) with --at-index \(moment.index)")
+                    "the standby cannot catch up: \(error)\ncheck the URL, the credentials, the key and --line, or take over at "
+                        + "\(moment) of line \(standby.lineNumber) with --at-index \(moment.index)")
             }
             complain("warning: there may be a newer state, but the standby is used as it is: \(error)")
         }
         endProgress()
         guard let state = standby.replay.map(State.init), let origin = standby.origin else {
             throw CommandFailure(.error, "the standby has no state yet")
+        }
+        guard line ?? standby.lineNumber == standby.lineNumber else {
+            throw CommandFailure(.error, "the standby has line \(standby.lineNumber), and could not move to --line")
         }
         guard target == .newest || target == .index(state.moment.index) else {
             throw CommandFailure(.error, "the standby is at \(state.moment), not at --at-index")

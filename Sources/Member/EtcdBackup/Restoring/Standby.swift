@@ -14,6 +14,8 @@ package final class Standby {
     package private(set) var highestRevision: Int64 = 0
     /// Whether the last survey did not find this standby's line, or could not read it, as with a wrong URL or key.
     package private(set) var missesItsLine = false
+    /// Whether it found a line that may be meant instead, as after a restore whose old cluster has gone on.
+    package private(set) var hasRival = false
     /// It may throw to end the work in progress.
     package var progress: (_ done: Int, _ total: Int) throws -> Void = { _, _ in }
     package var checksEffects = true
@@ -29,7 +31,7 @@ package final class Standby {
     /// The last attempt to begin from a base.
     private var attempt: (bases: [BackupHeader], error: BackupError?, pause: Int)?
 
-    /// `line` keeps it to one line; otherwise it moves to each that supersedes its own.
+    /// `line` keeps it to one line; otherwise it moves on as ``Succession`` says.
     package init(_ archive: BackupArchive, line: Int?, directory: String, on disk: any Disk) throws {
         (self.archive, number, self.directory, self.disk) = (archive, line, directory, disk)
         guard Self.exists(in: directory, on: disk) else { return }
@@ -79,12 +81,15 @@ package final class Standby {
             following = following ?? (own.line, LogWalk(archive, own.line, after: index))
             do { try take(own.files) } catch let error as BackupError { failure = error }
         }
-        var restoration = try BackupRestoration(archive, catalog, target: .newest, line: number)
+        let succession = origin.map { Succession(catalog, own: lineNumber, origin: $0, wanted: number) }
+        hasRival = succession?.hasRival ?? false
+        var restoration = try BackupRestoration(
+            archive, catalog, target: .newest, line: succession?.line.get() ?? number)
         (restoration.progress, restoration.checksEffects) = (progress, checksEffects)
         let contents = restoration.contents
         if let moment = replay?.moment, let origin {
             if !isOwn(contents) {
-                guard contents.isUnreadable || contents.end.end.revision >= moment.revision else {
+                guard number != nil || contents.isUnreadable || contents.end.end.revision >= moment.revision else {
                     throw BackupError.refused(
                         "\(contents.summary), which is behind this standby at \(moment); to follow it, begin in an empty directory"
                     )

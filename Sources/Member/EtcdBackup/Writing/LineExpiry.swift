@@ -1,4 +1,4 @@
-/// Removes whole lines: those of a member's cluster, and of the clusters that it was restored from.
+/// Removes whole lines: those of a member's cluster, and of the clusters that it was restored from and has replaced.
 ///
 /// Nothing stops a late writer from adding a file to a line that is gone. So a marker stays in the folder, which tells readers that
 /// whatever else is there means nothing, and later passes that they may remove it.
@@ -32,10 +32,7 @@ extension BackupArchive {
     /// The lines of `own`'s cluster and of its ancestors, oldest first.
     private func family(of own: BackupLine) throws -> [LineEnd] {
         let ends = try survey().ends
-        var clusters: Set = [own.opening.clusterID]
-        for opening in ends.reversed().map(\.line.opening) where clusters.contains(opening.clusterID) {
-            if opening.restoredFrom != 0 { clusters.insert(opening.restoredFrom) }
-        }
+        let clusters = Lineage(ends).ancestry(of: own.opening.clusterID)
         return ends.filter { clusters.contains($0.line.opening.clusterID) }
     }
 

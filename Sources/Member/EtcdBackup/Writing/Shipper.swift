@@ -36,6 +36,8 @@ package struct Shipper {
         /// The line is known to hold this member's history up to here.
         package var end: Moment
         package var isOnDuty: Bool
+        /// When a cluster that was restored from this one last began a line at the same URL.
+        package var forkedAt: Int64?
     }
 
     private struct Survey {
@@ -76,6 +78,7 @@ package struct Shipper {
     private var holdsDuty = false
     private var survey: Survey?
     private var surveyedAt: Int64 = 0
+    private var forkedAt: Int64?
     /// Since when the store has answered and had no line to continue.
     private var strandedSince: Int64?
     private var isAfterGap = false
@@ -204,6 +207,7 @@ package struct Shipper {
         case (.surveyed(let ends, let next), .store(.survey(let first))):
             survey = Survey(ends: ends, next: next, isWhole: first == 1, startedAt: startedAt)
             surveyedAt = now
+            forkedAt = ends.filter { $0.line.opening.restoredFrom == clusterID }.map(\.start.time).max()
         case (.looked(let end), _):
             guard let head = end.head, continuation.verdict(on: head) == .continues else { return current = nil }
             adopt(end, readAt: startedAt, now)
@@ -241,7 +245,9 @@ package struct Shipper {
 
     private mutating func updatePosition() {
         let wasOnDuty = position?.isOnDuty ?? false
-        position = current.map { Position(line: $0.line, end: $0.end, isOnDuty: holdsDuty || journal.status.isLeader) }
+        position = current.map {
+            Position(line: $0.line, end: $0.end, isOnDuty: holdsDuty || journal.status.isLeader, forkedAt: forkedAt)
+        }
         if wasOnDuty != position?.isOnDuty ?? false { notes.append(.duty(!wasOnDuty)) }
     }
 }

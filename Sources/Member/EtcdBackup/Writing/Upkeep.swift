@@ -112,6 +112,12 @@ package struct Upkeep {
         if position.end.index > newest.index, abs(milliseconds - newest.milliseconds) >= retention.baseInterval {
             return .saveBase(line)
         }
+        // Without a sign of life, an idle cluster would pass for replaced, and the restored one would let its lines expire.
+        if let forked = position.forkedAt, position.end.time <= forked,
+            newest.milliseconds <= forked / 1_000_000, forked / 1_000_000 < milliseconds
+        {
+            return .saveBase(line)
+        }
         guard retention.length > 0, now >= linesExpireAt, line.number > 1 else { return nil }
         linesExpireAt = now + max(pace.round, retention.length / 100)
         // However short the retention is: a member may write to a line for a round before it finds the next.
