@@ -4,6 +4,7 @@ import base64
 import os
 import re
 import shutil
+import signal
 import stat
 import subprocess
 from contextlib import ExitStack, closing
@@ -16,7 +17,7 @@ from playwright.sync_api import Error, expect
 from harness import settings
 from harness.cluster import OURS
 from harness.console import PATIENCE, Console, chromium
-from harness.waiting import wait_until
+from harness.waiting import halt, wait_until
 
 # One worker runs them all, so that there is one browser.
 pytestmark = [pytest.mark.ours_only, pytest.mark.xdist_group("console")]
@@ -110,7 +111,8 @@ def fill(member, keys):
 def etcdctl(member, *lines):
     for line in lines:
         words = line.split() if isinstance(line, str) else line
-        subprocess.run([settings.ETCDCTL_UNDER_TEST, "--endpoints", member.endpoint, *words], check=True, capture_output=True)
+        flags = ["--endpoints", member.endpoint, "--dial-timeout=60s", "--command-timeout=60s"]
+        subprocess.run([settings.ETCDCTL_UNDER_TEST, *flags, *words], check=True, capture_output=True)
 
 
 def message(*fields):
@@ -154,6 +156,22 @@ def test_the_first_screen_follows_the_cluster(kind, cluster_with, visit_of, dire
     visit.sees("no response from etcdctl")
 
 
+def test_silence_does_not_pass_for_good_news(cluster_with, visit_of):
+    cluster = cluster_with(OURS)
+    visit = visit_of(cluster)
+    visit.sees("1 of 1 voters")
+    halt(visit.console.process.pid)
+    visit.sees("no response from etcdctl")
+    visit.sees("Disconnected", within=".health")
+    visit.console.process.send_signal(signal.SIGCONT)
+    visit.sees("1 of 1 voters")
+
+    visit.go("events")
+    visit.sees("Live")
+    cluster.kill_all()
+    expect(visit.page.locator("main")).not_to_contain_text("Live")
+
+
 @on_both
 def test_browsing_and_searching(kind, cluster_with, visit_of):
     cluster = cluster_with(kind)
@@ -180,6 +198,9 @@ def test_browsing_and_searching(kind, cluster_with, visit_of):
 
     visit.press("List")
     visit.sees("/many/0000", "1,003 keys")
+    page.get_by_role("link", name="History").click()
+    visit.sees("From revision")
+    assert "layout=list" in page.url
 
     def reaches_the_end():
         page.get_by_role("tree").press("End")
@@ -289,6 +310,41 @@ def test_every_change_is_shown_first_and_notices_conflicts(kind, cluster_with, v
     visit.confirm("Revoke and delete 2 keys")
     visit.sees("This lease is gone")
     assert stored(member, b"/held/1") is None
+
+
+def test_what_is_confirmed_can_be_seen_and_is_asked_once(cluster_with, visit_of):
+    cluster = cluster_with(OURS)
+    [member] = cluster.members
+    first = put(member, "/a/\u00a0k ", "\ufeffx\ty\r\n")
+    put(member, "/a/\u00a0k ", "x\ty\n")
+    visit = visit_of(cluster)
+    page, held = visit.page, []
+    visit.go(f"keys?key=/a/%c2%a0k%20&tab=history&revision={first}")
+    visit.press(f"Go back to revision {first}")
+    visit.lists("dialog :is(.subject, .removed, .added)", [r"/a/\xc2\xa0k\x20", "x y", r"\xef\xbb\xbfx y\x0d"])
+
+    def waiting_requests(count):
+        # Playwright delivers requests only during its own calls.
+        wait_until(lambda: page.title() and len(held) == count, "the page's requests")
+
+    # A dialog that is closed during a save still leads to the new value.
+    page.route("**/api/put", lambda route: held.append(route))
+    visit.press("Save")
+    waiting_requests(1)
+    page.get_by_role("dialog").evaluate("dialog => dialog.close()")
+    expect(page.locator("dialog")).to_have_count(0)
+    held.pop().continue_()
+    expect(page.locator(".timeline > button")).to_have_count(3)
+
+    visit.go("keys?folder=/a/")
+    visit.button("Delete all").wait_for()
+    page.route("**/api/count", lambda route: held.append(route))
+    visit.button("Delete all").dblclick()
+    waiting_requests(2)
+    for route in held:
+        with page.expect_request_finished(lambda request: request.url.endswith("/count")):
+            route.continue_()
+    visit.confirm("Delete 1 key")
 
 
 @on_both
@@ -427,6 +483,23 @@ def test_users_see_what_they_may(kind, cluster_with, visit_of):
     for change in ("put", "delete", "deletePrefix", "revoke"):
         assert visit.console.call(change, **fields) == (
             403, {"kind": "denied", "message": "the console was started with --read-only"})
+
+
+@pytest.mark.parametrize("kind", [OURS, "3.4"])
+def test_a_lease_names_no_key_that_the_user_may_not_read(kind, cluster_with, console_of):
+    cluster = cluster_with(kind)
+    [member] = cluster.members
+    for lease, keys in {1: ["/a/1"], 2: ["/a/2", "/secret", "/a/3"]}.items():
+        member.ask("Lease.LeaseGrant", ID=lease, TTL=3600)
+        for key in keys:
+            put(member, key, lease=lease)
+    etcdctl(
+        member, "user add root:r", "user grant-role root root", "user add ann:a", "role add team", "user grant-role ann team",
+        "role grant-permission team read /a/ --prefix", "auth enable")
+    for user, counts in {"ann:a": [1, None], "root:r": [1, 3]}.items():
+        console = console_of(cluster.endpoints(), f"--user={user}", "--command-timeout=30s")
+        assert [lease.get("count") for lease in console.call("leases", offset=0)[1]["leases"]] == counts
+        assert [len(console.call("lease", id=lease)[1]["lease"]["keys"]) for lease in "12"] == [count or 0 for count in counts]
 
 
 def test_properties_of_the_pages_parsers(cluster_with, visit_of):

@@ -39,6 +39,27 @@ struct ConsoleTests {
         #expect(silence.writes == nil && silence.reads == nil && silence.sync.isEmpty)
     }
 
+    @Test(arguments: [(3, "note"), (11, "unchecked")])
+    func anOldSurveyDoesNotSayWell(seconds: Int, level: String) {
+        let overview = ClusterOverview(
+            Diagnosis(.healthy(), commands: CommandWriter(), skipping: []), age: .seconds(seconds))
+        #expect(overview.level == level)
+        #expect(overview.findings.contains { $0.text.contains("over 10 s old") } == (level == "unchecked"))
+    }
+
+    @Test func aDifferenceOfHashesOutlastsAnOutageAndTheirEqualityDoesNot() {
+        var (equal, different, outage) = (ClusterFacts.healthy(), ClusterFacts.healthy(), ClusterFacts.healthy())
+        equal.hash([7, 7, 7])
+        different.hash([7, 7, 8], [7, 7, 8], [7, 7, 8])
+        for number in 1...3 { outage.kill(number) }
+        #expect(equal.describesStores(in: .healthy()) && !equal.describesStores(in: outage))
+        #expect(different.describesStores(in: .healthy()) && different.describesStores(in: outage))
+
+        // The fourth member has left the cluster.
+        different.hash([7, 7, 7, 8], [7, 7, 7, 8], [7, 7, 7, 8])
+        #expect(!different.describesStores(in: .healthy()))
+    }
+
     @Test(arguments: [
         (MemberMetrics.Backup?.none, "note", "No member reports"),
         (.init(age: 1, revision: 0), "note", "Nothing is restorable yet."),

@@ -77,10 +77,13 @@ export function takeToken() {
 const decode = (text) =>
   JSON.parse(text, (name, value) => (BYTE_FIELDS.has(name) && typeof value === "string" ? atob(value) : value));
 
+export const silence = () =>
+  new Failure("gone", "There is no response from etcdctl.", "If it has ended, run etcdctl console again.");
+
 /** @param {unknown} error @param {AbortSignal} [signal] @returns {never} */
 function lost(error, signal) {
   if (signal?.aborted || error instanceof Failure) throw error;
-  throw new Failure("gone", "There is no response from etcdctl.", "If it has ended, run etcdctl console again.");
+  throw silence();
 }
 
 /** @param {string} name @param {object} request @param {AbortSignal} [signal] */

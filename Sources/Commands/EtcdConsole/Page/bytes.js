@@ -5,8 +5,8 @@
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const UTF8 =
   /(?:[\xc2-\xdf]|\xe0[\xa0-\xbf]|\xed[\x80-\x9f]|[\xe1-\xec\xee\xef][\x80-\xbf]|(?:\xf0[\x90-\xbf]|[\xf1-\xf3][\x80-\xbf]|\xf4[\x80-\x8f])[\x80-\xbf])[\x80-\xbf]|[^ -[\]-~]/g;
-/** Characters that cannot be seen, or that reorder their neighbours. */
-const HIDDEN = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u;
+/** Characters that cannot be seen, that look like a space, or that reorder their neighbours. */
+export const HIDDEN = /(?! )[\p{Cc}\p{Cf}\p{Z}]/u;
 
 /** @param {Bytes} bytes */
 export function toArray(bytes) {
@@ -40,11 +40,13 @@ export const hexOf = (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0");
 
 /** Bytes as one line, with `\xNN` for what is no visible UTF-8. `typed` reverses it. @param {Bytes} bytes */
 export function shown(bytes) {
-  return bytes.replace(UTF8, (sequence) => {
-    if (sequence === "\\") return "\\\\";
-    const text = toText(sequence);
-    return text !== null && !HIDDEN.test(text) ? text : Array.from(sequence, (byte) => `\\x${hexOf(byte)}`).join("");
-  });
+  return bytes
+    .replace(UTF8, (sequence) => {
+      if (sequence === "\\") return "\\\\";
+      const text = toText(sequence);
+      return text !== null && !HIDDEN.test(text) ? text : Array.from(sequence, (byte) => `\\x${hexOf(byte)}`).join("");
+    })
+    .replace(/ $/, "\\x20");
 }
 
 /** The bytes that a user means by a line with `\xNN` and `\\`. @param {string} text @returns {Bytes} */

@@ -16,17 +16,26 @@ import { button, explained, notice, openDialog, segments, toast } from "./parts.
 const MANY_KEYS = 100;
 
 /** @param {string} title @param {string} kind @param {Step} first @returns {Promise<boolean>} whether a change was made */
-function ask(title, kind, first) {
+async function ask(title, kind, first) {
+  // A dialog that had to count first may come twice, or after another.
+  if (document.querySelector("dialog[open]")) return false;
   const form = h("form");
   const dialog = openDialog(title, kind, form);
   let isDone = false;
+  /** @type {Promise<unknown> | undefined} */
+  let acting;
   /** @param {Step} step */
   const show = (step) => {
     const problem = h("div");
     const submit = h("button", { class: `button ${step.destroys ? "danger" : "primary"}` }, step.label);
     const cancel = button("Cancel", () => dialog.close());
     const { back } = step;
-    fill(form, ...step.content, problem, h("footer", {}, back && button("Back", () => show(back)), cancel, submit));
+    fill(
+      form,
+      ...step.content,
+      problem,
+      h("footer", {}, back && button("Back", () => submit.disabled || show(back)), cancel, submit),
+    );
     /** @type {HTMLElement} */ (form.querySelector("input, textarea") ?? (step.destroys ? cancel : submit)).focus();
     // Neither a double click nor a key that is held down may confirm what has only just been shown.
     submit.onclick = (event) => event.detail < 2;
@@ -35,9 +44,11 @@ function ask(title, kind, first) {
         event.preventDefault();
       else if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && !event.repeat) form.requestSubmit();
     };
-    form.onsubmit = async (event) => {
+    form.onsubmit = (event) => {
       event.preventDefault();
-      if (submit.disabled) return;
+      if (!submit.disabled) acting = act();
+    };
+    const act = async () => {
       // A request that is on its way cannot be taken back.
       submit.disabled = cancel.disabled = true;
       dialog.oncancel = (closing) => closing.preventDefault();
@@ -56,7 +67,10 @@ function ask(title, kind, first) {
     };
   };
   show(first);
-  return new Promise((resolve) => dialog.addEventListener("close", () => resolve(isDone)));
+  await new Promise((resolve) => dialog.addEventListener("close", resolve));
+  // Browsers close a dialog at the second Esc, whatever it is doing.
+  await acting;
+  return isDone;
 }
 
 /** @param {Bytes} key */

@@ -1,12 +1,14 @@
 // The cluster's state, which is kept fresh for the overview and the sidebar.
 
 /** @import { Level, Overview } from "./api.js" */
-import { call } from "./api.js";
+import { call, silence } from "./api.js";
 
 /** Milliseconds between requests. etcdctl surveys the members by itself, so they cost the cluster nothing. */
 const INTERVAL = 1000;
 /** The seconds of samples that are kept, as in etcdctl. */
 const KEPT = 900;
+/** Milliseconds without a response after which what is known no longer counts. A stopped etcdctl or a stuck tunnel gives no error. */
+const LONGEST_SILENCE = 10_000;
 
 /** Notes and skipped checks are no fault. @param {Level} level */
 export const moodOf = (level) => (level === "note" || level === "skipped" ? "ok" : level);
@@ -22,6 +24,12 @@ export function observeCluster(listener, signal) {
 }
 
 export async function refreshCluster() {
+  const timer = setTimeout(() => {
+    // The first response waits for a survey.
+    if (!cluster.overview) return;
+    cluster.error = silence();
+    updates.dispatchEvent(new Event("update"));
+  }, LONGEST_SILENCE);
   try {
     const fresh = await call("overview", { since: cluster.overview?.samples.at(-1)?.time ?? 0 });
     const known = cluster.overview?.samples ?? [];
@@ -32,6 +40,7 @@ export async function refreshCluster() {
   } catch (error) {
     cluster.error = error;
   }
+  clearTimeout(timer);
   updates.dispatchEvent(new Event("update"));
 }
 

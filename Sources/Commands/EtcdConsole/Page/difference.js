@@ -2,6 +2,7 @@
 
 /** @import { Bytes } from "./bytes.js" */
 /** @import { Form } from "./values.js" */
+import { fromText, HIDDEN, shown } from "./bytes.js";
 import { h } from "./dom.js";
 import { counted } from "./format.js";
 import { examine, lineBlock, written } from "./values.js";
@@ -11,6 +12,7 @@ import { examine, lineBlock, written } from "./values.js";
 /** The largest table of common lines, 8 MB. Beyond it the changed part is shown as replaced. */
 const LARGEST_TABLE = 4_000_000;
 const CONTEXT = 3;
+const UNSEEN = new RegExp(`(?!\\t)${HIDDEN.source}`, "gu");
 
 /** How many elements two sequences share at their start, and then at their end. @param {ArrayLike<string>} old @param {ArrayLike<string>} fresh */
 function commonEnds(old, fresh) {
@@ -66,15 +68,20 @@ function folded(lines) {
   return result;
 }
 
+/** Text in which a carriage return, a byte order mark and the like can be seen. @param {string} text */
+function visible(text) {
+  return text.replace(UNSEEN, (character) => shown(fromText(character)));
+}
+
 /** A line's text; if it alone replaces another, with the changed part marked. @param {Line[]} lines @param {number} index */
 function marked(lines, index) {
   const { mark, text } = lines[index];
   const first = mark === "−" ? index : index - 1;
   const marks = [-1, 0, 1, 2].map((offset) => lines[first + offset]?.mark ?? " ").join("");
-  if (!"+−".includes(mark) || !/^[^−]−\+[^+]$/.test(marks)) return [text];
+  if (!"+−".includes(mark) || !/^[^−]−\+[^+]$/.test(marks)) return [visible(text)];
   const letters = Array.from(text);
   const [head, tail] = commonEnds(Array.from(lines[first].text), Array.from(lines[first + 1].text));
-  const part = (/** @type {number} */ from, /** @type {number} */ to) => letters.slice(from, to).join("");
+  const part = (/** @type {number} */ from, /** @type {number} */ to) => visible(letters.slice(from, to).join(""));
   const end = letters.length - tail;
   return [part(0, head), h("mark", {}, part(head, end)), part(end, letters.length)];
 }

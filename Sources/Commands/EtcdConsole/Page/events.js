@@ -4,7 +4,8 @@
 /** @import { View } from "./parts.js" */
 import { watch } from "./api.js";
 import { shown, typed } from "./bytes.js";
-import { fill, h } from "./dom.js";
+import { cluster, observeCluster } from "./cluster.js";
+import { fill, h, refill } from "./dom.js";
 import { clock, counted, number, size } from "./format.js";
 import {
   badge,
@@ -32,15 +33,14 @@ export function eventsView(root, first, signal) {
   const list = table(HEADINGS, []);
   /** What is not drawn yet, the oldest first. @type {(Change & {time: number})[]} */
   let waiting = [];
-  let [isPaused, seen, skipped] = [false, 0, 0];
+  let [isPaused, isWatching, seen, skipped] = [false, false, 0, 0];
 
   function draw() {
     const omitted = skipped ? `, of which ${number(skipped)} came too fast to list` : "";
-    fill(
-      status,
-      badge(isPaused ? "Paused" : "Live", isPaused ? "warning" : "ok"),
-      ` ${counted(seen, "event")}${omitted}`,
-    );
+    // A watch waits for its cluster without a word, which would look like a quiet store.
+    const isCutOff = cluster.error || cluster.overview?.members.every((member) => !member.isServing);
+    const state = isPaused ? "Paused" : isCutOff ? "Waiting for the cluster" : "Live";
+    refill(status, badge(state, state === "Live" ? "ok" : "warning"), ` ${counted(seen, "event")}${omitted}`);
     if (isPaused || !waiting.length) return;
     const rows = waiting
       .reverse()
@@ -61,17 +61,16 @@ export function eventsView(root, first, signal) {
   /** @param {string} prefix */
   async function follow(prefix) {
     const own = turn();
-    let hasBegun = false;
-    [waiting, seen, skipped] = [[], 0, 0];
+    [isWatching, waiting, seen, skipped] = [false, [], 0, 0];
     fill(list.tBodies[0]);
     fill(status);
     fill(body, loadingState());
     try {
       await watch(prefix, own, (changes) => {
-        if (hasBegun && !changes.events.length) return;
-        if (!hasBegun)
+        if (isWatching && !changes.events.length) return;
+        if (!isWatching)
           fill(body, emptyState("bolt", "Waiting for changes", "Puts and deletes appear here as they happen."));
-        hasBegun = true;
+        isWatching = true;
         seen += changes.events.length + changes.skipped;
         skipped += changes.skipped;
         waiting = waiting.concat(changes.events.map((event) => ({ ...event, time: Date.now() / 1000 }))).slice(-KEPT);
@@ -79,6 +78,7 @@ export function eventsView(root, first, signal) {
       });
     } catch (error) {
       if (own.aborted) return;
+      isWatching = false;
       fill(status);
       fill(
         body,
@@ -97,6 +97,7 @@ export function eventsView(root, first, signal) {
   const head = heading("Events", "Every change from now on, the newest first.", pause);
   fill(root, h("div", { class: "page" }, head, h("div", { class: "toolbar" }, filter.element, status), body));
   follow(first.prefix ?? "");
+  observeCluster(() => isWatching && draw(), signal);
   return ({ prefix = "" }) => {
     if (document.activeElement !== filter.input) filter.input.value = shown(prefix);
     follow(prefix);

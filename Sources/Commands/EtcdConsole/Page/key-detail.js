@@ -64,9 +64,14 @@ export async function showKey(place, key, { tab = "value" }, signal, refresh) {
         emptyState("file", "This key does not exist", "If it was deleted, its history may still have it.", create),
       ];
     });
-    const tabs = Object.entries({ value: "Value", history: "History", access: "Access" }).map(([name, label]) =>
-      h("a", { href: linkWith({ tab: name, revision: undefined }), "aria-current": name === tab }, label),
-    );
+    const tabs = Object.entries({ value: "Value", history: "History", access: "Access" }).map(([name, label]) => {
+      const target = () => linkWith({ tab: name, revision: undefined });
+      // The search and the layout can change while the key stays.
+      const onclick = () => anchor.setAttribute("href", target());
+      /** @type {HTMLElement} */
+      const anchor = h("a", { href: target(), "aria-current": name === tab, onclick }, label);
+      return anchor;
+    });
     const canWrite = pair && !session.isReadOnly;
     return [
       title(

@@ -5,9 +5,12 @@
 import { call, session } from "./api.js";
 import { revokeLease } from "./changes.js";
 import { fill, h } from "./dom.js";
-import { counted, duration, number } from "./format.js";
+import { clock, counted, duration, number } from "./format.js";
 import { button, card, emptyState, facts, heading, iconButton, keyLink, load, meter, table, turns } from "./parts.js";
 import { adjust, linkWith } from "./route.js";
+
+/** Holders renew their leases, so a countdown would mislead. */
+const remainingNow = () => `Remaining at ${clock(Date.now() / 1000)}`;
 
 /** @param {Lease} lease */
 function leaseRow({ id, remaining, granted, count }) {
@@ -34,7 +37,11 @@ function leaseCard(lease, refresh) {
   return card(
     `Lease ${id}`,
     action,
-    facts({ Remaining: duration(remaining), Granted: duration(granted), Keys: count !== undefined && number(count) }),
+    facts({
+      [remainingNow()]: duration(remaining),
+      Granted: duration(granted),
+      Keys: count !== undefined && number(count),
+    }),
     keys.length > 0 && h("ul", { class: "lease-keys" }, ...keys.map(({ key }) => h("li", {}, keyLink(key)))),
     remark && h("p", { class: "blank" }, remark),
   );
@@ -64,7 +71,11 @@ export function leasesView(root, first, signal) {
         offset + pageSize < total && button("Next", turnTo(offset + pageSize)),
       );
       return [
-        card(counted(total, "lease"), pages, table(["Lease", "Remaining", ">Granted", ">Keys"], leases.map(leaseRow))),
+        card(
+          counted(total, "lease"),
+          pages,
+          table(["Lease", remainingNow(), ">Granted", ">Keys"], leases.map(leaseRow)),
+        ),
       ];
     });
     mark();

@@ -19,6 +19,7 @@ actor ClusterMonitor {
     private let surveyor: Surveyor
     private let writer: CommandWriter
     private var latest: ClusterFacts?
+    private var surveyed = ContinuousClock.now
     private var waiting: [CheckedContinuation<ClusterFacts, Never>] = []
     private var samples: [ClusterSample] = []
     private var certificates: [String: Observed<CertificatePeriod>]?
@@ -41,7 +42,7 @@ actor ClusterMonitor {
             }
             var facts = await surveyor.members()
             let earlier = latest
-            latest = facts
+            (latest, surveyed) = (facts, .now)
             for waiter in waiting { waiter.resume(returning: facts) }
             waiting = []
             samples.append(ClusterSample(facts, after: earlier, latencies: await readLatencies(ClusterView(facts))))
@@ -80,7 +81,7 @@ actor ClusterMonitor {
         var skipped: Set<Diagnosis.Check> = []
         if certificates == nil { skipped.insert(.certificates) }
         if compared == nil { skipped.insert(.hashes) }
-        var overview = ClusterOverview(Diagnosis(facts, commands: writer, skipping: skipped))
+        var overview = ClusterOverview(Diagnosis(facts, commands: writer, skipping: skipped), age: .now - surveyed)
         overview.samples = samples.filter { $0.time > request.since }
         overview.hashesCompared = compared?.now
         return overview
@@ -97,8 +98,13 @@ actor ClusterMonitor {
 
 extension ClusterFacts {
     /// Whether hashes that were compared then still count: not for other voters, and not after an alarm, which the doctor
-    /// would advise to disarm because they were equal.
-    fileprivate func describesStores(in later: ClusterFacts) -> Bool {
+    /// would advise to disarm because they were equal. A difference counts until one of those members is known to have left.
+    func describesStores(in later: ClusterFacts) -> Bool {
+        let groups = HashComparison(hashes).groups
+        if groups.count > 1 {
+            let view = ClusterView(later)
+            return !view.isListed || Set(groups.joined()).isSubset(of: view.members.map(\.id))
+        }
         func marks(_ facts: ClusterFacts) -> ([UInt64], Set<ActiveAlarm>) {
             let voters = ClusterView(facts).voters
             return (voters.map(\.id), Set(voters.flatMap { $0.status?.errors ?? [] }.compactMap(ActiveAlarm.init)))

@@ -4,6 +4,8 @@ import EtcdCommandLine
 struct ClusterOverview: Encodable, Sendable {
     /// The age of a change without a backup from which the alert `etcdBackupBehind` counts, in seconds.
     private static let backupTolerance = 60.0
+    /// Surveys are two seconds apart, and a frozen member delays one by up to six.
+    private static let oldestSurvey = Duration.seconds(10)
 
     struct Member: Encodable {
         var id: String
@@ -29,15 +31,17 @@ struct ClusterOverview: Encodable, Sendable {
     let cluster: String?
     let revision: PageRevision?
     let members: [Member]
-    let findings: [Finding]
+    private(set) var findings: [Finding]
     var samples: [ClusterSample] = []
     /// When the hashes were compared, in seconds since 1970.
     var hashesCompared: Double?
 
-    init(_ diagnosis: Diagnosis) {
+    /// - Parameter age: The time since the survey ended.
+    init(_ diagnosis: Diagnosis, age: Duration = .zero) {
+        let isOld = age > Self.oldestSurvey
         let view = diagnosis.view
         let backup = Self.backup(view)
-        level = max(diagnosis.level, backup.level).rawValue
+        level = max(diagnosis.level, backup.level, isOld ? .unchecked : .skipped).rawValue
         cluster = view.clusterID == 0 ? nil : NumberText.hex(view.clusterID)
         revision = view.revision.map(PageRevision.init)
         members = view.members.map { Member($0, isLeader: $0.id == view.leader?.id) }
@@ -45,6 +49,9 @@ struct ClusterOverview: Encodable, Sendable {
             diagnosis.findings.map {
                 Finding(check: $0.check.rawValue, level: $0.level.rawValue, text: $0.text, commands: $0.commands)
             } + [Finding(check: "backup", level: backup.level.rawValue, text: backup.text)]
+        guard isOld else { return }
+        let text = "What you see is over \(Self.oldestSurvey.components.seconds) s old: members are slow to respond."
+        findings.append(Finding(check: "members", level: Diagnosis.Level.unchecked.rawValue, text: text))
     }
 
     private static func backup(_ view: ClusterView) -> (level: Diagnosis.Level, text: String) {

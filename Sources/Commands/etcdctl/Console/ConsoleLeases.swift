@@ -1,4 +1,5 @@
 import EtcdClient
+import EtcdInspection
 import EtcdMessages
 import EtcdWireFormat
 
@@ -12,7 +13,8 @@ struct PageLease: Encodable {
     private(set) var keys: [PageEntry] = []
 
     /// Nil if the lease is gone. A lease can have a million keys, so those beyond `listing` are only counted.
-    init?(_ lease: Etcd.LeaseID, listing: Int, _ etcd: Etcd) async throws {
+    /// - Parameter readable: etcd 3.4 names a lease's keys to every user, so they are checked here.
+    init?(_ lease: Etcd.LeaseID, listing: Int, readable: [Etcd.KeyRange] = [.all], _ etcd: Etcd) async throws {
         func ask(keys: Bool) async throws -> [UInt8] {
             try await etcd.call(.leaseTimeToLive, isRepeatable: true) {
                 $0.int64(Fields.LeaseTimeToLiveRequest.id, lease.rawValue)
@@ -26,11 +28,12 @@ struct PageLease: Encodable {
         } catch EtcdClient.EtcdError.permissionDenied {
             response = try await ask(keys: false)
         }
-        try response.withUnsafeBytes { try read($0, listing: listing) }
+        try response.withUnsafeBytes { try read($0, listing: listing, readable: readable) }
         if granted == 0 { return nil }
     }
 
-    private mutating func read(_ response: UnsafeRawBufferPointer, listing: Int) throws {
+    private mutating func read(_ response: UnsafeRawBufferPointer, listing: Int, readable: [Etcd.KeyRange]) throws {
+        let readsAll = readable == [.all]
         var reader = WireReader(response)
         while let tag = try reader.next() {
             switch Fields.LeaseTimeToLiveResponse(rawValue: tag.field) {
@@ -38,8 +41,11 @@ struct PageLease: Encodable {
             case .grantedTTL: granted = try reader.int64(tag)
             case .keys:
                 let key = try reader.bytes(tag)
+                if !readsAll, !readable.contains(where: { $0.contains(Etcd.Bytes(Array(key))) }) {
+                    (count, keys) = (nil, [])
+                }
                 count? += 1
-                if keys.count < listing { keys.append(PageEntry(Array(key))) }
+                if count != nil, keys.count < listing { keys.append(PageEntry(Array(key))) }
             default: try reader.skip(tag)
             }
         }
@@ -64,8 +70,9 @@ extension ConsoleCalls {
     func leases(_ request: LeasesRequest) async throws -> Leases {
         let all = try await etcd.leases().sorted { $0.rawValue < $1.rawValue }
         var page = Leases(total: all.count)
+        let readable = try await readableKeys()
         for id in all.dropFirst(Int(request.offset)).prefix(page.pageSize) {
-            if let lease = try await PageLease(id, listing: 0, etcd) { page.leases.append(lease) }
+            if let lease = try await PageLease(id, listing: 0, readable: readable, etcd) { page.leases.append(lease) }
         }
         return page
     }
@@ -74,6 +81,10 @@ extension ConsoleCalls {
     struct FoundLease: Encodable { var lease: PageLease? }
 
     func lease(_ request: LeaseRequest) async throws -> FoundLease {
-        FoundLease(lease: try await PageLease(request.id.id, listing: Self.keysOfLease, etcd))
+        FoundLease(lease: try await PageLease(request.id.id, listing: Self.keysOfLease, readable: readableKeys(), etcd))
+    }
+
+    private func readableKeys() async throws -> [Etcd.KeyRange] {
+        do { return try await inspector.readable(.all) } catch EtcdClient.EtcdError.permissionDenied { return [] }
     }
 }
