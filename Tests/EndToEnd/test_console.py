@@ -498,8 +498,13 @@ def test_a_lease_names_no_key_that_the_user_may_not_read(kind, cluster_with, con
         "role grant-permission team read /a/ --prefix", "auth enable")
     for user, counts in {"ann:a": [1, None], "root:r": [1, 3]}.items():
         console = console_of(cluster.endpoints(), f"--user={user}", "--command-timeout=30s")
-        assert [lease.get("count") for lease in console.call("leases", offset=0)[1]["leases"]] == counts
-        assert [len(console.call("lease", id=lease)[1]["lease"]["keys"]) for lease in "12"] == [count or 0 for count in counts]
+        leases = [console.call("lease", id=lease)[1]["lease"] for lease in "12"]
+        assert [(lease.get("count"), len(lease["keys"])) for lease in leases] == [(count, count or 0) for count in counts]
+        listing = console.call("leases", offset=0)[1]
+        if kind == OURS and user == "ann:a":
+            assert listing["kind"] == "denied"
+        else:
+            assert [lease.get("count") for lease in listing["leases"]] == counts
 
 
 def test_properties_of_the_pages_parsers(cluster_with, visit_of):
