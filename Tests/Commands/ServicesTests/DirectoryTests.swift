@@ -49,8 +49,29 @@ import Testing
         directory[.primary].freshness.read(failure: nil)
         #expect(try said() == stale)
         #expect(try directory.get("/health").status == 200)
-        directory.list(Self.here, from: .primary, layout: 0)
+        for layout in layouts.indices { directory.list(Self.here, from: .primary, layout: layout) }
         #expect(try said() == current && poll.waits(in: directory))
+    }
+
+    /// A read that works (r), fails (f) or comes late (l), and a listing that begins (b) or ends (e). After each: loading, current or
+    /// stale, or ! if a new listing is due.
+    @Test(arguments: [
+        ("berr", "lccc"), ("beffrrber", "lcss!sscc"), ("belbe", "lc!sc"), ("ffber", "lllsc"),
+        ("bfrer", "llls!"), ("befrbfrer", "lcs!ssss!"),
+    ])
+    func theKeysAreListedAgainAfterAnOutage(events: String, expected: String) {
+        var freshness = Freshness(layouts: 1)
+        let states = events.map { event in
+            switch event {
+            case "b": freshness.beganListing(layout: 0)
+            case "e": freshness.listed(layout: 0)
+            default:
+                freshness.read(failure: event == "f" ? "away" : nil, after: .seconds(event == "l" ? 60 : 1))
+                if freshness.takeLayoutsToList() == [0] { return "!" }
+            }
+            return String(freshness.state.rawValue.prefix(1))
+        }
+        #expect(states.joined() == expected)
     }
 
     /// Puts, deletions and new listings in two clusters, against answers that are worked out from the keys each time.

@@ -11,12 +11,27 @@ struct ClusterFollower: Sendable {
     let layouts: [Etcd.RegistryLayout]
     let server: ServicesServer
 
-    /// Never returns.
+    /// Never returns. Its reads also let the client notice a frozen member, and move the watches away from it.
     func run() async {
-        await withDiscardingTaskGroup { group in
-            for layout in layouts.indices { group.addTask { await follow(layout) } }
-            group.addTask { await confirm() }
-        }
+        var followers = layouts.indices.map { index in Task { await follow(index) } }
+        defer { for follower in followers { follower.cancel() } }
+        let client = etcd.timingOut(after: Freshness.timeout)
+        var lastRead = ContinuousClock.now
+        repeat {
+            var failure: String?
+            do { _ = try await client.count(.key(layouts[0].root)) } catch { failure = Self.reason(error) }
+            let now = ContinuousClock.now
+            let due = server.change(origin) { directory in
+                directory[origin].freshness.read(failure: failure, after: now - lastRead)
+                return directory[origin].freshness.takeLayoutsToList()
+            }
+            lastRead = now
+            for index in due {
+                followers[index].cancel()
+                await followers[index].value
+                followers[index] = Task { await follow(index) }
+            }
+        } while (try? await Task.sleep(for: Freshness.interval)) != nil
     }
 
     private func follow(_ index: Int) async {
@@ -28,19 +43,10 @@ struct ClusterFollower: Sendable {
                     report(server.change(origin) { $0.take(decoded, from: origin, layout: index) })
                 }
             } catch {
+                guard !Task.isCancelled else { return }
                 let reason = "\(layout.root): \(Self.reason(error))"
                 server.change(origin) { $0[origin].freshness.interrupted(layout: index, reason: reason) }
             }
-        } while (try? await Task.sleep(for: Freshness.interval)) != nil
-    }
-
-    /// These reads also let the client notice a frozen member, and move the watches away from it.
-    private func confirm() async {
-        let client = etcd.timingOut(after: Freshness.timeout)
-        repeat {
-            var failure: String?
-            do { _ = try await client.count(.key(layouts[0].root)) } catch { failure = Self.reason(error) }
-            server.change(origin) { $0[origin].freshness.read(failure: failure) }
         } while (try? await Task.sleep(for: Freshness.interval)) != nil
     }
 
