@@ -4,6 +4,7 @@ import http.client
 import http.server
 import json
 import os
+import shutil
 import signal
 import socket
 import ssl
@@ -193,7 +194,9 @@ def test_a_command_that_hangs_is_killed_with_its_children(start, member, directo
 
 def test_running_the_service(start, member, directory):
     def service(script):
-        register = start(*control(member, "register", "web", "10.0.0.1:80", "--ttl=600", "--", "sh", "-c", script))
+        # Whoever runs the tests may ignore some signals.
+        command = control(member, "register", "web", "10.0.0.1:80", "--ttl=600", "--", "sh", "-c", script)
+        register = start("env", "--default-signal", *command)
         register.says(": registered")
         return register
 
@@ -211,6 +214,17 @@ def test_running_the_service(start, member, directory):
     register.says("trapped")
     assert register.ends(signal.SIGTERM) == 0
     register.says("deregistered\n[]\n")
+
+    # Signals for a reload reach the service, which stays registered.
+    names = ("HUP", "QUIT", "USR1", "USR2")
+    traps = "".join(f"trap 'echo got {name}' {name}; " for name in names)
+    register = service(f"{traps}echo trapped; while :; do sleep 0.05; done")
+    register.says("trapped")
+    for name in names:
+        register.process.send_signal(signal.Signals[f"SIG{name}"])
+        register.says(f"got {name}")
+    assert run(member, "services").stdout
+    assert register.ends(signal.SIGTERM) == 0
 
     missing = run(member, "register", "web", "10.0.0.1:80", "--", "no-such-program", check=False)
     assert (missing.returncode, "not found" in missing.stderr) == (1, True)
@@ -241,6 +255,8 @@ def test_mistakes_are_refused(member):
         ("web h:1 --check-interval=1s", "without a check"), ("web h:1 --check-tcp --check-tls", "on this check"),
         ("web h:1 --check-http=health", "http://host"), ("web h:1 --check-command=", "empty"),
         ("web h:1 --layout=go-kit --tag=a", "cannot store"), ("web h:1 --layout=consul", "none of"), ("web h:1 true", "after --"),
+        ("web h:1 --", "no command"), ("web 10.0.0.256:80", "host:port"), ("web [a:b]:80", "host:port"),
+        ("web [0::0]:80", "clients reach"), ("web h:1 --meta=priority=high", "SRV record"),
     ]:
         done = run(member, "register", *words.split(), check=False)
         assert (done.returncode, complaint in done.stderr) == (128, True), f"{words}: {done.stderr}"
@@ -324,6 +340,31 @@ def test_long_polls_staleness_and_a_second_cluster(start, member, member_with):
     server.program.says("serving the services as last known")
     after(lambda: member.process.send_signal(signal.SIGCONT), lambda: not last["stale"])
     after(lambda: run(member, "del", "/services/web/near"), lambda: last["cluster"] == "fallback")
+
+
+def test_a_restored_cluster_whose_revision_has_caught_up(start, member, directory):
+    """A watch cannot tell it from the cluster that it has left."""
+    def put(name, host):
+        run(member, "put", f"/services/web/{name}", f'{{"address":"10.0.0.{host}:80"}}')
+
+    put("a", 1)
+    member.kill()
+    shutil.copytree(member.data_dir, directory / "backup")
+    member.start()
+    server = Server(start, member)
+    put("a", 2)
+    server.finds("web.service.etcd", "10.0.0.2")
+    member.kill()
+    wait_until(lambda: "connection refused" in server.get("/health")[1].lower(), "the outage to be noticed", interval=0.1)
+    halt(server.program.process.pid)
+    shutil.rmtree(member.data_dir)
+    shutil.move(directory / "backup", member.data_dir)
+    member.start()
+    put("b", 3)
+    put("c", 4)
+    server.program.process.send_signal(signal.SIGCONT)
+    server.finds("web.service.etcd", "10.0.0.1", "10.0.0.3", "10.0.0.4")
+    wait_until(lambda: not server.json("/v1/services")["stale"], "the copy to be current", interval=0.1)
 
 
 def test_users_need_only_the_prefix(start, member):

@@ -1,4 +1,5 @@
 import NIOCore
+import Synchronization
 import Testing
 
 @testable import EtcdClient
@@ -74,6 +75,28 @@ import Testing
         #expect(
             layout.instances(of: "web", in: .init(key: "/skydns/etcd/service/web-2/a", value: #"{"host":"a"}"#)).isEmpty
         )
+    }
+
+    /// Else a program that exits next would leave the check's process behind.
+    @Test func aRunningCheckHasEndedWhenTheRegistrationReturns() async throws {
+        let etcd = try Etcd(Etcd.Configuration(endpoints: Etcd.Endpoint.list("unix:///nonexistent/etcd")))
+        let (starts, start) = AsyncStream.makeStream(of: Void.self)
+        let hasEnded = Mutex(false)
+        var check = Etcd.HealthCheck.custom {
+            start.yield()
+            try? await Task.sleep(for: .seconds(600))
+            await Task { try? await Task.sleep(for: .milliseconds(50)) }.value
+            hasEnded.withLock { $0 = true }
+            throw CancellationError()
+        }
+        check.timeout = .seconds(600)
+        let keeper = Task { [check] in
+            try await etcd.registry().keepRegistered(Etcd.ServiceInstance("web", address: "h:1"), while: check)
+        }
+        for await _ in starts { break }
+        keeper.cancel()
+        try await keeper.value
+        #expect(hasEnded.withLock { $0 })
     }
 
     @Test func aNewListingShowsOnlyWhatDiffers() {

@@ -11,6 +11,7 @@ import Testing
         "/services/web/c": #"{"address":"[fd00::1]:80","metadata":{"priority":"20"}}"#,
         "/services/web/d": #"{"address":"10.0.0.4:80","healthy":false,"tags":["old"]}"#,
         "/services/web/broken": "{",
+        "/services/mistyped/a": #"{"address":"10.0.0.256:80"}"#,
         "/services/hello.srv.say/a": #"{"address":"http://10.0.0.5:8080/path"}"#,
         "/skydns/etcd/service/db": #"{"Host":"10.0.1.1"}"#,
         "/skydns/etcd/service/mail/east/x1": #"{"host":"10.0.1.2","port":25,"priority":5}"#,
@@ -41,6 +42,7 @@ import Testing
         ("_db._tcp", "SRV", "NOERROR SRV 10 100 0 ip-10-0-1-1.service.etcd."),
         ("old.web", "A", "NOERROR +SOA"),
         ("other.web", "A", "NXDOMAIN +SOA"),
+        ("mistyped", "A", "NXDOMAIN +SOA"),
         ("none", "A", "NXDOMAIN +SOA"),
         ("_none._tcp", "SRV", "NXDOMAIN +SOA"),
         // Names that exist only because there are names below them.
@@ -69,13 +71,22 @@ import Testing
         // The apex.
         ("", "SOA", "NOERROR SOA localhost. hostmaster.service.etcd. 1 3600 600 86400 5"),
         ("", "NS", "NOERROR NS localhost."),
-        ("", "A", "NOERROR +SOA"),
+        ("", "AAAA", "NOERROR +SOA"),
         ("", "AXFR", "REFUSED"),
     ])
     func answers(name: String, type: String, expected: String) throws {
         let reply = try directory.ask("\(name).service.etcd", type)
         #expect(reply.summary == expected)
         #expect(reply.flags & 0x0480 == (expected == "REFUSED" ? 0 : 0x0400), "authoritative, and never recursive")
+    }
+
+    @Test(arguments: [
+        ("/skydns/etcd/service/x1", #"{"host":"10.0.0.1"}"#, "NOERROR A 10.0.0.1"),
+        ("/skydns/etcd/service/x1", #"{"host":"example.org"}"#, "NOERROR +SOA"),
+        ("/services/web/a", #"{"address":"10.0.0.1:80"}"#, "NOERROR +SOA"),
+    ])
+    func theDomainItselfHasTheRecordsOfCoreDNS(key: String, value: String, expected: String) throws {
+        #expect(try Directory([key: value]).ask("service.etcd", "A").summary == expected)
     }
 
     @Test func letterCaseIsIgnoredAndKept() throws {

@@ -78,6 +78,11 @@ private final class CheckedRegistration: Sendable {
             let next = etcd.engine.deadline(max(check.interval, Self.shortestInterval))
             // A check that ignores its cancellation goes on failing, and no others pile up behind it.
             var reason: String? = "no result within the timeout"
+            if let last = running, last.value == nil {
+                // One that is still ending after its timeout must not count twice.
+                _ = try? await etcd.within(check.timeout) { try await last.wait() }
+                try Task.checkCancellation()
+            }
             if running == nil || running?.value != nil {
                 let outcome = Latch<String?>()
                 running = outcome
@@ -92,6 +97,8 @@ private final class CheckedRegistration: Sendable {
                 _ = try? await etcd.within(check.timeout) { try await outcome.wait() }
                 if let result = outcome.value { reason = result }
                 task.cancel()
+                // The program may exit next, which would leave a command running.
+                if Task.isCancelled, outcome.value == nil { await etcd.regardless { _ = try await outcome.wait() } }
             }
             try Task.checkCancellation()
             if let reason, reason != lastReason { report(.checkFailed(reason: reason)) }

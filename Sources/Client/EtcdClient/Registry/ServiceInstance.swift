@@ -44,6 +44,14 @@ extension Etcd {
             self.tags = tags
         }
 
+        /// Whether `text` has the characters of a host name. With a number as its last label it is a mistyped address (RFC 1123, 2.1).
+        package static func isHostName(_ text: String) -> Bool {
+            let digits = UInt8(ascii: "0")...UInt8(ascii: "9")
+            return text.utf8.allSatisfy {
+                (0x61...0x7A).contains($0 | 0x20) || digits.contains($0) || "-._".utf8.contains($0)
+            } && text.utf8.split(separator: UInt8(ascii: ".")).last?.allSatisfy(digits.contains) == false
+        }
+
         /// The parts of `host:port`, `[host]:port` or a host alone, also inside a URL; nil if the address is none of them.
         package var hostAndPort: (host: String, port: UInt16?)? {
             var rest = address[...]

@@ -120,13 +120,12 @@ struct Catalog: Sendable {
 
     /// A node counts its instances and the nodes right below it.
     private mutating func update(_ name: DNSName, _ change: Int, _ body: (inout Node) -> Void = { _ in }) {
-        guard !name.isRoot else { return }
         var node = nodes.removeValue(forKey: name) ?? Node()
         let existed = node.references > 0
         node.references += Int32(change)
         body(&node)
         if node.references > 0 { nodes[name] = node }
-        if existed != (node.references > 0) { update(name.parent, change) }
+        if existed != (node.references > 0), !name.parent.isRoot { update(name.parent, change) }
     }
 
     /// The nodes that an instance is in, relative to the zone. One that DNS cannot express is left out.
@@ -140,6 +139,7 @@ struct Catalog: Sendable {
         guard layout.hasNamesAsKeys else { return names }
         // CoreDNS answers for a name with all keys below it.
         var name = DNSName.root
+        add(name)
         for label in instance.key.dropFirst(layout.root.utf8.count).split(separator: UInt8(ascii: "/")) {
             guard let longer = DNSName(labels: [label])?.under(name) else { break }
             name = longer

@@ -61,9 +61,7 @@ final class Instance: Sendable {
 
     private static func host(_ text: String) -> Host {
         if let address = IPAddress(text) { return .address(address) }
-        let isName = text.utf8.allSatisfy { byte in
-            (0x61...0x7A).contains(byte | 0x20) || (0x30...0x39).contains(byte) || "-._".utf8.contains(byte)
-        }
+        let isName = Etcd.ServiceInstance.isHostName(text)
         return isName ? DNSName(text).map(Host.name) ?? .none : .none
     }
 

@@ -64,7 +64,7 @@ struct Zone: Sendable {
 
         /// Adds the records of one name, or returns the name that it is an alias of.
         private mutating func add(_ name: DNSName, from directory: borrowing Directory) -> DNSName? {
-            guard !name.isRoot else {
+            guard !name.isRoot || [.a, .aaaa, .srv].contains(type) else {
                 if type == .soa || type == .any { addStart(to: .answer) }
                 if type == .ns, response.addName(.ns, of: owner, ttl: zone.ttl, target: Zone.server) == nil {
                     overflow()
@@ -86,7 +86,7 @@ struct Zone: Sendable {
                 (response.code, response.remark, response.isAuthoritative) = (.servFail, .notReady, false)
                 return nil
             }
-            if found.node == nil, !Zone.mayHaveServiceForms(below: name) { response.code = .nxDomain }
+            if found.node == nil, !name.isRoot, !Zone.mayHaveServiceForms(below: name) { response.code = .nxDomain }
             if directory.isStale(found.origin) {
                 response.remark = response.code == .nxDomain ? .staleNXDomain : .staleAnswer
             }
@@ -97,7 +97,8 @@ struct Zone: Sendable {
                 // ANY gets one set of records (RFC 8482).
                 let isVersion6 = type == .aaaa || (type == .any && node.version6Count == node.healthy.count)
                 if type != .cname, addAddresses(node, isVersion6: isVersion6) { return nil }
-                return alias(of: node)
+                // The apex has other records, so it cannot be an alias (RFC 2181, 10.1).
+                return name.isRoot ? nil : alias(of: node)
             default: break
             }
             return nil

@@ -1,5 +1,6 @@
 import EtcdClient
 import EtcdCommandLine
+import Synchronization
 
 #if canImport(Glibc)
     import Glibc
@@ -28,6 +29,10 @@ enum Register {
         let program = Array(invocation.words.drop { $0 != "--" }.dropFirst())
         guard invocation.arguments.count == program.count + 2 else {
             throw CommandFailure(.badArguments, "register takes a name and host:port, and a command only after --")
+        }
+        // An unset variable would register an instance that nobody runs.
+        guard !program.isEmpty || !invocation.words.contains("--") else {
+            throw CommandFailure(.badArguments, "there is no command after --")
         }
         guard invocation[ttl] > 0 else { throw CommandFailure(.badArguments, "--ttl must be positive") }
         let layout = try LayoutFlags.layout(invocation)
@@ -72,13 +77,17 @@ enum Register {
                 "\(Words.shown(word)) cannot be in a DNS name: use letters, digits, - and _, up to 63 between two dots")
         }
         guard let (host, port) = instance.hostAndPort, let port, port != 0, !instance.address.contains("/"),
-            host.contains(":") || isName(host.last == "." ? String(host.dropLast()) : host)
+            bytes(ofAddress: host) != nil
+                || (Etcd.ServiceInstance.isHostName(host) && isName(host.last == "." ? String(host.dropLast()) : host))
         else { throw CommandFailure(.badArguments, "the address must have the form host:port or [host]:port") }
-        guard host != "0.0.0.0", host != "::" else {
+        guard bytes(ofAddress: host)?.allSatisfy({ $0 == 0 }) != true else {
             throw CommandFailure(.badArguments, "register the address at which clients reach the instance, not \(host)")
         }
         guard (0...65_535).contains(invocation[weight]) else {
             throw CommandFailure(.badArguments, "--weight must be from 0 to 65535")
+        }
+        guard UInt16(instance.metadata["priority"] ?? "0") != nil else {
+            throw CommandFailure(.badArguments, "--meta priority is that of the SRV record, from 0 to 65535")
         }
         let stored = layout.instances(of: instance.service, in: try refusing { try layout.pair(for: instance) }).first
         let kept = [
@@ -92,6 +101,12 @@ enum Register {
             throw CommandFailure(.badArguments, "this layout cannot store that --\(lost)")
         }
         return instance
+    }
+
+    /// Nil if `host` is no IP address.
+    private static func bytes(ofAddress host: String) -> [UInt8]? {
+        var bytes = [UInt8](repeating: 0, count: 16)
+        return inet_pton(host.contains(":") ? AF_INET6 : AF_INET, host, &bytes) == 1 ? bytes : nil
     }
 
     private static func isName(_ text: String) -> Bool {
@@ -115,6 +130,23 @@ enum Register {
 
     // MARK: Running the service
 
+    /// The process ID of the service while it runs, for the signal handler.
+    private static let service = Atomic<Int32>(0)
+
+    /// A supervisor knows only this process, so its signals for a reload or a new log file are meant for the service.
+    private static func forwardSignals() {
+        // A handler must not be the first to touch it.
+        service.store(0, ordering: .relaxed)
+        for number in [SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2] {
+            let before = signal(number) { number in
+                let process = Register.service.load(ordering: .relaxed)
+                if process > 0 { kill(process, number) }
+            }
+            // What `nohup` ignores stays ignored, for the service too.
+            if unsafeBitCast(before, to: Int.self) == unsafeBitCast(SIG_IGN, to: Int.self) { signal(number, SIG_IGN) }
+        }
+    }
+
     /// Runs the service whatever the cluster does. At a signal, clients lose the instance before it is told to stop.
     private static func run(_ program: [String], _ keep: @escaping @Sendable () async throws -> Void) async throws {
         enum Happening {
@@ -124,6 +156,7 @@ enum Register {
             case ended(Result<Program.Status, any Error>)
         }
         let (happenings, tell) = AsyncStream.makeStream(of: Happening.self)
+        forwardSignals()
         try await Signals.trapping {
             tell.yield(.signal)
         } during: {
@@ -141,6 +174,7 @@ enum Register {
                 switch happening {
                 case .started(let id):
                     process = id
+                    service.store(id, ordering: .relaxed)
                     keeper = Task {
                         do {
                             try await keep()
@@ -159,6 +193,7 @@ enum Register {
                     failure = error
                     if let process { kill(process, SIGTERM) }
                 case .ended(let outcome):
+                    service.store(0, ordering: .relaxed)
                     keeper?.cancel()
                     await keeper?.value
                     if let failure { throw failure }
