@@ -1,7 +1,7 @@
 import NIOCore
 
 /// Counts the buffered bytes of an HTTP/1.1 connection: the incomplete head or WebSocket frame that later handlers keep
-/// until the rest arrives.
+/// until the rest arrives. On their way it escapes what the decoder would refuse in a target.
 final class HTTP1Intake: ChannelInboundHandler, @unchecked Sendable {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -11,6 +11,7 @@ final class HTTP1Intake: ChannelInboundHandler, @unchecked Sendable {
     private var share: RequestShare
     private var count = 0
     private var hasProgressed = false
+    private var targets = TargetEscaper()
 
     init(server: Server, peer: String) {
         self.server = server
@@ -22,9 +23,10 @@ final class HTTP1Intake: ChannelInboundHandler, @unchecked Sendable {
     func noteProgress() { hasProgressed = true }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let arrived = unwrapInboundIn(data).readableBytes
+        let bytes = targets.escape(unwrapInboundIn(data))
+        let arrived = bytes.readableBytes
         hasProgressed = false
-        context.fireChannelRead(data)
+        context.fireChannelRead(wrapInboundOut(bytes))
         count = hasProgressed ? 0 : count + arrived
         guard !share.hold(count) else { return }
         server.observer.connectionRejected?(peer, "too many requests are unfinished")
