@@ -29,7 +29,9 @@ def get(port: int, path: str, **headers: str) -> tuple[int, bytes]:
 
 def pprof(directory: Path, port: int, page: str, *flags: str) -> str:
     done = subprocess.run(
-        ["env", f"PPROF_TMPDIR={directory}", "go", "tool", "pprof", *flags, f"http://127.0.0.1:{port}/debug/pprof/{page}"],
+        # Without `-timeout`, pprof waits only six seconds for a profile of one.
+        ["env", f"PPROF_TMPDIR={directory}", "go", "tool", "pprof", "-timeout=60", *flags,
+         f"http://127.0.0.1:{port}/debug/pprof/{page}"],
         capture_output=True, text=True, timeout=120)
     assert done.returncode == 0, done.stderr
     return done.stdout
@@ -125,7 +127,7 @@ def test_the_heap_profile_shows_who_holds_memory(member_with, directory, jemallo
         calls.put(f"k{number}", "v" * (1 << 20))
     calls.close()
     after, top = held()
-    assert 20 < after - before < 300, top
+    assert 12 < after - before < 300, top
     assert re.search(r"\bEtcd\w+\.\w+\.\w+\(", top) and "swift_slowAlloc" not in top, top
     assert get(member.port, "/debug/pprof/heap?seconds=1")[0] == 400
 

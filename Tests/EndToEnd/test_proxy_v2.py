@@ -3,6 +3,7 @@
 import http.client
 import http.server
 import json
+import signal
 import socket
 import ssl
 import threading
@@ -15,7 +16,7 @@ from harness.cluster import GO, OURS, binary_of
 from harness.member import Member
 from harness.ports import free_port
 from harness.secure import context
-from harness.waiting import wait_until
+from harness.waiting import halt, wait_until
 from test_http_paths import ask
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -103,6 +104,11 @@ class MockHandler(http.server.BaseHTTPRequestHandler):
 
     do_POST = do_GET
 
+    def do_HEAD(self):
+        """As Go responds when the body would be long: without its length."""
+        self.send_response(200)
+        self.end_headers()
+
     def log_message(self, *_):
         pass
 
@@ -120,7 +126,8 @@ def mocks():
 
 REQUESTS = [
     ("PUT", "/v2/keys/a%20b?prevExist=false", "value=1"), ("GET", "/v2/keys/a%20b"), ("HEAD", "/v2/keys/a%20b"),
-    ("POST", "/v2/keys/queue", "value=" + "x" * 300_000), ("GET", "/v2/keys/queue?recursive=true"), ("DELETE", "/v2/keys/a%20b"),
+    # Go resets a connection on which it leaves more than 256 KiB unread.
+    ("POST", "/v2/keys/queue", "value=" + "x" * 200_000), ("GET", "/v2/keys/queue?recursive=true"), ("DELETE", "/v2/keys/a%20b"),
     ("GET", "/v2/keys/none"), ("PUT", "/v2/config/local/proxy"), ("OPTIONS", "/v2/keys"), ("GET", "/v2//keys/../keys/a?x=1"),
     ("PUT", '/v2/keys/{a}?value={"b":"c|d"}'), ("GET", "/nothing"), ("DELETE", "/v2/members/1"),
 ]
@@ -214,6 +221,16 @@ def test_what_a_member_is_sent(mocks, proxy_of, kind):
     assert mocks[0].left.wait(30)
 
 
+@pytest.mark.parametrize("kind", (GO, OURS))
+def test_nothing_follows_the_response_to_head(mocks, proxy_of, kind):
+    proxy = proxy_of(kind, mocks[0].url).start()
+    with socket.create_connection(("127.0.0.1", proxy.port), timeout=30) as client:
+        client.sendall(b"HEAD /a HTTP/1.1\r\nHost: a\r\n\r\nGET /a HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
+        head, _, rest = client.makefile("rb").read().partition(b"\r\n\r\n")
+    assert b" 200 " in head
+    assert rest.startswith(b"HTTP/1.1 200") or (rest == b"" and b"connection: close" in head.lower()), rest
+
+
 @pytest.mark.ours_only
 def test_a_member_that_fails_is_avoided_for_a_time(mocks, proxy_of):
     proxy = proxy_of(OURS, mocks[0].url, "--proxy-failure-wait=300", "--proxy-refresh-interval=600000")
@@ -262,6 +279,15 @@ def test_a_member_stays_one(member_with, kind):
     assert not (member.data_dir / "proxy").exists()
 
 
+@pytest.mark.ours_only
+def test_a_members_file_is_not_refused_for_the_proxys_keys(member_with, directory):
+    member, file = member_with(), directory / "etcd.yml"
+    file.write_text(json.dumps({
+        "data-dir": str(member.data_dir), "listen-client-urls": f"http://{member.endpoint}",
+        "listen-peer-urls": f"http://127.0.0.1:{member.peer_port}", "discovery-fallback": False, "proxy-read-timeout": -1}))
+    assert member.start(f"--config-file={file}").is_healthy()
+
+
 @pytest.mark.parametrize("kind", (GO, OURS))
 def test_tls_on_all_sides(directory, member_with, proxy_of, kind):
     authority = Authority(directory / "certificates")
@@ -279,7 +305,13 @@ def test_tls_on_all_sides(directory, member_with, proxy_of, kind):
         f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}")
     proxy = proxy_of(kind, peer, *files(""), *files("peer-"))
     proxy.tls = context(authority, own)
-    assert proxy.start().ask("PUT", "/v2/keys/a", "value=1")[0] == 201
+    proxy.start()
+    # The dial timeout, a second, does not include the handshake.
+    halt(member.process.pid)
+    resume = threading.Timer(1.5, member.process.send_signal, [signal.SIGCONT])
+    resume.start()
+    assert proxy.ask("PUT", "/v2/keys/a", "value=1")[0] == 201
+    resume.join()
     proxy.tls = context(authority)
     with pytest.raises(OSError):
         proxy.ask("GET", "/v2/keys/a")

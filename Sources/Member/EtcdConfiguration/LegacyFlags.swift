@@ -71,9 +71,15 @@ package struct ProxyV2Settings: Equatable, Sendable {
     package var readMilliseconds: Int64
 
     init(_ settings: Settings) {
-        func time(_ name: String) -> Int64 { Int64(min(settings.number(name), Self.longestMilliseconds)) }
         mode = Mode(rawValue: settings.choice("proxy")) ?? .off
-        isFallback = settings.choice("discovery-fallback") == "proxy" && !settings.text("discovery").isEmpty
+        let discovers = !settings.text("discovery").isEmpty
+        // etcd 3.6 ignores these keys, so a member's file that works there may have values that mean nothing.
+        let isUnused = settings.file != nil && mode == .off && !discovers
+        func time(_ name: String) -> Int64 {
+            if isUnused && settings.text(name).hasPrefix("-") { return 0 }
+            return Int64(min(settings.number(name), Self.longestMilliseconds))
+        }
+        isFallback = !isUnused && settings.choice("discovery-fallback") == "proxy" && discovers
         failureWaitMilliseconds = time("proxy-failure-wait")
         refreshMilliseconds = time("proxy-refresh-interval")
         dialMilliseconds = time("proxy-dial-timeout")

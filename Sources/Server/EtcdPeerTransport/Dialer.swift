@@ -15,6 +15,8 @@ package struct Dialer {
     let tls: TLSDialler?
     /// The local address that connections come from; nil for the system's choice.
     let localAddress: String?
+    /// For the TLS handshake, if that is to have another time than `timeout`.
+    package var handshakeTimeout: TimeAmount?
 
     package init(loop: any EventLoop, names: HostNames, timeout: TimeAmount, tls: TLSDialler?, localAddress: String?) {
         self.loop = loop
@@ -45,7 +47,7 @@ package struct Dialer {
                 .channelOption(.recvAllocator, value: Self.receiveBuffers)
                 .channelInitializer { channel in
                     channel.eventLoop.makeCompletedFuture {
-                        try tls?.secure(channel, host: host, timeout: timeout)
+                        try tls?.secure(channel, host: host, timeout: handshakeTimeout ?? timeout)
                         try channel.pipeline.syncOperations.addHTTPClientHandlers()
                         if let handler { try channel.pipeline.syncOperations.addHandler(handler) }
                     }

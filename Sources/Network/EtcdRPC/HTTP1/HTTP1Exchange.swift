@@ -152,6 +152,8 @@ final class HTTP1Exchange: HTTPExchange {
         hasBegun = true
         var answer = HTTPResponseHead(version: head.version, status: .init(statusCode: status))
         for (name, value) in headers { answer.headers.add(name: name, value: value) }
+        // NIO's encoder would end it with an empty chunk, which the client would take for the start of the next response.
+        if head.method == .HEAD, !answer.headers.contains(name: "content-length") { answer.version = .http1_0 }
         endsConnection = !keepsAlive(answer)
         if endsConnection {
             answer.headers.replaceOrAdd(name: "connection", value: "close")
@@ -161,7 +163,7 @@ final class HTTP1Exchange: HTTPExchange {
         answer.headers.add(name: "date", value: HTTPDate.now)
         // The encoder decides by the same rule.
         connection.write(
-            answer, isChunked: head.version == .http1_1 && !answer.headers.contains(name: "content-length"))
+            answer, isChunked: answer.version == .http1_1 && !answer.headers.contains(name: "content-length"))
         // A stream's first chunk may be a long time coming.
         if isStreaming { connection.flush() }
     }
@@ -170,7 +172,7 @@ final class HTTP1Exchange: HTTPExchange {
 
     /// HTTP/1.0 has no chunks, so there a body without a length ends with the connection.
     private func keepsAlive(_ answer: HTTPResponseHead) -> Bool {
-        head.isKeepAlive && !isLast && (head.version != .http1_0 || answer.headers.contains(name: "content-length"))
+        head.isKeepAlive && !isLast && (answer.version != .http1_0 || answer.headers.contains(name: "content-length"))
     }
 
     func write(_ bytes: [UInt8]) {

@@ -14,10 +14,12 @@ final class MemberConnections: @unchecked Sendable {
     fileprivate static let idleTimeout = TimeAmount.seconds(30)
     /// Stands for no dial timeout: the kernel gives up sooner.
     private static let longestDial = TimeAmount.hours(1)
+    /// As in etcd, where the dial timeout is for TCP alone: a busy member accepts at once, but is slow to shake hands.
+    private static let handshakeTimeout = TimeAmount.seconds(10)
 
     let loop: any EventLoop
     fileprivate let settings: ProxyV2Settings
-    private let dialer: Dialer
+    private var dialer: Dialer
     private var idle: [ServiceURL: [MemberConnection]] = [:]
 
     init(_ loop: any EventLoop, _ settings: ProxyV2Settings, tls: TLSDialler) {
@@ -25,6 +27,7 @@ final class MemberConnections: @unchecked Sendable {
         self.settings = settings
         let timeout = settings.dialMilliseconds > 0 ? .milliseconds(settings.dialMilliseconds) : Self.longestDial
         dialer = Dialer(loop: loop, names: HostNames(loop: loop), timeout: timeout, tls: tls, localAddress: nil)
+        dialer.handshakeTimeout = Self.handshakeTimeout
     }
 
     /// A connection for one request.
