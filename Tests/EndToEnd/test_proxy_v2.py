@@ -7,6 +7,7 @@ import signal
 import socket
 import ssl
 import threading
+import urllib.parse
 
 import pytest
 
@@ -90,6 +91,8 @@ class MockHandler(http.server.BaseHTTPRequestHandler):
             body = json.dumps([{"id": 1, "name": "a", "peerURLs": [self.server.url], "clientURLs": self.server.clients}]).encode()
         else:
             self.server.seen.append((self.command, self.path, self.headers, self.client_address))
+        if self.path.startswith("/chunks"):
+            return self.break_off(self.path.endswith("quiet"), urllib.parse.unquote(self.headers["X-Sent"]).encode())
         self.close_connection = self.path in ("/drop", "/hang", "/cut")
         if self.path == "/hang":
             self.rfile.read(1)
@@ -103,6 +106,16 @@ class MockHandler(http.server.BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     do_POST = do_GET
+
+    def break_off(self, is_quiet: bool, sent: bytes):
+        self.close_connection = True
+        self.send_response(200)
+        self.send_header("Transfer-Encoding", "chunked")
+        self.end_headers()
+        if sent:
+            self.wfile.write(b"%x\r\n%s\r\n" % (len(sent), sent))
+        if is_quiet:
+            self.rfile.read(1)
 
     def do_HEAD(self):
         """As Go responds when the body would be long: without its length."""
@@ -229,6 +242,32 @@ def test_nothing_follows_the_response_to_head(mocks, proxy_of, kind):
         head, _, rest = client.makefile("rb").read().partition(b"\r\n\r\n")
     assert b" 200 " in head
     assert rest.startswith(b"HTTP/1.1 200") or (rest == b"" and b"connection: close" in head.lower()), rest
+
+
+def broken_off(proxy: ProxyV2, query: str, sent: str) -> str | None:
+    """The body that a client gets when the member sends `sent` and no end; None if the client sees that it is incomplete."""
+    connection = proxy.connect()
+    try:
+        connection.request("GET", f"/chunks?{query}", headers={"X-Sent": urllib.parse.quote(sent)})
+        return connection.getresponse().read().decode()
+    except http.client.IncompleteRead:
+        return None
+    finally:
+        connection.close()
+
+
+@pytest.mark.parametrize("kind", (GO, OURS))
+def test_a_watch_that_loses_its_member_ends_normally(mocks, proxy_of, kind):
+    """Clients renew such a watch, but give up on one that breaks."""
+    proxy = proxy_of(kind, mocks[0].url).start()
+    for query, sent in [("wait=true", ""), ("recursive=true&wait=True", ""), ("wait=1&stream=true", "{}\n{}\n")]:
+        assert broken_off(proxy, query, sent) == sent, query
+    if kind == OURS:
+        for query, sent in [
+                ("wait=true", "{"), ("wait=true&stream=true", "{}\n{"), ("wait=false", ""), ("recursive=true", "{}\n")]:
+            assert broken_off(proxy, query, sent) is None, query
+        impatient = proxy_of(OURS, mocks[0].url, "--proxy-read-timeout=1000", "--proxy-failure-wait=0").start()
+        wait_until(lambda: broken_off(impatient, "wait=true&quiet", "") == "", "a quiet watch to end")
 
 
 @pytest.mark.ours_only

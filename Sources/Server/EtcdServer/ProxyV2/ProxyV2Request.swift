@@ -27,6 +27,9 @@ final class ProxyV2Request: HTTPStreamHandler, MemberConnection.Receiver, @unche
     private var tried = 0
     private var connection: MemberConnection?
     private var hasBegun = false
+    /// Whether the response is a watch's events, one on each line.
+    private var isEventStream = false
+    private var isWithinLine = false
     private var isCancelled = false
 
     private var method: String { call.request.method }
@@ -103,6 +106,12 @@ final class ProxyV2Request: HTTPStreamHandler, MemberConnection.Receiver, @unche
 
     private var isRead: Bool { method == "GET" || method == "HEAD" }
 
+    /// Whether the request has `wait`, in any of Go's spellings of true.
+    private var isWatch: Bool {
+        let value = call.request.query.split(separator: "&").first { $0.hasPrefix("wait=") }?.dropFirst("wait=".count)
+        return method == "GET" && ["1", "t", "T", "true", "True", "TRUE"].contains(value)
+    }
+
     private func forward() {
         guard let url = endpoints.first else { return giveUp() }
         router.connections.open(url).whenComplete { [self] result in
@@ -132,6 +141,7 @@ final class ProxyV2Request: HTTPStreamHandler, MemberConnection.Receiver, @unche
 
     func began(_ head: HTTPResponseHead) {
         hasBegun = true
+        isEventStream = isWatch && head.status == .ok && !head.headers.contains(name: "content-length")
         dropBody()
         let status = Int(head.status.code)
         router.metrics.handled["\(status)", method].add()
@@ -149,6 +159,7 @@ final class ProxyV2Request: HTTPStreamHandler, MemberConnection.Receiver, @unche
     }
 
     func continued(_ chunk: ByteBuffer) {
+        if let last = chunk.readableBytesView.last { isWithinLine = last != UInt8(ascii: "\n") }
         call.write(Array(chunk.readableBytesView))
         if !call.isWritable { connection?.isReading = false }
     }
@@ -160,6 +171,8 @@ final class ProxyV2Request: HTTPStreamHandler, MemberConnection.Receiver, @unche
 
     func failed(_ reason: String) {
         let wasStale = connection.take()?.wasStale == true
+        // Clients renew a watch that ends without an event. One that breaks is an error to them, and they know no other endpoint.
+        if isEventStream && !isWithinLine { return call.end() }
         // The client must see that the response is incomplete.
         guard !hasBegun else { return call.abort() }
         if !wasStale { leaveEndpoint(reason) }
