@@ -130,10 +130,11 @@ final class Injuries {
         write([wrong[offset - sector]], at: offset, on: machine)
     }
 
-    private func write(_ bytes: [UInt8], at offset: Int, on machine: SimulatedMachine) {
+    private func write(_ bytes: [UInt8], at offset: Int, on machine: SimulatedMachine, durably: Bool = false) {
         machine.withoutFaults {
             let file = try? machine.disk.open(MemberPaths(machine.configuration).database, .write)
             try? file?.write(bytes, at: offset)
+            if durably { try? file?.synchronize() }
             file?.close()
         }
     }
@@ -149,7 +150,8 @@ final class Injuries {
         let database = machine.withoutFaults { try? Database(disk: machine.disk, path: path, options: options) }
         let origin = database?.checksumOrigin
         machine.withoutFaults { database?.close() }
-        if origin != .stored { write(flip.right, at: flip.offset, on: machine) }
+        // A later power loss must not keep the flip and lose its undoing.
+        if origin != .stored { write(flip.right, at: flip.offset, on: machine, durably: true) }
     }
 
     /// Has the member read its whole file now and then, until it is repaired or the injury has turned out harmless.
