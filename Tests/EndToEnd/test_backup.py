@@ -201,6 +201,20 @@ def test_genuine_members_confirm_a_base_at_the_revision_of_a_compaction(cluster_
     assert [line["fromRevision"] for line in lines(url)] == [revision]
 
 
+def test_bases_are_confirmed_although_every_write_is_compacted_at_once(cluster_with, url, directory):
+    cluster = cluster_with("ours", "ours", "ours", backup_url=url, backup_base_interval="1s")
+    with closing(Client(cluster.leader().endpoint)) as client:
+
+        def bases_after_a_compaction() -> int:
+            put = client.call("KV.Put", key=b"a", value=b"1")
+            if not isinstance(put, Failure):
+                client.call("KV.Compact", revision=put.header.revision)
+            return len(list((directory / "backup").glob("*/base/*.info*")))
+
+        wait_until(lambda: bases_after_a_compaction() >= 4, "four bases", interval=0.01)
+    assert "intact" in succeeds("backup", "verify", url)
+
+
 def test_the_duty_moves_without_a_gap_and_three_members_are_restored(cluster_with, url, directory):
     cluster = cluster_with("ours", "ours", "ours", backup_url=url)
     backed_up(cluster.leader())

@@ -38,7 +38,8 @@ extension MemberProcess {
             world.injuries.disputed(by: machine)
         }
         for case .startsAutoCompaction(let revision) in orders.notes { judgeAutoCompaction(at: revision) }
-        for (view, revision) in orders.applied.compactedViews where world.workloads.contains(.hashChecks) {
+        for (view, revision) in orders.applied.compactedViews
+        where world.workloads.contains(.hashChecks) || world.workloads.contains(.backup) {
             hashLater { [self] in
                 if let hash = try? view.hashByRevision(revision) { hashes.kept.keep(hash) }
             }
