@@ -22,7 +22,7 @@ final class Recorder {
         case failedOver
         case clientLog, lockTaken
         case backupLineBegun, backupDutyTaken, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed
-        case backupReplayed, backupVerified, standbyCompared
+        case backupReplayed, backupVerified, standbyCompared, backupClusterRestored
     }
 
     /// One happening; the numbers mean what the kind says.

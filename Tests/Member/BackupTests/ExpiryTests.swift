@@ -53,20 +53,21 @@ import Testing
         return try BackupCatalog(site.archive).lines.map(\.line.number)
     }
 
-    @Test(arguments: [(180, [1, 2, 3, 4]), (200, [1, 3, 4]), (300, [1, 4])] as [(Int64, [Int])])
-    func linesFromBeforeARestoreExpireAndThoseOfStrangersStay(now: Int64, left: [Int]) throws {
+    /// A stranger, the cluster that this one was restored from, and a gap.
+    @Test(arguments: [(200, [1, 2, 3, 4]), (300, [1, 2, 4])] as [(Int64, [Int])])
+    func onlyAClustersOwnLinesExpire(now: Int64, left: [Int]) throws {
         try line(1, cluster: 9, 1...7)
         try line(2, cluster: 1, 1...19)
         try line(3, cluster: 2, from: 1, 20...50)
-        #expect(try linesAfterExpiry(line(4, cluster: 3, from: 2, 51...now), at: now) == left)
+        #expect(try linesAfterExpiry(line(4, cluster: 2, from: 1, 51...now), at: now) == left)
     }
 
-    /// The drill begins at hour 20 and runs for long. Production has had a gap, and goes on, or not.
-    @Test(arguments: [(26, [1, 2, 3]), (14, [3])] as [(Int64, [Int])])
-    func aDrillTakesNothingFromAClusterThatWentOn(until: Int64, left: [Int]) throws {
+    /// The drill begins at hour 20 and runs for long. Production has had a gap, and goes on, or cannot show that it does.
+    @Test(arguments: [26, 14] as [Int64])
+    func aDrillTakesNothingFromProduction(until: Int64) throws {
         try line(1, cluster: 1, 1...7)
         try line(2, cluster: 1, 8...until)
-        #expect(try linesAfterExpiry(line(3, cluster: 2, from: 1, 20...300), at: 300) == left)
+        #expect(try linesAfterExpiry(line(3, cluster: 2, from: 1, 20...300), at: 300) == [1, 2, 3])
     }
 
     @Test func anIdleClusterShowsWithOneBaseThatADrillHasNotReplacedIt() throws {

@@ -40,7 +40,13 @@ import Testing
             (.hashChecks, ["hashesCompared", "compactionsCompared"]),
             (.injuries, ["historyCompared", "repairBegan", "repaired"]),
             (.downgrades, ["downgraded"]),
-            (.backup, ["backupMerged", "backupFilesRemoved", "backupFailed", "backupReplayed", "standbyCompared"]),
+            (
+                .backup,
+                [
+                    "backupMerged", "backupFilesRemoved", "backupFailed", "backupReplayed", "standbyCompared",
+                    "backupClusterRestored",
+                ]
+            ),
             (.storeV2, ["storeV2Answered", "storeV2Changed", "storeV2Expired"]),
         ] as [(Workload, [String])])
     func workloadsDoTheirWork(_ workload: Workload, expected: [String]) throws {

@@ -19,10 +19,10 @@ final class BackupThreads {
         var random = process.random.fork()
         // The base that follows a repair must do no harm after any start.
         let wasRepaired = random.one(in: 4)
-        shipper = Shipper(journal: journal, pace: backup.pace, clusterID: process.opened.clusterID, suffix: "") {
-            random.next()
-        }
+        let (clusterID, restoredFrom) = backup.identity(of: process)
+        shipper = Shipper(journal: journal, pace: backup.pace, clusterID: clusterID, suffix: "") { random.next() }
         upkeep = backup.makeUpkeep(owesBase: wasRepaired)
+        shipper.restoredFrom = restoredFrom
         process.core.backupJournal = journal
         rest(then: ship)
         rest(then: keepUp)
@@ -67,7 +67,7 @@ final class BackupThreads {
         case nil: rest(then: keepUp)
         case .saveBase(let line): saveBase(in: line, finish)
         case .store(let request):
-            backup.call(from: process, { $0.perform(request) }) { [self] outcome in
+            backup.call(from: process, { [unowned backup] _ in backup.perform(request) }) { [self] outcome in
                 guard case .merge(let line, let inputs, _, _) = request else { return finish(outcome) }
                 if case .done = outcome { process.world.recorder.note(.backupMerged, process.machine.number) }
                 guard process.makes(.removesUnmergedFiles), case .failed = outcome else { return finish(outcome) }

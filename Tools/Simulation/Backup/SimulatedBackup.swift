@@ -28,6 +28,9 @@ final class SimulatedBackup {
     private var safeRevision: Int64 = 0
     private let standbyDisk = MemoryDisk()
     private var standby: Standby?
+    /// The times after which a process that starts writes as a cluster that was restored from the one before. Older processes go on,
+    /// as beside a drill. All have one history, so the model judges every line.
+    private var restores: [Int64] = []
 
     init(world: World) {
         self.world = world
@@ -51,6 +54,7 @@ final class SimulatedBackup {
             pace.mergedBytes = random.pick([20_000, pace.mergedBytes])
             pace.unmergedFiles = random.pick([30, pace.unmergedFiles, pace.unmergedFiles])
         }
+        if random.one(in: 3) { restores = (0...random.below(2)).map { _ in random.within(1_000_000...10_000_000) } }
         store.beforeCall = { [unowned self] in serveAnother() }
         makeTrouble()
         restoreNowAndThen()
@@ -58,6 +62,14 @@ final class SimulatedBackup {
 
     func attach(to process: MemberProcess) {
         if process.machine.number != abstaining { _ = BackupThreads(process, self) }
+    }
+
+    /// The cluster that `process` writes for, and the one that this was restored from.
+    func identity(of process: MemberProcess) -> (clusterID: UInt64, restoredFrom: UInt64) {
+        let generation = UInt64(restores.count { $0 <= world.simulator.now })
+        let clusterID = process.opened.clusterID &+ generation
+        if generation > 0 { world.recorder.note(.backupClusterRestored, process.machine.number, generation) }
+        return (clusterID, generation > 0 ? clusterID &- 1 : 0)
     }
 
     func makeUpkeep(owesBase: Bool) -> Upkeep {
@@ -84,6 +96,25 @@ final class SimulatedBackup {
         world.simulator.after(delay) { [unowned self] in
             if let position = requests.firstIndex(where: { $0.id == id }) { requests.remove(at: position).run() }
         }
+    }
+
+    /// Carries out `request`, which must leave the lines of other clusters alone.
+    func perform(_ request: Upkeep.Request) -> Upkeep.Outcome {
+        guard !restores.isEmpty, case .removeLines(let own, _, _, _) = request else { return archive.perform(request) }
+        let before = (store.isAway, store.failsOneIn, isNested)
+        defer { (store.isAway, store.failsOneIn, isNested) = before }
+        func foreignLines() -> [Int]? {
+            (store.isAway, store.failsOneIn, isNested) = (false, 0, true)
+            defer { (store.isAway, store.failsOneIn) = (before.0, before.1) }
+            return try? BackupCatalog(archive).lines.map(\.line).filter {
+                $0.opening.clusterID != own.opening.clusterID
+            }
+            .map(\.number)
+        }
+        let lines = foreignLines()
+        let outcome = archive.perform(request)
+        world.recorder.check(foreignLines() == lines, "the backup's line \(own.number) lets another cluster's expire")
+        return outcome
     }
 
     private var delay: Int64 {

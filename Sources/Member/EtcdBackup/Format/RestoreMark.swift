@@ -1,7 +1,7 @@
 import EtcdDisk
 
 /// The file in a restored member's folder that names the cluster it was restored from. The member passes that on in its lines'
-/// openings, which lets the old cluster's lines expire.
+/// openings, which lets a standby move to them.
 package enum RestoreMark {
     private static let name = "/restored-from"
 

@@ -1,4 +1,4 @@
-/// Removes whole lines: those of a member's cluster, and of the clusters that it was restored from and has replaced.
+/// Removes whole lines: only those of a member's own cluster. Nothing in the store shows that another has ended for good.
 ///
 /// Nothing stops a late writer from adding a file to a line that is gone. So a marker stays in the folder, which tells readers that
 /// whatever else is there means nothing, and later passes that they may remove it.
@@ -14,7 +14,7 @@ extension BackupArchive {
             guard try list(number, part: BackupFile.expired.stem).files.hasExpired else { continue }
             count += try clear(number, keepsMarker: own.number - number <= Self.markedLines)
         }
-        let ends = try family(of: own)
+        let ends = try survey().ends.filter { $0.line.opening.clusterID == own.opening.clusterID }
         let bases = try ends.flatMap { try list($0.line.number, part: "base/").files.bases }
         let time = max(0, min(latest, retention.cutoff(bases: bases, now: now))) * 1_000_000
         for old in ends where old.line.number < own.number && old.head != nil && old.end.time <= time {
@@ -27,13 +27,6 @@ extension BackupArchive {
             count += try clear(old.line.number, keepsMarker: true)
         }
         return count
-    }
-
-    /// The lines of `own`'s cluster and of its ancestors, oldest first.
-    private func family(of own: BackupLine) throws -> [LineEnd] {
-        let ends = try survey().ends
-        let clusters = Lineage(ends).ancestry(of: own.opening.clusterID)
-        return ends.filter { clusters.contains($0.line.opening.clusterID) }
     }
 
     /// The opening goes first, so that no member joins the line any more.

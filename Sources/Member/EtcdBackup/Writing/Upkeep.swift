@@ -112,7 +112,7 @@ package struct Upkeep {
         if position.end.index > newest.index, abs(milliseconds - newest.milliseconds) >= retention.baseInterval {
             return .saveBase(line)
         }
-        // Without a sign of life, an idle cluster would pass for replaced, and the restored one would let its lines expire.
+        // Without a sign of life, an idle cluster would pass for replaced, and a restore would take the drill's line.
         if let forked = position.forkedAt, position.end.time <= forked,
             newest.milliseconds <= forked / 1_000_000, forked / 1_000_000 < milliseconds
         {
