@@ -450,7 +450,7 @@ let commandsTargets = group(
     tests: [
         tests("CommandLineTests", ["EtcdCommandLine", "TestSupport"]),
         tests("ControlTests", ["EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
-        tests("ServicesTests", ["EtcdClient", "EtcdDNS", "EtcdServices", "etcdctl", "TestSupport"] + nio),
+        tests("ServicesTests", ["EtcdClient", "EtcdDNS", "EtcdServices", "etcdctl", "TestSupport", nioEmbedded] + nio),
         tests("GatewayTests", ["EtcdGateway"]),
         tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", "TestSupport", protobuf]),
     ])

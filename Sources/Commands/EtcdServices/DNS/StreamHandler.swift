@@ -8,12 +8,15 @@ final class StreamHandler: ChannelDuplexHandler {
 
     /// How long a connection may go without a whole query. The RFC recommends seconds.
     private static let idleTimeout = TimeAmount.seconds(10)
+    /// After this many bytes of responses, the other connections have their turn.
+    static let bytesPerTurn = 16 << 10
 
     private let server: ServicesServer
     private var input = ByteBuffer()
     private var timer: Scheduled<Void>?
     private var isReadWanted = false
     private var hasInputEnded = false
+    /// Also while it waits for its next turn.
     private var isAnswering = false
 
     init(_ server: ServicesServer) { self.server = server }
@@ -36,9 +39,9 @@ final class StreamHandler: ChannelDuplexHandler {
         answer(context)
     }
 
-    /// A client that does not read its responses is not read from.
+    /// A client is not read from while it does not read its responses, or while its queries wait for their turn.
     func read(context: ChannelHandlerContext) {
-        if context.channel.isWritable { context.read() } else { isReadWanted = true }
+        if context.channel.isWritable, !isAnswering { context.read() } else { isReadWanted = true }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
@@ -47,7 +50,7 @@ final class StreamHandler: ChannelDuplexHandler {
         // Writing changes the writability, which calls this again.
         guard !isAnswering else { return }
         isAnswering = true
-        defer { isAnswering = false }
+        var written = 0
         while context.channel.isActive, context.channel.isWritable,
             let query = input.readLengthPrefixedSlice(as: UInt16.self)
         {
@@ -59,7 +62,17 @@ final class StreamHandler: ChannelDuplexHandler {
             output.writeBytes(response)
             context.writeAndFlush(wrapOutboundOut(output), promise: nil)
             restartTimer(context)
+            written += response.count
+            guard written < Self.bytesPerTurn else {
+                // The event loop polls its sockets only when no task is due.
+                context.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(1)) { [self] in
+                    isAnswering = false
+                    answer(context)
+                }
+                return
+            }
         }
+        isAnswering = false
         input.discardReadBytes()
         guard context.channel.isWritable else { return }
         if hasInputEnded {
