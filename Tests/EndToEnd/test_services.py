@@ -257,6 +257,8 @@ def test_mistakes_are_refused(member):
         ("web h:1 --layout=go-kit --tag=a", "cannot store"), ("web h:1 --layout=consul", "none of"), ("web h:1 true", "after --"),
         ("web h:1 --", "no command"), ("web 10.0.0.256:80", "host:port"), ("web [a:b]:80", "host:port"),
         ("web [0::0]:80", "clients reach"), ("web h:1 --meta=priority=high", "SRV record"),
+        ("web h:1 --tag=" + ",".join(f"t{n}" for n in range(65)), "64 tags"), ("web h:1 --meta=a=" + "b" * 32768, "32 KiB"),
+        ("web h:1 --layout=grpc=/rpc/ --id=a/b", "cannot store that --id"),
     ]:
         done = run(member, "register", *words.split(), check=False)
         assert (done.returncode, complaint in done.stderr) == (128, True), f"{words}: {done.stderr}"
@@ -300,6 +302,7 @@ def test_dns_over_both_transports(start, member):
     assert [server.get("/v1/services", method)[0] for method in ("HEAD", "PUT")] == [200, 405]
     metrics = server.get("/metrics")[1]
     assert 'swift_etcd_services_instances{cluster="primary"} 100\n' in metrics
+    assert 'swift_etcd_services_stale{cluster="primary"} ' in metrics
     assert "swift_etcd_services_entries_left_out_total 1\n" in metrics
 
 

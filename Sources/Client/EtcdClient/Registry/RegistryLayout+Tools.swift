@@ -51,3 +51,17 @@ extension Etcd.RegistryLayout {
         KeyValue(key: Bytes(key(instance)), value: try encode(instance))
     }
 }
+
+// What `etcd services start` serves of one key. `etcdctl register` refuses more, which nobody would find.
+extension Etcd.ServiceInstance {
+    /// Each tag is a name in the server's index. Consul's users have a dozen.
+    package static let mostTags = 64
+    /// Consul allows about as much metadata.
+    package static let mostBytes = 32 << 10
+
+    /// The bytes of its names and metadata.
+    package var byteCount: Int {
+        ([service, id, address, version] + tags).reduce(0) { $0 + $1.utf8.count }
+            + metadata.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count }
+    }
+}

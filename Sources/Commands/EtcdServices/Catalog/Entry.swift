@@ -10,12 +10,8 @@ struct Entry: Sendable {
         case tooMany = "there are as many keys as --max-instances allows"
     }
 
-    /// Each tag is a name in the index. Consul's users have a dozen.
-    static let mostTags = 64
     /// go-micro writes one to a key, and can read more.
     static let mostInstances = 64
-    /// Consul allows about as much metadata.
-    static let mostBytes = 32 << 10
 
     /// Lets the instances of a page share the memory of equal names and tags.
     struct Shared {
@@ -35,8 +31,9 @@ struct Entry: Sendable {
         let found = layout.instances(in: pair)
         if found.isEmpty || found.contains(where: { $0.address.isEmpty || $0.service.isEmpty }) {
             flaw = .unreadable
-        } else if found.count > Self.mostInstances || found.contains(where: { $0.tags.count > Self.mostTags })
-            || found.reduce(0, { $0 + Self.size(of: $1) }) > Self.mostBytes
+        } else if found.count > Self.mostInstances
+            || found.contains(where: { $0.tags.count > Etcd.ServiceInstance.mostTags })
+            || found.reduce(0, { $0 + $1.byteCount }) > Etcd.ServiceInstance.mostBytes
         {
             flaw = .tooLarge
         } else {
@@ -47,12 +44,6 @@ struct Entry: Sendable {
                 first = Instance(instance, key: key, number: number, digest: digest, next: first)
             }
         }
-    }
-
-    private static func size(of instance: Etcd.ServiceInstance) -> Int {
-        let texts = [instance.service, instance.id, instance.address, instance.version] + instance.tags
-        return texts.reduce(0) { $0 + $1.utf8.count }
-            + instance.metadata.reduce(0) { $0 + $1.key.utf8.count + $1.value.utf8.count }
     }
 }
 
