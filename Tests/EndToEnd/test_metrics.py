@@ -336,4 +336,5 @@ def test_promtool_reads_the_metrics_and_the_dashboard_and_alerts_name_none_that_
     named = {name for text in [*panels, *rules] for name in re.findall(
         r"\b(?:etcd|swift_etcd|grpc_server|process|os)_[a-z_]+", text)} - {"grpc_service", "grpc_method"}
     assert len(named) > 30
-    assert sorted(named - there) == []
+    # That one is not a member's: test_services.py looks for it.
+    assert sorted(named - there - {"swift_etcd_services_stale"}) == []

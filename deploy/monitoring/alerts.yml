@@ -297,3 +297,12 @@ groups:
         annotations:
           summary: The backup of an etcd cluster has gaps.
           description: '{{ $labels.job }} began {{ $value }} lines of history in an hour.'
+
+      # From etcd services start. Its job must not have "etcd" in its name, or the rules above take it for a member.
+      - alert: etcdServicesStale
+        expr: swift_etcd_services_stale == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Service discovery does not follow its etcd cluster.
+          description: '{{ $labels.instance }} has no current copy of the {{ $labels.cluster }} cluster.'

@@ -457,3 +457,17 @@ tests:
             exp_annotations:
               summary: 'The backup of an etcd cluster has gaps.'
               description: 'etcd began 2 lines of history in an hour.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_services_stale{job="discovery", instance="a:23780", cluster="primary"}', values: '0 1 0 0 1x5'}
+      - {series: 'swift_etcd_services_stale{job="discovery", instance="a:23780", cluster="fallback"}', values: '0x9'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: etcdServicesStale
+      - eval_time: 6m
+        alertname: etcdServicesStale
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "discovery", instance: "a:23780", cluster: "primary"}
+            exp_annotations:
+              summary: 'Service discovery does not follow its etcd cluster.'
+              description: 'a:23780 has no current copy of the primary cluster.'
