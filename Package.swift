@@ -474,7 +474,7 @@ let commandsTargets = group(
         tests(
             "ControlTests",
             ["EtcdClient", "EtcdInspection", "EtcdCommandLine", "etcdctl", "EtcdMessages", "TestSupport"]),
-        tests("ServicesTests", ["EtcdClient", "EtcdDNS", "EtcdServices", "etcdctl", "TestSupport"] + nio),
+        tests("ServicesTests", ["EtcdClient", "EtcdDNS", "EtcdServices", "etcdctl", "TestSupport", nioEmbedded] + nio),
         tests("GatewayTests", ["EtcdGateway"]),
         tests("ProxyTests", ["EtcdAPI", "EtcdClient", "EtcdMessages", "EtcdProxy", "TestSupport", protobuf]),
     ])
