@@ -5,6 +5,7 @@ import json
 import os
 import random
 import re
+import select
 import signal
 import subprocess
 import threading
@@ -427,6 +428,25 @@ def test_no_rollback_takes_an_export_that_was_cut_short(store_with, directory, e
     assert refused.code == 3 and "the export is incomplete" in refused.errors and len(store.values()) == 12
 
 
+@pytest.mark.parametrize("first_value", [b"01", b"012"], ids=["after a line feed", "before a line feed"])
+def test_an_export_whose_write_is_cut_at_the_end_of_a_line_does_not_look_whole(store_with, directory, first_value):
+    """Disks and pipes fill up by blocks, and here each block ends with a line of 32 bytes."""
+    store = store_with("ours", "--max-txn-ops=5000")
+    store.call("KV.Txn", success=[
+        {"request_put": {"key": b"/p/%05d" % number, "value": b"01" if number else first_value}} for number in range(5000)])
+    command = [settings.ETCDCTL_UNDER_TEST, "--endpoints", store.member.endpoint, "export"]
+    with (directory / "full").open("wb") as file:
+        subprocess.run(["sh", "-c", 'ulimit -f 8; exec "$@"', "sh", *command], stdout=file, env=clean_environment(), check=False)
+    with subprocess.Popen(command, stdout=subprocess.PIPE, env=clean_environment()) as export:
+        assert select.select([export.stdout], [], [], 60)[0]
+        export.kill()
+        export.wait()
+        (directory / "killed").write_bytes(export.stdout.read())
+    for name in ("full", "killed"):
+        refused = store.ctl("rollback", "/p/", "--from", directory / name, "--dry-run", "--keys-only")
+        assert refused.code == 3 and "the export is incomplete" in refused.errors, name
+
+
 @pytest.mark.parametrize("kind, namespace", [("3.5", b""), ("ours", b"/a")])
 def test_history_is_found_behind_a_proxy(store_with, directory, kind, namespace):
     """Upstream's answers no progress request, and a namespace hides the last revision."""
@@ -484,3 +504,19 @@ def test_top_names_the_busiest_prefixes_and_users(store_with, kind):
     finally:
         is_over.set()
         worker.join()
+
+
+def test_top_counts_a_member_once_under_all_its_names_and_ends_with_the_members(store_with):
+    store = store_with("ours")
+    names = f"--endpoints={store.member.endpoint},http://{store.member.endpoint}"
+    top = store.session.start("top", "--interval=1s", names)
+    written = []
+
+    def rates():
+        written.append(b"/%d/" % len(written))
+        store.call("KV.Put", key=written[-1])
+        return [line.split()[1] for line in list(top.lines) if re.search(r"B  /\d+/$", line)]
+
+    wait_until(rates, "a busy prefix")
+    assert set(rates()) == {"1.0"}
+    assert top.stop().output.splitlines()[-1].startswith("└")

@@ -8,7 +8,7 @@ package struct ExportWriter {
     /// The keys so far.
     package private(set) var count = 0
 
-    package init() {}
+    package init() { StandardOutput.showCuts() }
 
     package mutating func add(key: some Collection<UInt8>, value: some Collection<UInt8>, lease: Int64) {
         let members = "\(KeyText.member("key", key)),\(KeyText.member("value", value))\(KeyText.leaseMember(lease))"

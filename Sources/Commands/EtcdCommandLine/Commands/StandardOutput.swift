@@ -16,6 +16,8 @@ package enum StandardOutput {
     /// Large enough to amortize a system call.
     private static let enough = 64 << 10
 
+    private static let showsCuts = Atomic(false)
+
     package static let isTerminal = isatty(STDOUT_FILENO) != 0
 
     package static func write(_ text: String) { write(RawText.bytes(text)) }
@@ -41,11 +43,36 @@ package enum StandardOutput {
 
     package static func flush() { pending.withLock { send(&$0) } }
 
+    /// From now on, a write that fails or is killed halfway does not leave the output at the end of a line, where it would
+    /// look whole. A pipe takes each piece entirely or not at all, and a file that can grow no further loses a byte or two.
+    package static func showCuts() {
+        showsCuts.store(true, ordering: .relaxed)
+        signal(SIGXFSZ, SIG_IGN)
+    }
+
+    /// The last offset up to `offset` that is not beside a line feed.
+    private static func midLine(_ offset: Int, in bytes: UnsafeRawBufferPointer) -> Int {
+        guard offset < bytes.count else { return bytes.count }
+        let offsets = stride(from: offset, to: max(offset - 3, 0), by: -1)
+        return offsets.first { bytes[$0 - 1] != 0x0A && bytes[$0] != 0x0A } ?? offset
+    }
+
+    /// Takes back the last bytes written, if they are the end of a file.
+    private static func retract(_ count: Int) {
+        var file = stat()
+        guard count > 0, fstat(STDOUT_FILENO, &file) == 0, lseek(STDOUT_FILENO, 0, SEEK_CUR) == file.st_size else {
+            return
+        }
+        _ = ftruncate(STDOUT_FILENO, file.st_size - off_t(count))
+    }
+
     private static func send(_ pending: inout [UInt8]) {
+        let showsCuts = showsCuts.load(ordering: .relaxed)
         pending.withUnsafeBytes { bytes in
             var written = 0
             while written < bytes.count {
-                let rest = UnsafeRawBufferPointer(rebasing: bytes[written...])
+                let stop = showsCuts ? midLine(written + Int(PIPE_BUF), in: bytes) : bytes.count
+                let rest = UnsafeRawBufferPointer(rebasing: bytes[written..<stop])
                 let result = systemWrite(STDOUT_FILENO, rest.baseAddress, rest.count)
                 if result < 0, errno == EINTR { continue }
                 if result < 0, errno == EAGAIN {
@@ -54,7 +81,11 @@ package enum StandardOutput {
                     _ = poll(&output, 1, -1)
                     continue
                 }
-                guard result > 0 else { return end(errno) }
+                guard result > 0 else {
+                    let reason = errno
+                    if showsCuts { retract(written - midLine(written, in: bytes)) }
+                    return end(reason)
+                }
                 written += result
             }
         }

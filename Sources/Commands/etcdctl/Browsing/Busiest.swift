@@ -6,7 +6,7 @@ import EtcdUsage
 
 /// The busiest prefixes and users of one interval of `etcdctl top`.
 struct Busiest {
-    private let members: [Inspector]
+    private let inspectors: [String: Inspector]
     private let cluster: Inspector
     private let grouping: Grouping
     private var sample = ActivitySample()
@@ -17,12 +17,14 @@ struct Busiest {
     private var seconds = 1.0
 
     init(_ connection: Connection, _ endpoints: [String], depth: Int) throws {
-        members = try endpoints.map { Inspector(try connection.only($0).etcd) }
+        inspectors = Dictionary(try endpoints.map { ($0, Inspector(try connection.only($0).etcd)) }) { first, _ in first
+        }
         (cluster, grouping) = (connection.inspector, Grouping(under: [], depth: depth))
     }
 
-    /// Counts for the time of `interval`. It may return earlier if there is nothing to count with.
-    mutating func measure(during interval: Duration) async {
+    /// Counts at `endpoints` for the time of `interval`. It may return earlier if there is nothing to count with.
+    mutating func measure(at endpoints: [String], during interval: Duration) async {
+        let members = endpoints.compactMap { inspectors[$0] }
         // An empty sample tells at once whether the members count.
         if needsWatch == nil { needsWatch = await Self.samples(members, .zero, grouping).isRefused }
         let watched = needsWatch == true ? cluster : nil

@@ -25,14 +25,17 @@ enum Top {
             while invocation[rounds] == 0 || round < invocation[rounds] {
                 if round > 0 {
                     let end = ContinuousClock.now + invocation[interval]
-                    if invocation[names] > 0 { await busiest.measure(during: invocation[interval]) }
+                    if invocation[names] > 0 {
+                        await busiest.measure(at: onePerMember(before), during: invocation[interval])
+                    }
                     try await Task.sleep(until: end)
                 }
                 round += 1
                 let now = try await moments(connection, endpoints)
-                // A terminal is cleared first; a file gets one table after the other.
+                // A terminal is cleared first. A file gets one table after the other, and scripts find the members' last.
                 if StandardOutput.isTerminal { StandardOutput.control("\u{1B}[H\u{1B}[2J") }
-                StandardOutput.write(table(now, before).drawn + busiest.text(rows: invocation[names]))
+                let (members, counts) = (table(now, before).drawn, busiest.text(rows: invocation[names]))
+                StandardOutput.write(StandardOutput.isTerminal ? members + counts : counts + members)
                 StandardOutput.flush()
                 before = now
             }
@@ -47,6 +50,12 @@ enum Top {
         /// How long a linearizable read took.
         var latency = Duration.zero
         var failure = ""
+    }
+
+    /// A member with several URLs would count each operation for each. All, if the user may not ask for a status.
+    private static func onePerMember(_ moments: [String: Moment]) -> [String] {
+        let members = moments.compactMap { endpoint, moment in moment.status.map { ($0.header.memberID, endpoint) } }
+        return members.isEmpty ? Array(moments.keys) : Array(Dictionary(members, uniquingKeysWith: min).values)
     }
 
     private static func moments(_ connection: Connection, _ endpoints: [String]) async throws -> [String: Moment] {
