@@ -347,6 +347,71 @@ def test_what_is_confirmed_can_be_seen_and_is_asked_once(cluster_with, visit_of)
     visit.confirm("Delete 1 key")
 
 
+def test_a_tab_of_an_earlier_run_does_not_act_on_the_next_cluster(cluster_with, visit_of, console_of):
+    staging, production = cluster_with(OURS), cluster_with(OURS)
+    for cluster in (staging, production):
+        put(cluster.members[0], "/a/1")
+    visit = visit_of(staging)
+    visit.go("keys?folder=/a/")
+    visit.press("Delete all")
+    visit.button("Delete 1 key").wait_for()
+    visit.console.interrupt()
+    later = console_of(production.endpoints(), port=visit.console.port)
+    other = visit.context.new_page()
+    other.goto(later.link)
+    other.get_by_role("navigation", name="Views").wait_for()
+
+    visit.press("Delete 1 key")
+    visit.sees("does not have the console's token", within="dialog")
+    assert stored(production.members[0], b"/a/1")
+    visit.page.reload()
+    visit.sees(production.members[0].endpoint, within=".connection")
+
+
+def test_changes_by_keyboard(cluster_with, visit_of):
+    cluster = cluster_with(OURS)
+    [member] = cluster.members
+    put(member, "a", '{"kind":"Pod","metadata":{"managedFields":[{"manager":"kubelet"}],"name":"web"}}')
+    put(member, "b", "old")
+    visit = visit_of(cluster)
+    page, keyboard = visit.page, visit.page.keyboard
+    keyboard.press("g")
+    keyboard.type(" http://127.0.0.1:1/#/keys?key=a&form=yaml \n")
+    visit.lists(".line", ["kind: Pod", "metadata:", "name: web"])
+    visit.button("Show managedFields").press("Enter")
+    visit.sees("manager: kubelet")
+    visit.press("Text")
+    expect(visit.button("Hide managedFields")).to_be_hidden()
+
+    # A shortcut never acts on another key than the one under the cursor.
+    expect(page.get_by_role("treeitem", selected=True)).to_have_text("a")
+    page.get_by_role("tree").press("ArrowDown")
+    keyboard.press("Delete")
+    visit.lists(".line", ["old"])
+    expect(page.locator("dialog")).to_have_count(0)
+
+    # One Esc does not lose an edit, and a conflict that is left alone shows the other's value.
+    keyboard.press("e")
+    keyboard.type("my ")
+    keyboard.press("Escape")
+    visit.sees("Press Esc again", within="dialog")
+    keyboard.press("Control+Enter")
+    put(member, "b", "theirs")
+    visit.button("Save").press("Enter")
+    visit.sees("Somebody has changed", within="dialog")
+    keyboard.press("Escape")
+    keyboard.press("Escape")
+    visit.lists(".line", ["theirs"])
+    expect(page.get_by_role("tree")).to_be_focused()
+
+    visit.button("Edit").press("Enter")
+    keyboard.type("not ")
+    keyboard.press("Control+Enter")
+    visit.button("Save").press("Enter")
+    visit.lists(".line", ["not theirs"])
+    expect(page.get_by_role("tree")).to_be_focused()
+
+
 @on_both
 def test_a_long_history_and_a_compacted_one(kind, cluster_with, visit_of):
     cluster = cluster_with(kind)

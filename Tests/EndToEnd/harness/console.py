@@ -24,8 +24,10 @@ expect.set_options(timeout=PATIENCE)
 class Console:
     """A running `etcdctl console`."""
 
-    def __init__(self, endpoints: list[str], *flags: str, etcdctl: str = settings.ETCDCTL_UNDER_TEST, **variables: str):
-        self.port = free_port()
+    def __init__(
+        self, endpoints: list[str], *flags: str, etcdctl: str = settings.ETCDCTL_UNDER_TEST, port: int = 0, **variables: str
+    ):
+        self.port = port or free_port()
         self.process = subprocess.Popen(
             [etcdctl, "console", "--endpoints", ",".join(endpoints), "--port", str(self.port), *flags],
             env={"PATH": os.environ["PATH"], **variables}, cwd="/", stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)

@@ -73,6 +73,10 @@ export function takeToken() {
   return true;
 }
 
+takeToken();
+/** Read only once: a later run on this port may serve another cluster, and what this page shows must not act on that. */
+const authorization = `Bearer ${localStorage.getItem("token")}`;
+
 /** @param {string} text */
 const decode = (text) =>
   JSON.parse(text, (name, value) => (BYTE_FIELDS.has(name) && typeof value === "string" ? atob(value) : value));
@@ -90,7 +94,7 @@ function lost(error, signal) {
 async function post(name, request, signal) {
   const response = await fetch(`/api/${name}`, {
     method: "POST",
-    headers: { Authorization: `Bearer ${localStorage.getItem("token")}`, "Content-Type": "application/json" },
+    headers: { Authorization: authorization, "Content-Type": "application/json" },
     body: JSON.stringify(request, (field, value) => (BYTE_FIELDS.has(field) && value ? btoa(value) : value)),
     signal,
   });

@@ -10,18 +10,21 @@ import { fill, h } from "./dom.js";
 import { counted } from "./format.js";
 import { button, explained, notice, openDialog, segments, toast } from "./parts.js";
 
-/** One step of a dialog. `act` returns the next step, or the message with which the dialog ends. @typedef {{content: Child[], label: string, destroys?: boolean, act: () => Promise<Step | string>, back?: Step}} Step */
+/** One step of a dialog. `act` returns the next step, or the message with which the dialog ends. @typedef {{content: Child[], label: string, destroys?: boolean, isConflict?: boolean, act: () => Promise<Step | string>, back?: Step}} Step */
 
 /** From this many keys on, their number must be typed. */
 const MANY_KEYS = 100;
 
-/** @param {string} title @param {string} kind @param {Step} first @returns {Promise<boolean>} whether a change was made */
+/** @param {string} title @param {string} kind @param {Step} first @returns {Promise<boolean>} whether what the page shows is out of date, by this change or by somebody else's */
 async function ask(title, kind, first) {
   // A dialog that had to count first may come twice, or after another.
   if (document.querySelector("dialog[open]")) return false;
   const form = h("form");
   const dialog = openDialog(title, kind, form);
-  let isDone = false;
+  let [isOutdated, isEdited, isActing] = [false, false, false];
+  form.addEventListener("input", (event) => {
+    isEdited ||= event.target instanceof HTMLTextAreaElement;
+  });
   /** @type {Promise<unknown> | undefined} */
   let acting;
   /** @param {Step} step */
@@ -30,6 +33,15 @@ async function ask(title, kind, first) {
     const submit = h("button", { class: `button ${step.destroys ? "danger" : "primary"}` }, step.label);
     const cancel = button("Cancel", () => dialog.close());
     const { back } = step;
+    isOutdated ||= Boolean(step.isConflict);
+    let isWarned = false;
+    dialog.oncancel = (closing) => {
+      if (isActing) return closing.preventDefault();
+      if (!isEdited || isWarned) return;
+      closing.preventDefault();
+      isWarned = true;
+      fill(problem, notice("warning", "Press Esc again to discard what you have typed."));
+    };
     fill(
       form,
       ...step.content,
@@ -50,19 +62,17 @@ async function ask(title, kind, first) {
     };
     const act = async () => {
       // A request that is on its way cannot be taken back.
-      submit.disabled = cancel.disabled = true;
-      dialog.oncancel = (closing) => closing.preventDefault();
+      submit.disabled = cancel.disabled = isActing = true;
       try {
         const next = await step.act();
         if (typeof next !== "string") return show(next);
-        isDone = true;
+        isOutdated = true;
         dialog.close();
         toast(next);
       } catch (error) {
         fill(problem, notice("critical", explained(error)));
       } finally {
-        submit.disabled = cancel.disabled = false;
-        dialog.oncancel = null;
+        submit.disabled = cancel.disabled = isActing = false;
       }
     };
   };
@@ -70,7 +80,7 @@ async function ask(title, kind, first) {
   await new Promise((resolve) => dialog.addEventListener("close", resolve));
   // Browsers close a dialog at the second Esc, whatever it is doing.
   await acting;
-  return isDone;
+  return isOutdated;
 }
 
 /** @param {Bytes} key */
@@ -101,6 +111,7 @@ function review(key, value, seen, back, warning) {
     content: [subject(key), warning, differenceBlock(seen?.value, value), lease],
     label: !seen ? "Create" : warning ? "Overwrite" : "Save",
     destroys: Boolean(warning && seen),
+    isConflict: Boolean(warning),
     back,
     async act() {
       const { isDone, current } = await call("put", { key, value, expected: seen?.modified ?? "0" });
@@ -152,7 +163,7 @@ export function editKey(pair) {
   return ask("Edit the value", "wide", step);
 }
 
-/** @param {Bytes} start what the key begins with @returns {Promise<Bytes | null>} the key, if it was written */
+/** @param {Bytes} start what the key begins with @returns {Promise<Bytes | null>} the key, if it was written or turned out to exist */
 export async function createKey(start) {
   const name = h("input", { class: "mono", value: shown(start), required: true, spellcheck: "false" });
   name.setSelectionRange(name.value.length, name.value.length);
@@ -176,6 +187,7 @@ export function deleteKey(first) {
   const step = (pair, ...more) => ({
     content: [subject(pair.key), ...more, h("p", {}, "Its history can bring it back until the store is compacted.")],
     label: "Delete 1 key",
+    isConflict: more.length > 0,
     destroys: true,
     async act() {
       const { isDone, current } = await call("delete", { key: pair.key, expected: pair.modified });
@@ -207,6 +219,7 @@ export async function deletePrefix(prefix) {
     return {
       content: [subject(prefix), warning, h("p", {}, text), confirmation(count)],
       label: `Delete ${counted(count, "key")}`,
+      isConflict: Boolean(warning),
       destroys: true,
       async act() {
         const outcome = await call("deletePrefix", { prefix, revision });
@@ -233,6 +246,7 @@ export function revokeLease(first) {
       confirmation(count),
     ],
     label: `Revoke and delete ${counted(count, "key")}`,
+    isConflict: Boolean(warning),
     destroys: true,
     async act() {
       if ((await call("revoke", { id, count })).isDone) return "Revoked";

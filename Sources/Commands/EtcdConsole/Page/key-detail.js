@@ -13,7 +13,7 @@ import { number, size } from "./format.js";
 import { historyPane } from "./history.js";
 import { button, copy, emptyState, facts, iconButton, load, segments } from "./parts.js";
 import { currentRoute, link, linkWith, remember } from "./route.js";
-import { examine, objectSummary, valueBlock, written } from "./values.js";
+import { examine, objectSummary, valueBlock, withoutManagedFields, written } from "./values.js";
 
 /** @param {Bytes} key @param {Child[]} actions */
 function title(key, ...actions) {
@@ -33,14 +33,27 @@ function valuePane(bytes) {
   const value = examine(bytes);
   const wish = /** @type {Form} */ (currentRoute().parameters.form);
   let form = Object.hasOwn(value.forms, wish) ? wish : value.best;
-  const place = h("div", { class: "grow" }, valueBlock(value, form));
+  const place = h("div", { class: "grow" });
+  const brief = withoutManagedFields(value);
+  let isWhole = false;
+  const toggle = button("", () => {
+    isWhole = !isWhole;
+    draw();
+  });
+  function draw() {
+    toggle.textContent = `${isWhole ? "Hide" : "Show"} managedFields`;
+    toggle.hidden = form === "text" || form === "hex";
+    fill(place, valueBlock(brief && !isWhole ? brief : value, form));
+  }
   const forms = segments("Show as", value.forms, form, (choice) => {
     form = choice;
     remember({ form });
-    fill(place, valueBlock(value, form));
+    draw();
   });
   const copyValue = iconButton("copy", "Copy the value", () => copy(written(value, form), "Value"));
-  return [objectSummary(value), h("div", { class: "toolbar" }, forms, copyValue), place];
+  draw();
+  const actions = h("div", { class: "actions" }, brief && toggle, copyValue);
+  return [objectSummary(value), h("div", { class: "toolbar" }, forms, actions), place];
 }
 
 /** @param {HTMLElement} place @param {Bytes} key @param {Parameters} parameters @param {AbortSignal} signal @param {() => void} refresh */

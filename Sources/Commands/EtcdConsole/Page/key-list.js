@@ -235,6 +235,11 @@ export class KeyList {
     if (event.altKey || event.ctrlKey || event.metaKey) return;
     const [cursor, page] = [this.#cursor, Math.floor(this.#tree.clientHeight / ROW_HEIGHT) - 1];
     const { entry, depth } = this.#rows[cursor];
+    if (entry && !this.#isSelected(entry) && ["Delete", "e"].includes(event.key)) {
+      // These shortcuts act on what is open, which is not the row that the user means.
+      event.stopPropagation();
+      return this.choose(entry);
+    }
     const isOpen = entry?.count === undefined ? undefined : this.open.has(entry.key);
     const parent = () => this.#rows.findLastIndex((row, index) => index < cursor && row.depth < depth);
     /** @type {Record<string, (() => void) | undefined>} */

@@ -35,7 +35,7 @@ export function askWhereToGo() {
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
     dialog.close();
-    const [, place] = input.value.match(/^(?:http:\/\/[^#]*)?(#\/.*)/) ?? [];
+    const [, place] = input.value.trim().match(/^(?:http:\/\/[^#]*)?(#\/.*)/) ?? [];
     const key = typed(input.value);
     go(place ?? link("keys", key.endsWith("/") ? { folder: key } : { key }));
   };

@@ -66,8 +66,8 @@ export function keysView(root, first, signal) {
 
   function drawDetail() {
     const turn = detailTurn();
-    if (now.key) showKey(detail, now.key, now, turn, refresh);
-    else if (now.folder) showFolder(detail, now.folder, turn, refresh);
+    if (now.key) showKey(detail, now.key, now, turn, refreshAfterChange);
+    else if (now.folder) showFolder(detail, now.folder, turn, refreshAfterChange);
     else
       fill(
         detail,
@@ -85,6 +85,12 @@ export function keysView(root, first, signal) {
     drawList();
     mark();
     drawDetail();
+  }
+
+  /** The button that had the focus is replaced. */
+  function refreshAfterChange() {
+    refresh();
+    list.focus();
   }
 
   async function create() {

@@ -107,7 +107,6 @@ function start() {
 }
 
 document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "";
-takeToken();
 addEventListener("hashchange", () => takeToken() && location.reload());
 try {
   Object.assign(session, await call("session", {}));

@@ -88,6 +88,16 @@ export function valueBlock(value, form) {
   });
 }
 
+/** A Kubernetes object as kubectl shows it; null if it has no managed fields. @param {Value} value @returns {Value | null} */
+export function withoutManagedFields(value) {
+  const metadata = memberOf(value.tree, "metadata");
+  if (!memberOf(metadata, "managedFields")) return null;
+  const brief = { members: membersOf(metadata).filter(([name]) => name !== "managedFields") };
+  /** @type {[string, Tree][]} */
+  const members = membersOf(value.tree).map(([name, member]) => [name, member === metadata ? brief : member]);
+  return { ...value, tree: { members } };
+}
+
 /** Kind and metadata, if the value is an object of Kubernetes. @param {Value} value */
 export function objectSummary({ bytes, tree }) {
   if (bytes.startsWith("k8s:enc:")) {
