@@ -80,6 +80,7 @@ let cTargets = group(
         .systemLibrary(name: "CEtcdZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         .systemLibrary(name: "CEtcdZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
         .systemLibrary(name: "CEtcdCrypt", providers: [.apt(["libcrypt-dev"])]),
+        .target(name: "CEtcdAllocator"),
         .target(name: "CEtcdChecksum"),
         .target(name: "CEtcdProfiler"),
         .target(name: "CEtcdResolver"),
@@ -434,9 +435,8 @@ let commandsTargets = group(
             "EtcdServices",
             [
                 "EtcdClient", "EtcdCommandLine", "EtcdDNS", "EtcdGoText", "EtcdMetrics", "EtcdSockets", "EtcdThreads",
-                log,
-            ]
-                + nio),
+                "CEtcdAllocator", log,
+            ] + nio),
         shippedProgram(
             "etcd",
             [

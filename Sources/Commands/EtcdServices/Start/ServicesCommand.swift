@@ -1,3 +1,4 @@
+import CEtcdAllocator
 import EtcdClient
 import EtcdCommandLine
 import EtcdDNS
@@ -62,6 +63,8 @@ package enum ServicesCommand {
         let clients = [first, try fallback.client(invocation, logger)].compactMap { $0 }
         let directory = Directory(layouts: layouts, hasFallback: clients.count > 1, mostKeys: invocation[mostKeys])
         let server = ServicesServer(directory, zone, logger)
+        // The pages of a listing and the tables that it outgrows would otherwise add a quarter to the peak.
+        etcd_keep_no_freed_pages()
         signal(SIGPIPE, SIG_IGN)
         try await listening(dns, dnsAddress, server.listenForDNS)
         try await listening(http, httpAddress, server.listenForHTTP)
