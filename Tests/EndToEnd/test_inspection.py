@@ -447,6 +447,20 @@ def test_an_export_whose_write_is_cut_at_the_end_of_a_line_does_not_look_whole(s
         assert refused.code == 3 and "the export is incomplete" in refused.errors, name
 
 
+@pytest.mark.parametrize("beyond", [0, 1], ids=["after a line feed", "before a line feed"])
+def test_an_export_that_is_cut_at_the_start_of_a_buffer_does_not_look_whole(store_with, directory, beyond):
+    """The first line is longer than a buffer, so its end is the start of the next. The file has room for 256 sectors."""
+    store = store_with("ours")
+    store.put(b"/p/0", b"v" * (256 * 512 + beyond - len('{"key":"/p/0","value":""}\n')))
+    store.put(b"/p/1", b"v")
+    command = [settings.ETCDCTL_UNDER_TEST, "--endpoints", store.member.endpoint, "export"]
+    with (directory / "full").open("wb") as file:
+        subprocess.run(
+            ["sh", "-c", 'ulimit -f 256; exec "$@"', "sh", *command], stdout=file, env=clean_environment(), check=False)
+    refused = store.ctl("rollback", "/p/", "--from", directory / "full", "--dry-run", "--keys-only")
+    assert refused.code == 3 and "the export is incomplete" in refused.errors
+
+
 @pytest.mark.parametrize("kind, namespace", [("3.5", b""), ("ours", b"/a")])
 def test_history_is_found_behind_a_proxy(store_with, directory, kind, namespace):
     """Upstream's answers no progress request, and a namespace hides the last revision."""

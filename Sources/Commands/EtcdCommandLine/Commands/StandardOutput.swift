@@ -50,11 +50,11 @@ package enum StandardOutput {
         signal(SIGXFSZ, SIG_IGN)
     }
 
-    /// The last offset up to `offset` that is not beside a line feed.
+    /// The last offset up to `offset` that is not beside a line feed. The start is one: an export's buffers begin in mid-line.
     private static func midLine(_ offset: Int, in bytes: UnsafeRawBufferPointer) -> Int {
         guard offset < bytes.count else { return bytes.count }
-        let offsets = stride(from: offset, to: max(offset - 3, 0), by: -1)
-        return offsets.first { bytes[$0 - 1] != 0x0A && bytes[$0] != 0x0A } ?? offset
+        let offsets = stride(from: offset, through: max(offset - 2, 0), by: -1)
+        return offsets.first { (at: Int) in at == 0 || (bytes[at - 1] != 0x0A && bytes[at] != 0x0A) } ?? offset
     }
 
     /// Takes back the last bytes written, if they are the end of a file.
