@@ -54,6 +54,8 @@ async function ask(title, kind, first) {
     form.onkeydown = (event) => {
       if (event.key === "Enter" && event.repeat && !(event.target instanceof HTMLTextAreaElement))
         event.preventDefault();
+      // A conflict takes the place of the step that the same keys were meant for.
+      else if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && step.isConflict) event.preventDefault();
       else if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && !event.repeat) form.requestSubmit();
     };
     form.onsubmit = (event) => {
