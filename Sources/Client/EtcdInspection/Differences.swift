@@ -64,7 +64,7 @@ extension Inspector {
         package var revision: Int
     }
 
-    /// A page of the differences between two revisions, in the keys that the user may read. `new` is nil for now.
+    /// A page of the differences between two revisions, in the keys that the user may read. A nil `new` is the current one.
     package func differences(
         under prefix: [UInt8], between old: Int, and new: Int? = nil, from: [UInt8]? = nil, limit: Int = 200
     ) async throws -> Differences {
