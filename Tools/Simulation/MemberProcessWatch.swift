@@ -137,6 +137,8 @@ extension MemberProcess {
         let events = watch.mailbox
         watch.mailbox = []
         for event in events { loop.take(event) }
+        // As a visitor of the server's thread does, which leaves a long turn to the thread. More may arrive before that wakes.
+        if !loop.isTurnBrief, random.one(in: 4) { return sendToWatch(nil) }
         carryOut(loop.turn(publisher.latest))
         let next = loop.deadline
         let time = next == 0 ? world.simulator.now + 200 : (next - machine.clockOffset) * 1_000

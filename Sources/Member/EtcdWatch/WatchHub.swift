@@ -63,6 +63,9 @@ package final class WatchHub {
         headers.raftTerm = raftTerm
     }
 
+    /// The number of responses that wait for ``drainOutput()``.
+    package var outputCount: Int { output.count }
+
     /// Takes out the responses to send, in order per stream.
     package func drainOutput() -> [WatchDelivery] {
         defer { output = [] }

@@ -19,10 +19,11 @@ import Testing
         Message(type: .storageAppend, entries: [Entry(term: 3, index: index)], responses: [acknowledgement(index)])
     }
 
-    /// The second entry came at 100 ms.
-    private func follower(firstEntryAt first: Int64 = 99) -> CommitDeferral {
+    /// The second entry came at 100 ms, after batches that were `gap` apart.
+    private func follower(batches: Int = CommitDeferral.closeBatches, gap: Int64 = 1) -> CommitDeferral {
         var deferral = CommitDeferral()
-        for (order, now) in [(Self.state(commit: 0), 0), (Self.entry(1), first), (Self.entry(2), 100)] {
+        let earlier = (1...Int64(batches)).reversed().map { (Self.entry(1), 100 - $0 * gap) }
+        for (order, now) in [(Self.state(commit: 0), 0)] + earlier + [(Self.entry(2), 100)] {
             #expect(deferral.pass(order, now: now) == order)
         }
         return deferral
@@ -45,8 +46,9 @@ import Testing
         #expect(deferral.take() == Self.state())
     }
 
-    @Test func nothingWaitsWhenEntriesAreRare() {
-        var deferral = follower(firstEntryAt: 50)
+    @Test(arguments: [(CommitDeferral.closeBatches, CommitDeferral.closeGap + 1), (CommitDeferral.closeBatches - 1, 0)])
+    func nothingWaitsWhenEntriesAreRareOrComeInShortBursts(batches: Int, gap: Int64) {
+        var deferral = follower(batches: batches, gap: gap)
         #expect(deferral.pass(Self.state(), now: 101) == Self.state())
     }
 

@@ -1,4 +1,5 @@
 import EtcdThreads
+import Glibc
 import Synchronization
 import Testing
 
@@ -53,6 +54,45 @@ import Testing
         #expect(desk.count == senders * letters)
         #expect(desk.collisions == 0)
         #expect(desk.visits >= senders * letters / 100)
+    }
+
+    /// The owner has no deadline, so a letter that nobody took would keep it asleep for ever.
+    @Test(arguments: [1, 4]) func whatIsLeftForAVisitorIsTakenOnceAndInOrder(senders: Int) {
+        let (mailbox, letters) = (Mailbox<(sender: Int, number: Int)?>(), 20_000)
+        nonisolated(unsafe) var seen = Array(repeating: [Int](), count: senders)
+        let count = Atomic(0)
+        @Sendable func work(_ taken: [(sender: Int, number: Int)?]) {
+            mailbox.assertHeld()
+            for case let letter? in taken { seen[letter.sender].append(letter.number) }
+            count.add(taken.count, ordering: .releasing)
+        }
+        let owner = ServiceThread("owner") {
+            var taken: [(sender: Int, number: Int)?] = []
+            while !taken.contains(where: { $0 == nil }) {
+                mailbox.receive(into: &taken, until: nil)
+                work(taken)
+            }
+        }
+        let threads = (0..<senders).map { sender in
+            ServiceThread("sender \(sender)") {
+                for number in 0..<letters {
+                    guard number % 97 != 0 else {
+                        mailbox.send((sender, number))
+                        continue
+                    }
+                    mailbox.leaveForVisitor((sender, number))
+                    var taken: [(sender: Int, number: Int)?] = []
+                    guard mailbox.visit(taking: &taken) else { continue }
+                    work(taken)
+                    mailbox.leave(dueAt: .max)
+                }
+            }
+        }
+        for thread in threads { thread.join() }
+        while count.load(ordering: .acquiring) < senders * letters { sched_yield() }
+        mailbox.send(nil)
+        owner.join()
+        #expect(seen.allSatisfy { $0 == Array(0..<letters) })
     }
 
     /// What an owner that sleeps until `deadline` wakes with after a visit; nil if it woke before the visitor came.

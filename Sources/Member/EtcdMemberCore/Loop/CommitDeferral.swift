@@ -6,9 +6,12 @@ import EtcdRaftMessages
 /// for that index to be stored, and it is never synchronised. So while entries follow each other closely, it is written
 /// with the next ones.
 struct CommitDeferral {
-    /// Entries within this many milliseconds of each other count as close; a commit index waits no longer than this for
-    /// the next.
+    /// A commit index waits no longer than this many milliseconds for the next entries.
     static let maximumDelay: Int64 = 5
+    /// Batches at most this many milliseconds apart count as close, and after this many in a row another is expected. If none
+    /// comes, the timer costs more wake-ups than the write that was put off.
+    static let closeGap: Int64 = 2
+    static let closeBatches = 8
 
     /// What a follower has told its leader, or will when its log is written.
     private struct Acknowledgement: Equatable {
@@ -25,7 +28,8 @@ struct CommitDeferral {
     private var ordered = HardState()
     private var acknowledged: Acknowledgement?
     private var entriesAt = Int64.min
-    private var isBusy = false
+    /// How many batches in a row were close to the one before.
+    private var streak = 0
     private var kept: Message?
 
     /// When the deferred order is due; the maximum time if there is none.
@@ -33,7 +37,7 @@ struct CommitDeferral {
 
     /// The order to pass to the log for Raft's `order`; nil if it can wait.
     mutating func pass(_ order: consuming Message, now: Int64) -> Message? {
-        if isBusy, now < entriesAt + Self.maximumDelay, onlyCommits(order) {
+        if streak >= Self.closeBatches, now < entriesAt + Self.maximumDelay, onlyCommits(order) {
             // A leader that lacks the first acknowledgement asks again after its next heartbeat.
             order.responses = []
             kept = order
@@ -45,7 +49,7 @@ struct CommitDeferral {
         if order.term != 0 { ordered = HardState(term: order.term, vote: order.vote) }
         for response in order.responses { acknowledged = Acknowledgement(response) ?? acknowledged }
         if !order.entries.isEmpty {
-            isBusy = now < entriesAt + Self.maximumDelay
+            streak = now <= entriesAt + Self.closeGap ? min(streak + 1, Self.closeBatches) : 0
             entriesAt = now
         }
         return order

@@ -5,7 +5,7 @@ import Logging
 
 /// Logs the changes that ``ConditionChanges`` reports, with the addresses and sizes that explain them. The messages are
 /// etcd's where it has one. Confined to the member's thread.
-struct ConditionLog {
+final class ConditionLog {
     private var changes: ConditionChanges
     private let settings: MemberCore.Settings
     private let logger: Logger
@@ -17,7 +17,7 @@ struct ConditionLog {
     }
 
     /// Checks the member after a turn that produced `orders`.
-    mutating func note(_ orders: MemberLoop.Orders, _ core: MemberCore, now: Int64) {
+    func note(_ orders: MemberLoop.Orders, _ core: MemberCore, now: Int64) {
         let applier = core.applier
         let hasAlarms = applier.isOutOfSpace || applier.isCorrupt
         guard orders.hasTicked || orders.applied.leaderChanged || orders.becomesReady || hasAlarms != changes.hasAlarms

@@ -121,7 +121,8 @@ final class RequestBatcher: @unchecked Sendable {
     }
 
     /// Answers calls whose requests became durable and were applied at these times. Any thread.
-    func deliver(_ answers: [MemberLoop.Answer], durable: Int64, applied: Int64) {
+    /// - Parameter watch: is visited first, so that its events are written together with the responses.
+    func deliver(_ answers: [MemberLoop.Answer], durable: Int64, applied: Int64, visiting watch: WatchThread?) {
         var answers = answers
         for index in answers.indices {
             let bytes = Self.accountedBytes(answers[index])
@@ -129,6 +130,7 @@ final class RequestBatcher: @unchecked Sendable {
         }
         let start = Clock.nanoseconds
         eventLoop.execute { [self, answers] in
+            watch?.visit()
             var entryBytes = 0
             for answer in answers {
                 let waiting = calls.take(answer.ticket >> 1)

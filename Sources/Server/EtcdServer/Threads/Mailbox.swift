@@ -58,6 +58,14 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
         if wake { pthread_cond_signal(condition) }
     }
 
+    /// Enqueues `element` without waking the owner. The sender sees to it that a ``visit(taking:)`` follows.
+    func leaveForVisitor(_ element: Element) {
+        pause()
+        pthread_mutex_lock(mutex)
+        elements.append(element)
+        pthread_mutex_unlock(mutex)
+    }
+
     /// Drops what has arrived after the owner's end. It may refer back to the owner, which would then never be freed.
     func discard() {
         var dropped: [Element] = []
@@ -74,6 +82,19 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
         defer { pthread_mutex_unlock(mutex) }
         guard isWaiting, !isVisited, elements.isEmpty else { return false }
         isVisited = true
+        hold()
+        return true
+    }
+
+    /// Begins a visit with what was left for a visitor, which is swapped with the empty `taken`. False if there is nothing, or if
+    /// the owner or another visitor is at work: they look at the queue before they rest.
+    func visit(taking taken: inout [Element]) -> Bool {
+        pause()
+        pthread_mutex_lock(mutex)
+        defer { pthread_mutex_unlock(mutex) }
+        guard isWaiting, !isVisited, !elements.isEmpty else { return false }
+        isVisited = true
+        swap(&elements, &taken)
         hold()
         return true
     }

@@ -6,7 +6,7 @@ import EtcdMembership
 import EtcdMetrics
 
 /// Updates the metrics from the member's thread, once per turn rather than per request.
-struct MemberObservation {
+final class MemberObservation {
     private let metrics: MemberMetrics
     private let localID: String
     private var durations: RequestDurations
@@ -25,7 +25,7 @@ struct MemberObservation {
     // MARK: Requests
 
     /// Notes where the time of answered requests went, which were durable and applied at these times.
-    mutating func note(_ answers: [MemberLoop.Answer], durable: Int64, applied: Int64) {
+    func note(_ answers: [MemberLoop.Answer], durable: Int64, applied: Int64) {
         for answer in answers {
             durations.note(answer.kind, succeeded: answer.succeeded, from: answer.arrival, to: applied)
             if answer.proposed == group.proposed && answer.arrival == group.arrival {
@@ -38,9 +38,9 @@ struct MemberObservation {
         noteGroup(durable: durable, applied: applied)
     }
 
-    mutating func flush(applied: Int64) { durations.flush(to: applied) }
+    func flush(applied: Int64) { durations.flush(to: applied) }
 
-    private mutating func noteGroup(durable: Int64, applied: Int64) {
+    private func noteGroup(durable: Int64, applied: Int64) {
         if group.count > 0 && group.proposed > 0 {
             metrics.stages.queue.observe(nanoseconds: group.proposed - group.arrival, times: group.count)
             metrics.stages.sync.observe(nanoseconds: max(0, durable - group.proposed), times: group.count)
@@ -52,7 +52,7 @@ struct MemberObservation {
     // MARK: The state machine
 
     /// Notes what a turn has applied.
-    mutating func note(_ output: MemberCore.Output, _ applier: Applier) {
+    func note(_ output: MemberCore.Output, _ applier: Applier) {
         let store = metrics.store
         store.keys.set(applier.store.keyCount)
         if !output.counts.isEmpty {
@@ -71,7 +71,7 @@ struct MemberObservation {
         if !output.membership.isEmpty || output.restored { noteKnownPeers(applier.cluster) }
     }
 
-    private mutating func note(_ raised: [Alarm]) {
+    private func note(_ raised: [Alarm]) {
         guard raised != alarms else { return }
         func series(_ alarm: Alarm) -> Gauge {
             metrics.server.alarms[Identity.text(alarm.memberID), alarm.kind == .corrupt ? "CORRUPT" : "NOSPACE"]
@@ -89,10 +89,10 @@ struct MemberObservation {
     }
 
     /// The store was replaced, so its counters restart.
-    mutating func storeReplaced() { droppedChanges = 0 }
+    func storeReplaced() { droppedChanges = 0 }
 
     /// Notes one step of a compaction, in which index and file go together.
-    mutating func noteCompactionStep(nanoseconds: Int64, _ store: Store) {
+    func noteCompactionStep(nanoseconds: Int64, _ store: Store) {
         let milliseconds = Double(nanoseconds) / 1e6
         metrics.store.compactionPauses.observe(milliseconds)
         metrics.store.indexCompactionPauses.observe(milliseconds)

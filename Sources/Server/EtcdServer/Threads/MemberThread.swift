@@ -234,12 +234,13 @@ final class MemberThread: @unchecked Sendable {
         for (view, revision) in orders.applied.compactedViews { running.hashes.noteCompaction(view, at: revision) }
         updateStatus(orders)
         // Before the responses: a client that asks for progress after its write must hear of that revision.
+        var wantsVisit = false
         if !orders.applied.commits.isEmpty {
             // The watchers' thread must hold the only reference, so that it is the one that frees them.
-            running.watch.post(orders.applied.takeCommits(), view: core.applier.store.publisher.latest())
+            wantsVisit = running.watch.post(orders.applied.takeCommits(), view: core.applier.store.publisher.latest())
         }
         storeV2?.showCounts(of: core.applier.keyTree)
-        answer(orders, turnStart: turnStart)
+        answer(orders, turnStart: turnStart, visiting: wantsVisit ? running.watch : nil)
         for body in orders.callbacks { body() }
         if orders.becomesReady { ready() }
         if orders.stopsAsRemoved { removed() }
@@ -305,16 +306,19 @@ final class MemberThread: @unchecked Sendable {
 
     // MARK: Answers
 
-    private func answer(_ orders: MemberLoop.Orders, turnStart: Int64) {
+    /// - Parameter watch: gets a visit from an event loop, from one that is woken anyway if there is any.
+    private func answer(_ orders: MemberLoop.Orders, turnStart: Int64, visiting watch: WatchThread? = nil) {
+        var watch = watch
         let answers = orders.answers.byOrigin
         if !answers.isEmpty {
             let applied = Clock.nanoseconds
             for (origin, batch) in answers.enumerated() where !batch.isEmpty {
                 observation.note(batch, durable: turnStart, applied: applied)
-                running.batchers[origin].deliver(batch, durable: turnStart, applied: applied)
+                running.batchers[origin].deliver(batch, durable: turnStart, applied: applied, visiting: watch.take())
             }
             observation.flush(applied: applied)
         }
+        if let watch { running.batchers[0].eventLoop.execute { watch.visit() } }
         if !orders.reads.isEmpty {
             let view = core.applier.store.publisher.latest()
             let confirmed = Clock.nanoseconds

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdInvariants
 import EtcdMVCC
 import EtcdMemberCore
 import EtcdMetrics
@@ -8,6 +9,9 @@ import EtcdWatch
 import Synchronization
 
 /// The thread that owns the ``WatchLoop``, so that no write ever waits for a watcher.
+///
+/// It is not woken for a few small commits. The event loop that responds to their writes ``visit()``s it: then an event and the
+/// response to its write cost one wake-up together, and on one connection one system call.
 final class WatchThread: Sendable {
     enum Event: Sendable {
         case loop(WatchLoop.Event)
@@ -28,6 +32,8 @@ final class WatchThread: Sendable {
     private static let handOversAhead = 8
     /// Larger commits are not freed on the member's thread.
     private static let heavyBytes = 1 << 20
+    /// A visitor takes commits of at most this many bytes: about as long a job as the largest range that an event loop serves.
+    private static let bytesPerVisit = 64 << 10
 
     private let mailbox = Mailbox<Event>()
     private let publisher: StorePublisher
@@ -37,10 +43,14 @@ final class WatchThread: Sendable {
     private let underWay = Atomic<Int>(0)
     /// Whether commits are held until those finish.
     private let isHolding = Atomic<Bool>(false)
+    /// Whether the last commits concerned few watchers. If not, the next ones are not left for a visitor to match.
+    private let wasBrief = Atomic<Bool>(true)
     /// The streams that are open on the event loops.
     let openStreams = Atomic<Int>(0)
     private let status: MemberStatus
     private let metrics: MemberMetrics
+    /// Set while the thread runs. It belongs to whoever holds the mailbox.
+    nonisolated(unsafe) private var run: Run?
 
     init(publisher: StorePublisher, status: MemberStatus, metrics: MemberMetrics) {
         self.publisher = publisher
@@ -55,7 +65,8 @@ final class WatchThread: Sendable {
     func send(_ event: WatchLoop.Event) { mailbox.send(.loop(event)) }
 
     /// Tells the watchers of commits. Called by the member's thread, in order; `view` holds them.
-    func post(_ commits: consuming [Commit], view: StoreView) {
+    /// - Returns: whether they wait for a ``visit()``, which the caller then has an event loop make.
+    func post(_ commits: consuming [Commit], view: StoreView) -> Bool {
         let bytes = commits.reduce(0) { $0 + 64 + $1.byteCount }
         // A stream counts before it asks for the revision to start from, so one that starts below these commits is seen
         // here. Without streams only the revision matters, and the view has it.
@@ -64,15 +75,37 @@ final class WatchThread: Sendable {
             // A stream that opened meanwhile may have been handled before the flag was set.
             if openStreams.load(ordering: .sequentiallyConsistent) > 0 { mailbox.send(.wake) }
             if bytes > Self.heavyBytes { mailbox.send(.release(commits)) }
-            return
+            return false
         }
         if backlog.load(ordering: .relaxed) + bytes > Self.backlogLimit {
             missed.store(true, ordering: .sequentiallyConsistent)
             mailbox.send(.release(commits))
-            return
+            return false
         }
-        backlog.add(bytes, ordering: .relaxed)
-        mailbox.send(.commits(commits, view, bytes: bytes))
+        let waiting = backlog.add(bytes, ordering: .relaxed).newValue
+        guard waiting <= Self.bytesPerVisit, wasBrief.load(ordering: .relaxed) else {
+            mailbox.send(.commits(commits, view, bytes: bytes))
+            return false
+        }
+        mailbox.leaveForVisitor(.commits(commits, view, bytes: bytes))
+        return true
+    }
+
+    /// Does what was left for a visitor, unless the thread is awake and does it. On an event loop.
+    func visit() {
+        var events: [Event] = []
+        guard mailbox.visit(taking: &events) else { return }
+        guard let run else { invariantFailure("the watchers' thread waits before it runs") }
+        guard run.take(events) else { invariantFailure("a visitor took the order to stop") }
+        guard run.isTurnBrief else { return mailbox.leave(dueAt: 0) }
+        run.turn()
+        mailbox.leave(dueAt: run.deadline)
+    }
+
+    /// Reports bytes that streams have taken. On an event loop.
+    func noteWritten(_ reports: [(stream: WatchStreamID, bytes: Int)]) {
+        mailbox.leaveForVisitor(.loop(.written(reports)))
+        visit()
     }
 
     /// The published view now belongs to a different store: the watchers read what they missed from it.
@@ -105,7 +138,10 @@ final class WatchThread: Sendable {
             let loop = WatchLoop(
                 options, currentRevision: publisher.latest().currentRevision, now: Clock.milliseconds,
                 progressInterval: interval, countRead: { [reads = metrics.store.ranges] in reads.add() })
-            Run(loop, self).run()
+            let run = Run(loop, self)
+            self.run = run
+            run.run()
+            self.run = nil
         }
     }
 
@@ -128,15 +164,26 @@ final class WatchThread: Sendable {
             var events: [Event] = []
             while true {
                 thread.mailbox.receive(into: &events, until: loop.deadline)
-                loop.wake(at: Clock.milliseconds, term: thread.status.term.load(ordering: .relaxed))
-                if thread.missed.exchange(false, ordering: .sequentiallyConsistent) {
-                    loop.take(.missed(thread.publisher.latest()))
-                }
-                for event in events where !handle(event) { return }
-                if mayTakeHeld { takeHeld() }
-                carryOut(loop.turn { thread.publisher.latest() })
+                guard take(events) else { return }
+                turn()
             }
         }
+
+        var deadline: Int64 { loop.deadline }
+        var isTurnBrief: Bool { loop.isTurnBrief }
+
+        /// Hands `events` to the loop. False if the thread is to end.
+        func take(_ events: [Event]) -> Bool {
+            loop.wake(at: Clock.milliseconds, term: thread.status.term.load(ordering: .relaxed))
+            if thread.missed.exchange(false, ordering: .sequentiallyConsistent) {
+                loop.take(.missed(thread.publisher.latest()))
+            }
+            for event in events where !handle(event) { return false }
+            if mayTakeHeld { takeHeld() }
+            return true
+        }
+
+        func turn() { carryOut(loop.turn { thread.publisher.latest() }) }
 
         private func handle(_ event: Event) -> Bool {
             thread.mailbox.assertHeld()
@@ -186,6 +233,7 @@ final class WatchThread: Sendable {
             guard let (commits, view, bytes) = held.take() else { return }
             thread.backlog.subtract(bytes, ordering: .relaxed)
             loop.take(.commits(commits, view))
+            thread.wasBrief.store(loop.isTurnBrief, ordering: .relaxed)
         }
 
         private func carryOut(_ orders: WatchLoop.Orders) {
@@ -220,7 +268,7 @@ final class WatchThread: Sendable {
                         if let bytes = handler.finishDelivery() { written.append((handler.id, bytes)) }
                     }
                     thread.noteCarriedOut()
-                    if !written.isEmpty { thread.send(.written(written)) }
+                    if !written.isEmpty { thread.noteWritten(written) }
                     thread.metrics.store.events.add(events)
                     thread.metrics.store.pendingEvents.add(-events)
                     let responses = batch.count { $0.1.eventCount > 0 }
