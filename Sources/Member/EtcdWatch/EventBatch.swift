@@ -5,6 +5,8 @@ struct EventBatch {
     /// An event of the batch and its encodings, each made when the first watcher wants it.
     private struct Event {
         var change: WatchChange
+        /// Nil until it was looked for.
+        var previous: [UInt8]??
         var plain: [UInt8]?
         var withPrevious: [UInt8]?
     }
@@ -21,8 +23,9 @@ struct EventBatch {
     private(set) var touched: [Int32] = []
     /// The bytes of key-value pairs in the batch.
     private(set) var byteCount = 0
-    /// The last body assembled from several events, which the next watcher often wants, too.
-    private var lastBody: (events: [Int32], withPrevious: Bool, bytes: [UInt8])?
+    /// The last bodies assembled from several events, without and with previous pairs. Other watchers often want them, too.
+    private var lastPlain: (events: [Int32], bytes: [UInt8])?
+    private var lastWithPrevious: (events: [Int32], bytes: [UInt8])?
     private var scratch: [Int32] = []
 
     /// Adds an event to the batch and returns its number.
@@ -62,12 +65,11 @@ struct EventBatch {
             return (encoded(first.event, withPrevious: withPrevious, history: history), 1)
         }
         collectEvents(of: slot, in: table)
-        if let lastBody, lastBody.withPrevious == withPrevious, lastBody.events == scratch {
-            return (lastBody.bytes, scratch.count)
+        if let last = withPrevious ? lastWithPrevious : lastPlain, last.events == scratch {
+            return (last.bytes, scratch.count)
         }
-        var bytes: [UInt8] = []
-        for event in scratch { bytes += encoded(event, withPrevious: withPrevious, history: history) }
-        lastBody = (scratch, withPrevious, bytes)
+        let bytes = assemble(withPrevious: withPrevious, history: history)
+        if withPrevious { lastWithPrevious = (scratch, bytes) } else { lastPlain = (scratch, bytes) }
         return (bytes, scratch.count)
     }
 
@@ -109,7 +111,7 @@ struct EventBatch {
         events.removeAll(keepingCapacity: true)
         cells.removeAll(keepingCapacity: true)
         byteCount = 0
-        lastBody = nil
+        (lastPlain, lastWithPrevious) = (nil, nil)
     }
 
     private mutating func collectEvents(of slot: Int32, in table: WatcherTable) {
@@ -123,22 +125,38 @@ struct EventBatch {
 
     private mutating func encoded(_ event: Int32, withPrevious: Bool, history: any WatchHistory) -> [UInt8] {
         let index = Int(event)
-        if withPrevious, !events[index].change.isCreate {
-            if let bytes = events[index].withPrevious { return bytes }
-            let change = events[index].change
-            if let previous = history.previous(of: change.key, before: change.revision) {
-                let bytes = Self.encode(change, previous: previous)
-                events[index].withPrevious = bytes
-                return bytes
-            }
-            let bytes = encoded(event, withPrevious: false, history: history)
+        if withPrevious, let previous = previous(of: event, in: history) {
+            let bytes = events[index].withPrevious ?? Self.encode(events[index].change, previous: previous)
             events[index].withPrevious = bytes
             return bytes
         }
-        if let bytes = events[index].plain { return bytes }
-        let bytes = Self.encode(events[index].change, previous: nil)
+        let bytes = events[index].plain ?? Self.encode(events[index].change, previous: nil)
         events[index].plain = bytes
         return bytes
+    }
+
+    /// The pair that an event has replaced, which is read from the store once.
+    private mutating func previous(of event: Int32, in history: any WatchHistory) -> [UInt8]? {
+        if let known = events[Int(event)].previous { return known }
+        let change = events[Int(event)].change
+        let found = change.isCreate ? nil : history.previous(of: change.key, before: change.revision)
+        events[Int(event)].previous = .some(found)
+        return found
+    }
+
+    /// The events in `scratch`, written straight into one array: their values may be large.
+    private mutating func assemble(withPrevious: Bool, history: any WatchHistory) -> [UInt8] {
+        var length = 0
+        for event in scratch {
+            let previous = withPrevious ? previous(of: event, in: history) : nil
+            length += WireSize.alwaysBytes(11, Self.length(of: events[Int(event)].change, previous: previous))
+        }
+        var writer = WireWriter(capacity: length)
+        for event in scratch {
+            let previous = withPrevious ? previous(of: event, in: history) : nil
+            Self.write(events[Int(event)].change, previous: previous, to: &writer)
+        }
+        return writer.bytes
     }
 
     /// The encoded event of one change, with the previous key-value pair when that is wanted and still exists.
@@ -147,16 +165,22 @@ struct EventBatch {
         return encode(change, previous: hasPrevious ? history.previous(of: change.key, before: change.revision) : nil)
     }
 
-    /// `events` (field 11) of a `WatchResponse` with an `mvccpb.Event {type = 1, kv = 2, prev_kv = 3}`.
     private static func encode(_ change: WatchChange, previous: [UInt8]?) -> [UInt8] {
-        var length = change.isDelete ? 2 : 0
-        length += WireSize.alwaysBytes(2, change.encodedKeyValue.count)
-        if let previous { length += WireSize.alwaysBytes(3, previous.count) }
-        var writer = WireWriter(capacity: WireSize.alwaysBytes(11, length))
-        writer.delimiter(11, length: length)
+        var writer = WireWriter(capacity: WireSize.alwaysBytes(11, length(of: change, previous: previous)))
+        write(change, previous: previous, to: &writer)
+        return writer.bytes
+    }
+
+    private static func length(of change: WatchChange, previous: [UInt8]?) -> Int {
+        (change.isDelete ? 2 : 0) + WireSize.alwaysBytes(2, change.encodedKeyValue.count)
+            + (previous.map { WireSize.alwaysBytes(3, $0.count) } ?? 0)
+    }
+
+    /// `events` (field 11) of a `WatchResponse` with an `mvccpb.Event {type = 1, kv = 2, prev_kv = 3}`.
+    private static func write(_ change: WatchChange, previous: [UInt8]?, to writer: inout WireWriter) {
+        writer.delimiter(11, length: length(of: change, previous: previous))
         if change.isDelete { writer.alwaysVarint(1, 1) }
         writer.alwaysBytes(2, change.encodedKeyValue)
         if let previous { writer.alwaysBytes(3, previous) }
-        return writer.bytes
     }
 }

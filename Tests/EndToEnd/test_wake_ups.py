@@ -1,0 +1,36 @@
+"""Which threads a write wakes. At the rates of most clusters that costs more than the work, and unlike time it can be counted."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from harness.api import Client
+
+WRITES = 200
+
+
+def sleeps(member, thread):
+    """How often the thread has gone to sleep, which is how often it was woken."""
+    for task in Path(f"/proc/{member.process.pid}/task").iterdir():
+        if (task / "comm").read_text().strip() == thread:
+            return int(re.search(r"^voluntary_ctxt_switches:\s+(\d+)", (task / "status").read_text(), re.M)[1])
+    raise AssertionError(f"there is no thread {thread}")
+
+
+@pytest.mark.parametrize("watchers, size, wakes", [(3, 2_000, False), (100, 2_000, True), (1, 200_000, True)])
+def test_only_much_work_wakes_the_thread_for_watchers(member_with, watchers, size, wakes):
+    member = member_with().start()
+    client = Client(member.endpoint)
+    stream = client.watch()
+    for _ in range(watchers):
+        assert stream.created(key=b"pod", prev_kv=True).created
+    before = sleeps(member, "etcd-watch")
+    for number in range(WRITES):
+        value = str(number).encode().ljust(size)
+        client.call("KV.Put", key=b"pod", value=value)
+        assert [event.kv.value for event in stream.events(watchers)] == [value] * watchers
+    woken = sleeps(member, "etcd-watch") - before
+    stream.close()
+    client.close()
+    assert woken > WRITES / 2 if wakes else woken < WRITES / 4
