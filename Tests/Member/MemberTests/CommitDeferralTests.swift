@@ -19,11 +19,10 @@ import Testing
         Message(type: .storageAppend, entries: [Entry(term: 3, index: index)], responses: [acknowledgement(index)])
     }
 
-    /// The second entry came at 100 ms, after batches that were `gap` apart.
-    private func follower(batches: Int = CommitDeferral.closeBatches, gap: Int64 = 1) -> CommitDeferral {
+    /// The second entry came at 100 ms.
+    private func follower(firstEntryAt first: Int64 = 99) -> CommitDeferral {
         var deferral = CommitDeferral()
-        let earlier = (1...Int64(batches)).reversed().map { (Self.entry(1), 100 - $0 * gap) }
-        for (order, now) in [(Self.state(commit: 0), 0)] + earlier + [(Self.entry(2), 100)] {
+        for (order, now) in [(Self.state(commit: 0), 0), (Self.entry(1), first), (Self.entry(2), 100)] {
             #expect(deferral.pass(order, now: now) == order)
         }
         return deferral
@@ -46,10 +45,28 @@ import Testing
         #expect(deferral.take() == Self.state())
     }
 
-    @Test(arguments: [(CommitDeferral.closeBatches, CommitDeferral.closeGap + 1), (CommitDeferral.closeBatches - 1, 0)])
-    func nothingWaitsWhenEntriesAreRareOrComeInShortBursts(batches: Int, gap: Int64) {
-        var deferral = follower(batches: batches, gap: gap)
+    @Test func nothingWaitsWhenEntriesAreRare() {
+        var deferral = follower(firstEntryAt: 50)
         #expect(deferral.pass(Self.state(), now: 101) == Self.state())
+    }
+
+    @Test func anAcknowledgementIsNotRepeatedForACommitIndex() {
+        var deferral = follower(firstEntryAt: 50)
+        #expect(deferral.pass(Self.state(Self.acknowledgement(2)), now: 101) == Self.state())
+    }
+
+    @Test func theOnlyVoterWaitsOnlyInASteadyStream() {
+        let (batches, gap) = CommitDeferral.steadyStream
+        func waits(batches: Int, gap: Int64) -> Bool {
+            var deferral = CommitDeferral()
+            deferral.isOnlyVoter = true
+            _ = deferral.pass(Self.state(commit: 0), now: 0)
+            for batch in 0...Int64(batches) { _ = deferral.pass(Self.entry(1), now: batch * gap) }
+            return deferral.pass(Self.state(), now: Int64(batches) * gap) == nil
+        }
+        #expect(waits(batches: batches, gap: gap))
+        #expect(!waits(batches: batches - 1, gap: gap))
+        #expect(!waits(batches: batches, gap: gap + 1))
     }
 
     @Test(arguments: [

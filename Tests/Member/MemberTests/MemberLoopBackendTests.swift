@@ -24,6 +24,7 @@ import Testing
 
             log
             ----
+            advance: state to the log
             settle: answer put b 1
 
             backend
@@ -31,7 +32,6 @@ import Testing
 
             wait 99
             ----
-            advance: state to the log
 
             wait 1
             ----
@@ -61,6 +61,7 @@ import Testing
 
             log
             ----
+            advance: state to the log
             settle: answer put b 1
 
             put c 1
@@ -68,7 +69,6 @@ import Testing
 
             wait 7000
             ----
-            advance: state to the log
             settle: answer put c 1 (etcdserver: request timed out)
 
             put d 1
@@ -103,6 +103,7 @@ import Testing
 
             log
             ----
+            advance: state to the log
             settle: answer put b 1, answer put c 1, answer put d 1
 
             backend
@@ -111,7 +112,7 @@ import Testing
 
             backend
             ----
-            advance: state to the log, record of a snapshot to the log
+            advance: record of a snapshot to the log
             """)
     }
 
@@ -143,7 +144,6 @@ import Testing
 
             log
             ----
-            advance: appendResponse to b
 
             behind
             ----
@@ -228,7 +228,6 @@ import Testing
 
             log
             ----
-            advance: appendResponse to b
 
             behind
             ----

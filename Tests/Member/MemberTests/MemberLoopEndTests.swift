@@ -30,7 +30,6 @@ import Testing
 
             log
             ----
-            advance: appendResponse to b
 
             wait 999
             ----

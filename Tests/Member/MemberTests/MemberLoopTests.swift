@@ -98,7 +98,7 @@ import Testing
 
             log
             ----
-            advance: appendResponse to b, appendResponse to b
+            advance: appendResponse to b
             settle: answer put a 1
             nextCommit: commit
             """)

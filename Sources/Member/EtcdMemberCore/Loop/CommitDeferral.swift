@@ -6,12 +6,12 @@ import EtcdRaftMessages
 /// for that index to be stored, and it is never synchronised. So while entries follow each other closely, it is written
 /// with the next ones.
 struct CommitDeferral {
-    /// A commit index waits no longer than this many milliseconds for the next entries.
+    /// Entries within this many milliseconds of each other count as close; a commit index waits no longer than this for
+    /// the next.
     static let maximumDelay: Int64 = 5
-    /// Batches at most this many milliseconds apart count as close, and after this many in a row another is expected. If none
-    /// comes, the timer costs more wake-ups than the write that was put off.
-    static let closeGap: Int64 = 2
-    static let closeBatches = 8
+    /// The only voter learns a commit index on its log's thread, so writing it at once wakes nobody, and the timer of a deferred
+    /// one does. It defers only after this many batches in a row that were at most `gap` milliseconds apart.
+    static let steadyStream = (batches: 8, gap: Int64(2))
 
     /// What a follower has told its leader, or will when its log is written.
     private struct Acknowledgement: Equatable {
@@ -25,11 +25,12 @@ struct CommitDeferral {
         }
     }
 
+    var isOnlyVoter = false
     private var ordered = HardState()
     private var acknowledged: Acknowledgement?
     private var entriesAt = Int64.min
-    /// How many batches in a row were close to the one before.
-    private var streak = 0
+    private var isBusy = false
+    private var steadyBatches = 0
     private var kept: Message?
 
     /// When the deferred order is due; the maximum time if there is none.
@@ -37,11 +38,15 @@ struct CommitDeferral {
 
     /// The order to pass to the log for Raft's `order`; nil if it can wait.
     mutating func pass(_ order: consuming Message, now: Int64) -> Message? {
-        if streak >= Self.closeBatches, now < entriesAt + Self.maximumDelay, onlyCommits(order) {
-            // A leader that lacks the first acknowledgement asks again after its next heartbeat.
-            order.responses = []
-            kept = order
-            return nil
+        if onlyCommits(order) {
+            // Repeating an acknowledgement would wake both members. A leader that lacks the first one asks again after its next
+            // heartbeat.
+            order.responses.removeAll { $0.type == .appendResponse }
+            if isBusy, now < entriesAt + Self.maximumDelay {
+                order.responses = []
+                kept = order
+                return nil
+            }
         }
         if let kept = take(), order.term == 0 {
             (order.term, order.vote, order.commit) = (kept.term, kept.vote, kept.commit)
@@ -49,7 +54,8 @@ struct CommitDeferral {
         if order.term != 0 { ordered = HardState(term: order.term, vote: order.vote) }
         for response in order.responses { acknowledged = Acknowledgement(response) ?? acknowledged }
         if !order.entries.isEmpty {
-            streak = now <= entriesAt + Self.closeGap ? min(streak + 1, Self.closeBatches) : 0
+            steadyBatches = now <= entriesAt + Self.steadyStream.gap ? steadyBatches + 1 : 0
+            isBusy = isOnlyVoter ? steadyBatches >= Self.steadyStream.batches : now < entriesAt + Self.maximumDelay
             entriesAt = now
         }
         return order

@@ -249,6 +249,7 @@ package final class MemberLoop {
     }
 
     private func appends(for orders: [Message]) -> [Message] {
+        deferral.isOnlyVoter = core.confState.voters.count == 1
         var appends = orders.compactMap { deferral.pass($0, now: now) }
         // A snapshot's record takes effect only in a log that knows its index to be committed.
         if now >= deferral.deadline || !snapshotsToRecord.isEmpty, let kept = deferral.take() { appends.append(kept) }
