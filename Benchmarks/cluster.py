@@ -28,22 +28,27 @@ WRITE_INTERVAL = 0.005
 class Member:
     """A member's command and its process, which may be killed and started again."""
 
-    def __init__(self, kind: str, number: int, binary: str, directory: Path, first: int, last: int):
+    def __init__(self, kind: str, number: int, binary: str, directory: Path, first: int, last: int, certificate: Path | None = None):
         self.name = f"infra{number}"
+        # With a key and its certificate in one file, clients and peers use TLS, and peers show that certificate.
+        self.certificate, self.scheme = certificate, "https" if certificate else "http"
         self.kind, self.binary, self.directory = kind, binary, directory / self.name
         self.port = load.free_port(first, last)
         self.peer = load.free_port(self.port + 1, last)
         self.server: load.Server | None = None
 
     def start(self, initial_cluster: str, flags: list[str]) -> None:
-        client, peer = f"http://127.0.0.1:{self.port}", f"http://127.0.0.1:{self.peer}"
+        client, peer = f"{self.scheme}://127.0.0.1:{self.port}", f"{self.scheme}://127.0.0.1:{self.peer}"
+        if self.certificate:
+            files = ("cert-file", "key-file", "peer-cert-file", "peer-key-file", "peer-trusted-ca-file")
+            flags = [*flags, "--peer-client-cert-auth", *(f"--{name}={self.certificate}" for name in files)]
         self.server = load.Server(f"{self.kind}'s {self.name}", [
             self.binary, "--name", self.name, "--data-dir", str(self.directory / "data"),
             "--listen-client-urls", client, "--advertise-client-urls", client,
             "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", initial_cluster,
             # Versions of etcd differ in its default.
             "--snapshot-count", "100000", *TIMERS, *flags,
-        ], self.directory, self.port)
+        ], self.directory, self.port, self.scheme)
 
 
 class Cluster:
@@ -52,23 +57,29 @@ class Cluster:
     def __init__(self, kind: str, binary: str, directory: Path, first: int, last: int, options: argparse.Namespace):
         self.kind, self.options = kind, options
         self.members: list[Member] = []
+        self.certificate = getattr(options, "certificate", None)
         for number in range(1, options.members + 1):
-            self.members.append(Member(kind, number, binary, directory, first, last))
+            self.members.append(Member(kind, number, binary, directory, first, last, self.certificate))
             first = self.members[-1].peer + 1
         self.next_port = first
-        self.initial = ",".join(f"{member.name}=http://127.0.0.1:{member.peer}" for member in self.members)
-        for member in self.members:
-            member.start(self.initial, options.flags)
-        for member in self.members:
-            member.server.wait_healthy()
+        self.initial = ",".join(f"{member.name}={member.scheme}://127.0.0.1:{member.peer}" for member in self.members)
+        try:
+            for member in self.members:
+                member.start(self.initial, options.flags)
+            for member in self.members:
+                member.server.wait_healthy()
+        except BaseException:
+            self.stop()
+            raise
 
     def servers(self) -> list[load.Server]:
         return [member.server for member in self.members]
 
     def control(self, *command: str, stdin: str = "", endpoints: list[Member] | None = None) -> str:
         ports = ",".join(f"127.0.0.1:{member.port}" for member in endpoints or self.members)
+        trust = [f"--cacert={self.certificate}"] if self.certificate else []
         done = subprocess.run(
-            [self.options.etcdctl, "--endpoints", ports, *command], input=stdin, capture_output=True, text=True, check=False,
+            [self.options.etcdctl, "--endpoints", ports, *trust, *command], input=stdin, capture_output=True, text=True, check=False,
             env={"ETCDCTL_API": "3"},
         )
         if done.returncode != 0:
@@ -124,7 +135,7 @@ def clusters(scratch: Path, options: argparse.Namespace) -> list[Cluster]:
     base = Cluster(BASE, options.etcd, scratch / BASE, first, last, options)
     try:
         return [base, Cluster(OURS, options.ours, scratch / OURS, base.next_port, last, options)]
-    except SystemExit:
+    except BaseException:
         base.stop()
         raise
 

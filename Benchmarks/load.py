@@ -201,6 +201,8 @@ class Target:
     server: Server
     shape: Shape
     requests: int
+    # Requests a second on each connection; zero for as many as are served.
+    rate: float = 0
 
 
 def run_h2load(server: Server, path: str, body: Path, shape: Shape, requests: int, scratch: Path, grpc: bool = True) -> Sample:
@@ -218,6 +220,7 @@ def run_h2loads(targets: list[Target], servers: list[Server], path: str, body: P
         times_file.unlink(missing_ok=True)
         process = subprocess.Popen(
             ["h2load", "-t", "1", "-n", str(target.requests), "-c", str(target.shape.connections), "-m", str(target.shape.streams),
+             *([f"--rps={target.rate}"] if target.rate else []),
              "-d", str(body), *headers, *target.server.fields(), f"--log-file={times_file}", target.server.url + path],
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
         )

@@ -1,14 +1,16 @@
-"""The generated parts of docs/performance.md: tables in Markdown and a chart in SVG."""
+"""The generated parts of docs/performance.md and the README: tables in Markdown and a chart in SVG."""
 
 import math
 import re
 import sys
 from html import escape
+from pathlib import Path
 
 import load
 
 PAGE = load.REPOSITORY / "docs/performance.md"
 CHART = PAGE.with_suffix(".svg")
+README = load.REPOSITORY / "README.md"
 
 # The chart has its own background, because a site's theme need not be the one that the browser reports.
 STYLE = """
@@ -20,21 +22,38 @@ text { fill: #e6edf3 } .paper { fill: #0d1117 } .grid { stroke: #30363d } .even 
 """
 
 
+def figure(value: float) -> str:
+    """With three digits, or all that stand before the point."""
+    return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
+
+
 def table(rows: list[list[str]]) -> str:
     """The first row has the headings. The first column is aligned left, the others right."""
     rule = ["---", *["---:"] * (len(rows[0]) - 1)]
     return "\n".join(f"|{'|'.join(row)}|" for row in (rows[0], rule, *rows[1:]))
 
 
+def find(name: str, text: str) -> re.Match[str]:
+    """What stands between `<!--NAME-->` and `<!--/NAME-->`."""
+    return re.search(rf"<!--{name}-->(.*)<!--/{name}-->", text, re.S) or sys.exit(f"the page has no part <!--{name}-->")
+
+
+def replace(path: Path, name: str, content: str) -> None:
+    text = path.read_text()
+    found = find(name, text)
+    path.write_text(f"{text[:found.start(1)]}{content}{text[found.end(1):]}")
+
+
 def write(parts: dict[str, str]) -> None:
-    """Replaces what stands between `<!--NAME-->` and `<!--/NAME-->`."""
-    text = PAGE.read_text()
     for name, content in parts.items():
-        found = re.search(rf"<!--{name}-->\n(.*)<!--/{name}-->", text, re.S)
-        if found is None:
-            sys.exit(f"{PAGE} has no part <!--{name}-->")
-        text = f"{text[:found.start(1)]}\n{content}\n\n{text[found.end(1):]}"
-    PAGE.write_text(text)
+        replace(PAGE, name, f"\n\n{content}\n\n")
+
+
+def read(name: str) -> dict[str, dict[str, str]]:
+    """The cells of a part's first table, by the first cell of their row and by their heading."""
+    lines = re.search(r"(^\|.*\n)+", find(name, PAGE.read_text())[1], re.M)
+    rows = [line.strip("|").split("|") for line in lines[0].splitlines()] if lines else []
+    return {row[0]: dict(zip(rows[0], row, strict=True)) for row in rows[2:]}
 
 
 def chart(title: str, ratios: list[tuple[str, float]]) -> str:

@@ -1,0 +1,177 @@
+"""Whether a large store is as fast as a small one: ours alone, with values of 15 kB, under the pattern of Kubernetes."""
+
+import argparse
+import math
+import os
+import random
+import shutil
+import statistics
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import calls
+import cluster
+import floors
+import page
+import watching
+from load import bytes_field, number_field
+from meter import Meter
+from steady import quantile
+
+VALUE = random.Random(0).randbytes(15_000)
+PREFIX = b"/registry/pods/"
+SMALL_GIGABYTES = 2
+CALLERS, CONNECTIONS = 32, 4
+# Keys of a namespace, of a page of its list, and of a transaction that fills the store.
+NAMESPACE, PAGE, BATCH = 1_000, 100, 50
+# In seconds. Kubernetes compacts every five minutes, but at a hundredth of this rate.
+WARM_UP, MEASURED, COMPACTION_INTERVAL, LIST_INTERVAL = 20, 60, 5, 1
+# What the disk needs: for each byte of a value, and besides for the WAL and for history.
+OVERHEAD, RESERVE = 1.15, 8e9
+
+
+def key(number: int) -> bytes:
+    return b"%s%05d/%03d" % (PREFIX, *divmod(number, NAMESPACE))
+
+
+class Store:
+    """The member's keys, and the callers that work on them. Every response is checked."""
+
+    def __init__(self, port: int) -> None:
+        self.port = port
+        # The revision of each key's last change.
+        self.revisions: list[int] = []
+        self.newest = self.compacted = self.updates = 0
+        self.times: dict[str, list[float]] = {}
+
+    def grow(self, gigabytes: float) -> None:
+        old, new = len(self.revisions), math.ceil(gigabytes * 1e9 / len(VALUE) / NAMESPACE) * NAMESPACE
+        self.revisions += [0] * (new - old)
+
+        def fill(firsts: Iterator[int]) -> calls.Caller:
+            for first in firsts:
+                response = yield calls.TXN, calls.puts((key(number), VALUE) for number in range(first, first + BATCH))
+                self.revisions[first:first + BATCH] = [calls.revision(response)] * BATCH
+
+        shared = iter(range(old, new, BATCH))
+        with closing(calls.Client(self.port, CONNECTIONS)) as client:
+            client.run(*(fill(shared) for _ in range(2 * CONNECTIONS)))
+        os.sync()
+
+    def timed(self, name: str, began: float) -> None:
+        self.times.setdefault(name, []).append(time.monotonic() - began)
+
+    def work(self, caller: int, end: float) -> calls.Caller:
+        """Updates and gets in turn. Each caller has its own keys, all over the store, so no update may fail."""
+        choices = random.Random(f"{caller} {self.newest}")
+        while (began := time.monotonic()) < end:
+            number = choices.randrange(caller, len(self.revisions), CALLERS)
+            response = yield calls.TXN, calls.update(key(number), VALUE, self.revisions[number])
+            self.timed("update", began)
+            if not calls.integer(response, 2):
+                raise RuntimeError(f"{key(number)!r} has lost its revision {self.revisions[number]}")
+            self.revisions[number] = calls.revision(response)
+            self.newest, self.updates = max(self.newest, self.revisions[number]), self.updates + 1
+
+            began, number = time.monotonic(), choices.randrange(caller, len(self.revisions), CALLERS)
+            response = yield calls.RANGE, bytes_field(1, key(number))
+            self.timed("get", began)
+            found = [(calls.integer(pair, 3), bytes(calls.parts(pair, 5)[0])) for pair in calls.parts(response, 2)]
+            if found != [(self.revisions[number], VALUE)]:
+                raise RuntimeError(f"{key(number)!r} is not what revision {self.revisions[number]} wrote")
+
+    def list_namespace(self) -> calls.Caller:
+        first = random.randrange(0, len(self.revisions), NAMESPACE)
+        for number in range(first, first + NAMESPACE, PAGE):
+            began, rest = time.monotonic(), bytes_field(1, key(number)) + bytes_field(2, key(first + NAMESPACE))
+            response = yield calls.RANGE, rest + number_field(3, PAGE)
+            self.timed("page", began)
+            keys = [bytes(calls.parts(pair, 1)[0]) for pair in calls.parts(response, 2)]
+            if keys != [key(each) for each in range(number, number + PAGE)]:
+                raise RuntimeError(f"the page from {key(number)!r} has other keys")
+
+    def compact(self, revision: int) -> calls.Caller:
+        if revision > self.compacted:
+            self.compacted = revision
+            yield calls.COMPACT, number_field(1, revision)
+
+    def run(self, seconds: float, scale: float) -> float:
+        """Returns the updates and gets of a second; `times` has their latencies."""
+        self.times, self.updates = {}, 0
+        with closing(calls.Client(self.port, CONNECTIONS)) as client:
+            watch = watching.Stream(client.connections[0], [watching.request(PREFIX, previous=True)])
+            client.run_until(lambda: not watch.uncreated)
+            began = time.monotonic()
+            for caller in range(CALLERS):
+                client.start(self.work(caller, began + seconds))
+            # As the API server does, each compaction goes up to the revision at the one before.
+            next_list, next_compaction, revision = began, began, self.newest
+            while (now := time.monotonic()) < began + seconds:
+                if now >= next_list:
+                    client.start(self.list_namespace())
+                    next_list = now + LIST_INTERVAL
+                if now >= next_compaction:
+                    client.start(self.compact(revision))
+                    next_compaction, revision = now + COMPACTION_INTERVAL * scale, self.newest
+                client.turn(0.05)
+            client.run_until(lambda: not client.running and watch.events >= self.updates)
+            if watch.events != self.updates:
+                raise RuntimeError(f"the watch got {watch.events} events of {self.updates}")
+            return 2 * self.updates / (time.monotonic() - began)
+
+
+def read_floor(database: Path) -> float:
+    """The mean seconds that reading a value's worth from anywhere in the file takes, with the page cache as it is."""
+    times = []
+    with database.open("rb", buffering=0) as file:
+        length = os.fstat(file.fileno()).st_size
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        for _ in range(2_000):
+            offset, began = random.randrange(length), time.perf_counter()
+            os.pread(file.fileno(), len(VALUE), offset)
+            times.append(time.perf_counter() - began)
+    return statistics.mean(times)
+
+
+def measure(store: Store, member: cluster.Member, scale: float) -> dict[str, float]:
+    store.run(WARM_UP * scale, scale)
+    with Meter(member.server.process.pid) as meter:
+        rate = store.run(MEASURED * scale, scale)
+    database = member.directory / "data/member/snap/db"
+    return {
+        "database, GB": database.stat().st_size / 1e9,
+        "updates and gets per s": rate,
+        **{f"p99 of {name}s, ms": 1e3 * quantile(store.times[name], 0.99) for name in ("update", "get", "page")},
+        "processor for each request, µs": 1e6 * meter.seconds / sum(map(len, store.times.values())),
+        "memory, MiB": meter.private_mebibytes,
+        "floor: a sync of 15 kB, µs": 1e6 * floors.commit(member.directory, len(VALUE)).median,
+        "floor: a read of 15 kB anywhere in the file, µs": 1e6 * read_floor(database),
+        "floor: the disk's writes, MB/s": floors.bandwidth(member.directory, int(400e6 * scale)) / 1e6,
+    }
+
+
+def report(options: argparse.Namespace) -> str:
+    first, last = map(int, options.ports.split("-"))
+    options.flags = ["--quota-backend-bytes", str(1 << 40), "--snapshot-count", "10000", *options.flags]
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=options.directory, prefix="bench-")))
+        room = math.floor((shutil.disk_usage(folder).free - RESERVE * options.scale) / OVERHEAD / 1e9)
+        sizes = SMALL_GIGABYTES * options.scale, min(options.gigabytes * options.scale, room)
+        if sizes[1] <= sizes[0]:
+            sys.exit(f"nothing to compare: the large store would have {sizes[1]:g} GB, and {folder} has room for {room} GB")
+        members = cluster.Cluster(cluster.OURS, options.ours, folder, first, last, options)
+        stack.callback(members.stop)
+        store, results = Store(members.members[0].port), []
+        for gigabytes in sizes:
+            print(f"filling to {gigabytes:g} GB, and measuring …", file=sys.stderr, flush=True)
+            store.grow(gigabytes)
+            results.append(measure(store, members.members[0], options.scale))
+            print(results[-1], file=sys.stderr, flush=True)
+    small, large = results
+    return page.table([
+        ["Values of 15 kB", *(f"{gigabytes:g} GB" for gigabytes in sizes), "ratio"],
+        *([name, page.figure(small[name]), page.figure(large[name]), f"{large[name] / small[name]:.2f}"] for name in small)])
