@@ -4,7 +4,7 @@
 # make test    all that CI does
 # make soak    sanitizers, many seeds and Kubernetes, for MINUTES=60; SEED names the first seed
 # make package packs the build for Debian, for other systems and as an OCI image, in dist/
-# make bench   Benchmarks/report: ours beside the fastest genuine etcd, about six minutes; FLAGS=--write updates docs/performance.md
+# make bench   measures ours beside the fastest genuine etcd and rewrites docs/performance.md: twelve minutes; FLAGS="--only PART"
 # More flags for the member or the members, as in: make run FLAGS="--data-dir /tmp/data"
 FLAGS ?=
 MINUTES ?= 60
@@ -37,7 +37,7 @@ soak:
 
 bench: build
 	@Scripts/setup bench
-	Benchmarks/report $(FLAGS)
+	Benchmarks/report --write $(FLAGS)
 
 lint:
 	@Scripts/lint

@@ -30,7 +30,7 @@ class Member:
 
     def __init__(self, kind: str, number: int, binary: str, directory: Path, first: int, last: int, certificate: Path | None = None):
         self.name = f"infra{number}"
-        # With a key and its certificate in one file, clients and peers use TLS, and peers show that certificate.
+        # With a certificate, whose key lies beside it, clients and peers use TLS, and peers show that certificate.
         self.certificate, self.scheme = certificate, "https" if certificate else "http"
         self.kind, self.binary, self.directory = kind, binary, directory / self.name
         self.port = load.free_port(first, last)
@@ -40,8 +40,9 @@ class Member:
     def start(self, initial_cluster: str, flags: list[str]) -> None:
         client, peer = f"{self.scheme}://127.0.0.1:{self.port}", f"{self.scheme}://127.0.0.1:{self.peer}"
         if self.certificate:
-            files = ("cert-file", "key-file", "peer-cert-file", "peer-key-file", "peer-trusted-ca-file")
-            flags = [*flags, "--peer-client-cert-auth", *(f"--{name}={self.certificate}" for name in files)]
+            flags = [*flags, "--peer-client-cert-auth", f"--peer-trusted-ca-file={self.certificate}"]
+            for side in ("", "peer-"):
+                flags += [f"--{side}cert-file={self.certificate}", f"--{side}key-file={self.certificate.with_suffix('.key')}"]
         self.server = load.Server(f"{self.kind}'s {self.name}", [
             self.binary, "--name", self.name, "--data-dir", str(self.directory / "data"),
             "--listen-client-urls", client, "--advertise-client-urls", client,
@@ -119,6 +120,12 @@ class Cluster:
             load.Target(member.server, load.Shape(share, shape.streams), requests * share // shape.connections)
             for member, share in zip(self.members, shares) if share
         ]
+
+    def kill(self) -> None:
+        """For data that is thrown away: members that stop together take seconds to hand their leadership over."""
+        for server in self.servers():
+            server.process.kill()
+            server.process.wait()
 
     def stop(self) -> None:
         # All are told before any is awaited: the last of them would wait for a majority that is gone.
@@ -225,7 +232,7 @@ def measure_failover(scratch: Path, options: argparse.Namespace) -> dict[str, li
                     times[cluster.kind].append(failover(cluster, round_number))
         finally:
             for cluster in pair:
-                cluster.stop()
+                cluster.kill()
     return times
 
 

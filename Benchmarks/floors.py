@@ -30,7 +30,7 @@ def bare_server(folder: Path, port: int, response_bytes: int, certificate: Path 
     served = folder / "served"
     served.mkdir(parents=True, exist_ok=True)
     (served / "response").write_bytes(b"r" * response_bytes)
-    tls = [str(certificate)] * 2 if certificate else ["--no-tls"]
+    tls = [str(certificate.with_suffix(".key")), str(certificate)] if certificate else ["--no-tls"]
     command = [NGHTTPD, "-a", "127.0.0.1", "-n", "1", "-w", "24", "-W", "24", "-d", str(served), str(port), *tls]
     server = load.Server("nghttpd", command, folder, port, "https" if certificate else "http")
     server.wait_port()

@@ -131,21 +131,24 @@ class Result:
 
 
 def make_certificate(folder: Path) -> Path:
-    """A key and a certificate for 127.0.0.1 in one file. It is its own CA."""
+    """A certificate for 127.0.0.1 that is its own CA, with its key beside it."""
     path = folder / "certificate.pem"
     subprocess.run([
         "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=bench",
-        "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", path, "-out", path], check=True, capture_output=True)
+        "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", path.with_suffix(".key"), "-out", path],
+        check=True, capture_output=True)
     return path
 
 
 def run(members: cluster.Cluster, case: Case, count: int, body: Path, audience: Audience | None) -> Run:
     """One run through the leader. h2load takes a refused call for a success, so the effect is checked."""
     request, leader, before = case.request, members.leader(), members.revision()
+    server = leader.server
+    assert server
 
     def send() -> load.Sample:
         path = f"/etcdserverpb.KV/{request.method}"
-        sample = load.run_h2load(leader.server, path, body, load.Shape.parse(case.shape), count, body.parent)
+        sample = load.run_h2load(server, path, body, load.Shape.parse(case.shape), count, body.parent)
         written, received = members.revision() - before, sample.data_per_request
         if written != (0 if request.response_bytes else count) or received < request.response_bytes:
             sys.exit(f"{members.kind} did not serve {case}: {written} revisions of {count} requests, {received:.0f} bytes each")
@@ -178,9 +181,9 @@ def measure_floor(case: Case, bare: load.Server, count: int, body: Path) -> dict
 def measure(case: Case, options: argparse.Namespace) -> Result:
     print(f"measuring {case} …", file=sys.stderr, flush=True)
     request, shape, result = case.request, load.Shape.parse(case.shape), Result(case)
+    # What the disk still has to write or to take back would slow this case.
+    os.sync()
     with ExitStack() as stack:
-        # The disk gets the members' blocks back before the next case begins.
-        stack.callback(os.sync)
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=options.directory, prefix="bench-")))
         body = folder / "body"
         body.write_bytes(request.message)
@@ -188,13 +191,13 @@ def measure(case: Case, options: argparse.Namespace) -> Result:
         pair = cluster.clusters(folder, argparse.Namespace(
             **vars(options) | {"members": case.members, "flags": QUOTA + options.flags, "certificate": certificate}))
         for members in pair:
-            stack.callback(members.stop)
+            stack.callback(members.kill)
         port = load.free_port(pair[-1].next_port, int(options.ports.split("-")[1]))
         bare = floors.bare_server(folder / "bare", port, request.response_bytes + HEADER, certificate)
         stack.callback(bare.stop)
         audiences: dict[str, Audience] = {}
         for members in pair:
-            fill(members, request.value, case.tls)
+            fill(members, request.value)
             if case.watched:
                 audiences[members.kind] = stack.enter_context(closing(Audience(members.leader().port, b"bench/")))
 
@@ -213,14 +216,14 @@ def measure(case: Case, options: argparse.Namespace) -> Result:
     return result
 
 
-def fill(members: cluster.Cluster, value: bytes, tls: bool) -> None:
-    """Without TLS it does not take the seconds that `etcdctl` would."""
-    pairs = [(KEY, value), *((b"fill/%08d" % number, b"f" * 128) for number in range(genuine.KEYS))]
-    if tls:
+def fill(members: cluster.Cluster, value: bytes) -> None:
+    """`calls` is seconds quicker than `etcdctl`, but has no TLS."""
+    if members.certificate:
         members.fill(genuine.KEYS)
     else:
         with closing(calls.Client(members.leader().port)) as client:
-            client.run(calls.putting(pairs))
+            client.run(calls.putting([(b"fill/%08d" % number, b"f" * 128) for number in range(genuine.KEYS)]))
+    members.control("put", KEY.decode(), stdin=value.decode())
 
 
 def rates_table(results: list[Result]) -> str:
@@ -253,5 +256,10 @@ def cases(part: str, options: argparse.Namespace) -> list[Case]:
 
 def report(part: str, options: argparse.Namespace) -> str:
     load.need("h2load", floors.NGHTTPD, "openssl")
-    results = [measure(case, options) for case in cases(part, options)]
-    return lone_table(results) if part == "lone" else rates_table(results)
+    table = lone_table if part == "lone" else rates_table
+    results = []
+    for case in cases(part, options):
+        results.append(measure(case, options))
+        # So that it can be read even if a later case fails.
+        print(table(results[-1:]).splitlines()[2], file=sys.stderr, flush=True)
+    return table(results)

@@ -46,6 +46,7 @@ class Store:
         # The revision of each key's last change.
         self.revisions: list[int] = []
         self.newest = self.compacted = self.updates = 0
+        self.is_compacting = False
         self.times: dict[str, list[float]] = {}
 
     def grow(self, gigabytes: float) -> None:
@@ -60,6 +61,7 @@ class Store:
         shared = iter(range(old, new, BATCH))
         with closing(calls.Client(self.port, CONNECTIONS)) as client:
             client.run(*(fill(shared) for _ in range(2 * CONNECTIONS)))
+        self.newest = max(self.revisions)
         os.sync()
 
     def timed(self, name: str, began: float) -> None:
@@ -96,8 +98,9 @@ class Store:
 
     def compact(self, revision: int) -> calls.Caller:
         if revision > self.compacted:
-            self.compacted = revision
+            self.compacted, self.is_compacting = revision, True
             yield calls.COMPACT, number_field(1, revision)
+            self.is_compacting = False
 
     def run(self, seconds: float, scale: float) -> float:
         """Returns the updates and gets of a second; `times` has their latencies."""
@@ -108,13 +111,14 @@ class Store:
             began = time.monotonic()
             for caller in range(CALLERS):
                 client.start(self.work(caller, began + seconds))
-            # As the API server does, each compaction goes up to the revision at the one before.
-            next_list, next_compaction, revision = began, began, self.newest
+            # As the API server does, each compaction goes up to the revision at the one before. It never overtakes the watch.
+            next_list = next_compaction = began
+            revision = watched_from = self.newest
             while (now := time.monotonic()) < began + seconds:
                 if now >= next_list:
                     client.start(self.list_namespace())
                     next_list = now + LIST_INTERVAL
-                if now >= next_compaction:
+                if now >= next_compaction and not self.is_compacting and watched_from + watch.events >= revision:
                     client.start(self.compact(revision))
                     next_compaction, revision = now + COMPACTION_INTERVAL * scale, self.newest
                 client.turn(0.05)
@@ -138,12 +142,13 @@ def read_floor(database: Path) -> float:
 
 
 def measure(store: Store, member: cluster.Member, scale: float) -> dict[str, float]:
+    assert member.server
     store.run(WARM_UP * scale, scale)
     with Meter(member.server.process.pid) as meter:
         rate = store.run(MEASURED * scale, scale)
     database = member.directory / "data/member/snap/db"
     return {
-        "database, GB": database.stat().st_size / 1e9,
+        "the file, GB": database.stat().st_size / 1e9,
         "updates and gets per s": rate,
         **{f"p99 of {name}s, ms": 1e3 * quantile(store.times[name], 0.99) for name in ("update", "get", "page")},
         "processor for each request, µs": 1e6 * meter.seconds / sum(map(len, store.times.values())),
@@ -164,13 +169,13 @@ def report(options: argparse.Namespace) -> str:
         if sizes[1] <= sizes[0]:
             sys.exit(f"nothing to compare: the large store would have {sizes[1]:g} GB, and {folder} has room for {room} GB")
         members = cluster.Cluster(cluster.OURS, options.ours, folder, first, last, options)
-        stack.callback(members.stop)
+        stack.callback(members.kill)
         store, results = Store(members.members[0].port), []
         for gigabytes in sizes:
             print(f"filling to {gigabytes:g} GB, and measuring …", file=sys.stderr, flush=True)
             store.grow(gigabytes)
             results.append(measure(store, members.members[0], options.scale))
-            print(results[-1], file=sys.stderr, flush=True)
+            print(*(f"  {name}: {page.figure(value)}" for name, value in results[-1].items()), sep="\n", file=sys.stderr)
     small, large = results
     return page.table([
         ["Values of 15 kB", *(f"{gigabytes:g} GB" for gigabytes in sizes), "ratio"],

@@ -1,0 +1,25 @@
+"""Benchmarks/report at a tiny size. Its loads check what they are answered; how fast that is does not count here."""
+
+import subprocess
+import sys
+
+from harness import settings
+
+
+def report(*words: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run([
+        sys.executable, settings.REPOSITORY / "Benchmarks/report", "--ours", settings.UNDER_TEST, "--etcd", settings.GENUINE,
+        "--etcdctl", settings.ETCDCTL, "--ports", f"{settings.FIRST_PORT}-{settings.LAST_PORT}", "--scale", "0.005",
+        "--repetitions", "1", *words], capture_output=True, text=True, check=False)
+
+
+def test_updates_reach_their_watchers() -> None:
+    done = report("--rows", "update 20 kB.*watchers")
+    assert done.returncode == 0, done.stderr
+    assert "\n|update 20 kB, 10×10, 1,000 watchers|" in done.stdout
+
+
+def test_a_part_that_fails_leaves_the_others() -> None:
+    done = report("--only", "kubernetes,size", "--kube-apiserver", "/nowhere/kube-apiserver", "--gigabytes", "4")
+    assert done.returncode == 1 and done.stderr.endswith("these parts failed: kubernetes\n"), done.stderr
+    assert "\n|Values of 15 kB|0.01 GB|0.02 GB|ratio|" in done.stdout
