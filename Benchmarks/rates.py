@@ -25,8 +25,9 @@ from watching import WATCHERS, Audience
 
 # The most bytes that the members of one kind are sent in a run: etcd keeps them all in memory.
 MOST_BYTES = 400_000_000
-# No run reaches it.
-QUOTA = ["--quota-backend-bytes", str(8 << 30)]
+FILL_BATCH = 2_000
+# No run reaches this quota.
+FLAGS = ["--quota-backend-bytes", str(8 << 30), "--max-txn-ops", str(FILL_BATCH)]
 # The size of a response that has only a header.
 HEADER = 32
 LONE = load.Shape(1, 1)
@@ -111,6 +112,10 @@ class Result:
     def floor(self, name: str) -> float:
         return statistics.median(floor[name] for floor in self.floors)
 
+    def best(self, name: str) -> float:
+        """A disturbed measurement of the machine must not flatter the server."""
+        return max(floor[name] for floor in self.floors)
+
     def pair(self, value: str, form: str) -> str:
         return " / ".join(format(self.median(kind, value), form) for kind in (BASE, OURS))
 
@@ -120,13 +125,13 @@ class Result:
 
     def highest_rate(self) -> tuple[float, str]:
         """The lowest of the rates that no server can pass, and what sets it."""
-        limits = [(self.floor("HTTP/2 rate"), "HTTP/2")]
+        limits = [(self.best("HTTP/2 rate"), "HTTP/2")]
         if "commit" in self.floors[0]:
             shape = load.Shape.parse(self.case.shape)
             limits.append((shape.connections * shape.streams / (self.floor("round trip") + self.floor("commit")) * 1e3, "sync"))
         if "bandwidth" in self.floors[0]:
             # Each member writes a value twice: to its WAL and to its database.
-            limits.append((self.floor("bandwidth") / (2 * self.case.members * len(self.case.request.message)), "disk"))
+            limits.append((self.best("bandwidth") / (2 * self.case.members * len(self.case.request.message)), "disk"))
         return min(limits)
 
 
@@ -170,6 +175,7 @@ def measure_floor(case: Case, bare: load.Server, count: int, body: Path) -> dict
     found = {"HTTP/2 rate": loaded.rate}
     if case.request.response_bytes:
         return found
+    os.sync()
     few = min(count, 300, 1 + 10_000_000 // size)
     lone = loaded if shape == LONE else load.run_h2load(bare, "/response", body, LONE, few, folder, grpc=False)
     found |= {"round trip": lone.p50 / 1e3, "commit": floors.commit(folder, size, case.members, few).median * 1e3}
@@ -189,7 +195,7 @@ def measure(case: Case, options: argparse.Namespace) -> Result:
         body.write_bytes(request.message)
         certificate = make_certificate(folder) if case.tls else None
         pair = cluster.clusters(folder, argparse.Namespace(
-            **vars(options) | {"members": case.members, "flags": QUOTA + options.flags, "certificate": certificate}))
+            **vars(options) | {"members": case.members, "flags": FLAGS + options.flags, "certificate": certificate}))
         for members in pair:
             stack.callback(members.kill)
         port = load.free_port(pair[-1].next_port, int(options.ports.split("-")[1]))
@@ -217,12 +223,9 @@ def measure(case: Case, options: argparse.Namespace) -> Result:
 
 
 def fill(members: cluster.Cluster, value: bytes) -> None:
-    """`calls` is seconds quicker than `etcdctl`, but has no TLS."""
-    if members.certificate:
-        members.fill(genuine.KEYS)
-    else:
-        with closing(calls.Client(members.leader().port)) as client:
-            client.run(calls.putting([(b"fill/%08d" % number, b"f" * 128) for number in range(genuine.KEYS)]))
+    for first in range(0, genuine.KEYS, FILL_BATCH):
+        puts = "".join(f"put fill/{number:08} {'f' * 128}\n" for number in range(first, first + FILL_BATCH))
+        members.control("txn", stdin=f"\n{puts}\n\n")
     members.control("put", KEY.decode(), stdin=value.decode())
 
 
@@ -233,7 +236,7 @@ def rates_table(results: list[Result]) -> str:
         rows.append([
             *result.rates(), f"{limit:,.0f} ({reason})", f"{100 * result.median(OURS, 'rate') / limit:.0f} %",
             result.pair("p99", ",.1f"), result.pair("processor", ",.0f"), result.pair("mebibytes", ",.0f")])
-    disk = [result.floor("bandwidth") / 1e6 for result in results if "bandwidth" in result.floors[0]]
+    disk = [result.best("bandwidth") / 1e6 for result in results if "bandwidth" in result.floors[0]]
     return page.table(rows) + (f"\n\nThe disk wrote {statistics.median(disk):,.0f} MB/s." if disk else "")
 
 

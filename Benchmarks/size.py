@@ -5,6 +5,7 @@ import math
 import os
 import random
 import shutil
+import signal
 import statistics
 import sys
 import tempfile
@@ -147,15 +148,22 @@ def measure(store: Store, member: cluster.Member, scale: float) -> dict[str, flo
     with Meter(member.server.process.pid) as meter:
         rate = store.run(MEASURED * scale, scale)
     database = member.directory / "data/member/snap/db"
+    # Its last compaction would slow the floors.
+    member.server.process.send_signal(signal.SIGSTOP)
+    os.sync()
+    least = {
+        "floor: a sync of 15 kB, µs": 1e6 * floors.commit(member.directory, len(VALUE)).median,
+        "floor: a read of 15 kB anywhere in the file, µs": 1e6 * read_floor(database),
+        "floor: the disk's writes, MB/s": max(floors.bandwidth(member.directory, int(400e6 * scale)) for _ in range(3)) / 1e6,
+    }
+    member.server.process.send_signal(signal.SIGCONT)
     return {
         "the file, GB": database.stat().st_size / 1e9,
         "updates and gets per s": rate,
         **{f"p99 of {name}s, ms": 1e3 * quantile(store.times[name], 0.99) for name in ("update", "get", "page")},
         "processor for each request, µs": 1e6 * meter.seconds / sum(map(len, store.times.values())),
         "memory, MiB": meter.private_mebibytes,
-        "floor: a sync of 15 kB, µs": 1e6 * floors.commit(member.directory, len(VALUE)).median,
-        "floor: a read of 15 kB anywhere in the file, µs": 1e6 * read_floor(database),
-        "floor: the disk's writes, MB/s": floors.bandwidth(member.directory, int(400e6 * scale)) / 1e6,
+        **least,
     }
 
 
