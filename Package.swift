@@ -588,3 +588,11 @@ let package = Package(
         ].joined()),
     swiftLanguageModes: [.v6]
 )
+
+// For Scripts/coverage: only the pure modules count their lines, which spares a second build of all dependencies.
+if Context.environment["SWIFT_ETCD_COVERAGE"] != nil {
+    for target in consensusTargets + storageTargets + memberTargets where !target.isTest {
+        target.swiftSettings?.append(.unsafeFlags(["-profile-generate", "-profile-coverage-mapping"]))
+        target.linkerSettings = [.unsafeFlags(["-profile-generate"])]
+    }
+}
