@@ -515,7 +515,9 @@ let toolTargets = place(
                 "EtcdWriteAheadLog", "Linearizability", log, protobuf,
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHPACK", package: "swift-nio-http2"),
             ]),
-        program("simulate", ["Simulation"]),
+        .executableTarget(
+            name: "simulate", dependencies: ["Simulation"], swiftSettings: strict,
+            linkerSettings: [.linkedLibrary("jemalloc", .when(platforms: [.linux], configuration: .release))]),
         program("bolt-check", ["EtcdBolt", "EtcdDisk"]),
         program("check-history", ["EtcdDisk", "Linearizability"]),
         program("count-allocations", ["CEtcdAllocations", "EtcdServer"]),

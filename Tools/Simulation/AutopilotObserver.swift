@@ -10,7 +10,7 @@ struct AutopilotMemory {
     /// The terms in which it gave its clients' requests to Raft, by their ids.
     var handed: [UInt64: UInt64] = [:]
     /// The terms of which it has applied an entry, with its ticks since then.
-    var ticks: [UInt64: Int64] = [:]
+    var ticks: [(term: UInt64, count: Int64)] = []
 }
 
 /// When a member last told the leader of each term that it was healthy, that it had room, and that no defragmentation was due, in
@@ -38,8 +38,8 @@ extension MemberProcess {
 
     /// Judges what the autopilot has done in a turn.
     func followAutopilot(_ orders: MemberLoop.Orders) {
-        if core.hasAppliedInTerm, autopilot.ticks[core.term] == nil { autopilot.ticks[core.term] = 0 }
-        if orders.hasTicked { autopilot.ticks = autopilot.ticks.mapValues { $0 + 1 } }
+        if core.hasAppliedInTerm, autopilot.ticks.last?.term != core.term { autopilot.ticks.append((core.term, 0)) }
+        if orders.hasTicked { for index in autopilot.ticks.indices { autopilot.ticks[index].count += 1 } }
         for note in orders.notes {
             switch note {
             case .finishedDefragmentation, .failedDefragmentation, .defragmentationOvertaken:
@@ -105,13 +105,18 @@ extension MemberProcess {
 
     /// Notes the requests that leave for a leader, or for this leader's log.
     func noteHanded(_ dispatch: MemberLoop.Dispatch) {
-        for message in dispatch.messages.filter({ $0.type == .propose }) + (core.isLeader ? dispatch.appends : []) {
-            for entry in message.entries where entry.type == .normal {
-                entry.data.withUnsafeBytes { bytes in
-                    // A compaction may be waited for without a limit.
-                    guard let request = try? RaftRequestView(bytes), request.kind != .compaction else { return }
-                    autopilot.handed[request.id] = core.term
-                }
+        for index in dispatch.messages.indices where dispatch.messages[index].type == .propose {
+            noteHanded(dispatch.messages[index].entries)
+        }
+        if core.isLeader { for index in dispatch.appends.indices { noteHanded(dispatch.appends[index].entries) } }
+    }
+
+    private func noteHanded(_ entries: [Entry]) {
+        for entry in entries where entry.type == .normal {
+            entry.data.withUnsafeBytes { bytes in
+                // A compaction may be waited for without a limit.
+                guard let request = try? RaftRequestView(bytes), request.kind != .compaction else { return }
+                autopilot.handed[request.id] = core.term
             }
         }
     }
@@ -119,7 +124,7 @@ extension MemberProcess {
     /// A request that was with an earlier leader is answered within a second after a later one has committed.
     func judgeWait(of id: UInt64, _ reply: Reply) {
         guard let term = autopilot.handed.removeValue(forKey: id),
-            let ticks = autopilot.ticks.filter({ $0.key > term }).values.max()
+            let ticks = autopilot.ticks.first(where: { $0.term > term })?.count
         else { return }
         if reply == .failure(.timeoutDueToLeaderFailure) { world.recorder.note(.failedOver, machine.number, id) }
         world.recorder.check(

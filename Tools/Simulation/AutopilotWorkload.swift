@@ -69,7 +69,7 @@ final class HoardingClient: SimulatedClient {
             } else if hoardsUntil == nil && random.one(in: 60) {
                 hoardsUntil = world.simulator.now + random.within(1_000_000...4_000_000)
             }
-            let value = "\(number)-\(count)" + String(repeating: ".", count: random.below(12_000))
+            let value = "\(number)-\(count)" + Self.filler(random.below(12_000))
             let request = Requests.put("w\(hoardsUntil == nil ? random.below(3) : count)", value)
             call { process, reply in
                 process.propose(.put, request, reply: reply)

@@ -176,8 +176,9 @@ final class Injuries {
     func hasMisapplied(_ process: MemberProcess) -> Bool {
         guard open[process.machine.number]?.kind == .misapplied else { return false }
         var isFound = false
+        let wrong = Array(Self.wrongValue.utf8)
         try? process.core.applier.backend.view().forEach(fromMain: 0) { _, value in
-            isFound = value.count < 100 && value.firstRange(of: Self.wrongValue.utf8) != nil
+            isFound = value.count < 100 && value.indices.contains { value[$0...].starts(with: wrong) }
             return !isFound
         }
         return isFound

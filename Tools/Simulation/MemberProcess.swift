@@ -22,6 +22,7 @@ final class MemberProcess {
 
     let machine: SimulatedMachine
     unowned let world: World
+    private let simulator: Simulator
     var random: SimulationRandom
     let opened: OpenedMember
     let loop: MemberLoop
@@ -62,11 +63,12 @@ final class MemberProcess {
     init(_ machine: SimulatedMachine, world: World, random: SimulationRandom) throws {
         self.machine = machine
         self.world = world
+        simulator = world.simulator
         self.random = random
-        startedAt = world.simulator.now
+        startedAt = simulator.now
         var raftRandom = self.random.fork()
         // Different from run to run, as the time is; what an earlier run gave must not come again.
-        let unixMilliseconds = UInt64(world.simulator.now / 1_000) + machine.runs
+        let unixMilliseconds = UInt64(simulator.now / 1_000) + machine.runs
         var surroundings = MemberSurroundings(
             disk: machine.disk, randomNumber: { raftRandom.below($0) }, unixMilliseconds: unixMilliseconds,
             waitingForLock: { _ in }, raftLog: nil)
@@ -93,11 +95,11 @@ final class MemberProcess {
     /// Milliseconds of this machine's clock.
     var now: Int64 { machine.clock }
 
-    var isPaused: Bool { world.simulator.now < pausedUntil }
+    var isPaused: Bool { simulator.now < pausedUntil }
 
     /// The process does nothing for a while and then goes on as if no time had passed.
     func pause(for duration: Int64) {
-        pausedUntil = max(pausedUntil, world.simulator.now + duration)
+        pausedUntil = max(pausedUntil, simulator.now + duration)
         world.recorder.note(.paused, machine.number, UInt64(duration))
     }
 
@@ -106,9 +108,9 @@ final class MemberProcess {
 
     /// Runs `body` in this process after `delay` microseconds, later when it is paused then, never when it has ended.
     func later(_ delay: Int64, _ body: @escaping () -> Void) {
-        world.simulator.after(delay) { [self] in
+        simulator.after(delay) { [self] in
             guard isAlive else { return }
-            if isPaused { return later(pausedUntil - world.simulator.now, body) }
+            if isPaused { return later(pausedUntil - simulator.now, body) }
             body()
         }
     }
@@ -116,16 +118,21 @@ final class MemberProcess {
     func wake(at time: Int64) {
         if let wakesAt, wakesAt <= time { return }
         wakesAt = time
-        later(time - world.simulator.now) { [self] in
-            guard wakesAt == time else { return }
-            wakesAt = nil
-            turn()
-        }
+        // Not by `later`, which costs a second closure: these are most of all events.
+        simulator.at(time) { [self] in woken(for: time) }
+    }
+
+    private func woken(for time: Int64) {
+        guard isAlive else { return }
+        if isPaused { return simulator.at(pausedUntil) { [self] in woken(for: time) } }
+        guard wakesAt == time else { return }
+        wakesAt = nil
+        turn()
     }
 
     func send(_ event: Event) {
         mailbox.append(event)
-        wake(at: world.simulator.now + random.delay(around: 20))
+        wake(at: simulator.now + random.delay(around: 20))
     }
 
     // MARK: What clients ask
@@ -259,8 +266,8 @@ final class MemberProcess {
         if let commit = nextCommit() { order(.commit(commit.job, commit.plan)) }
         if loop.compactIfDue() { loop.compactionStepped(until: now) }
         let next = loop.deadline
-        if next == 0 { return wake(at: world.simulator.now + random.delay(around: 20)) }
-        wake(at: max(world.simulator.now + 1, (next - machine.clockOffset) * 1_000))
+        if next == 0 { return wake(at: simulator.now + random.delay(around: 20)) }
+        wake(at: max(simulator.now + 1, (next - machine.clockOffset) * 1_000))
     }
 
     private func noteTaken(_ batch: MemberLoop.Proposals) {

@@ -8,12 +8,12 @@ import EtcdWireFormat
 /// answer is what the model says.
 final class RaftObserver {
     /// What is known of the log on a machine.
-    private struct MachineLog {
+    private final class MachineLog {
         /// The index before the first entry of ``entries``.
         var before: UInt64 = 0
         var entries: [Entry] = []
-        /// The entries that were acknowledged to be on the disk.
-        var durable: [UInt64: UInt64] = [:]
+        /// The entries that were acknowledged to be on the disk, in their order.
+        var durable: [Place] = []
         /// Orders that the disk has not acknowledged.
         var pending: [[Entry]] = []
         var durableTerm: UInt64 = 0
@@ -30,11 +30,13 @@ final class RaftObserver {
             return entries[Int(index - before - 1)]
         }
 
-        mutating func append(_ new: [Entry]) {
+        func append(_ new: [Entry]) {
             guard let first = new.first, first.index > before else { return }
             if first.index <= lastIndex { entries.removeSubrange(Int(first.index - before - 1)...) }
             entries += new
         }
+
+        func restart(at index: UInt64) { (before, entries, durable, pending) = (index, [], [], []) }
     }
 
     private struct Place: Hashable {
@@ -78,7 +80,7 @@ final class RaftObserver {
         let machine = process.machine.number
         let core = process.core
         let old = logs[machine] ?? MachineLog()
-        var log = MachineLog()
+        let log = MachineLog()
         log.before = core.log.firstIndex - 1
         log.entries = (try? core.log.entries(core.log.firstIndex..<core.log.lastIndex + 1, maximumSize: .max)) ?? []
         checkDurability(machine, old, log)
@@ -102,7 +104,7 @@ final class RaftObserver {
         log.term = state.term
         log.durableTerm = state.term
         log.durableVote = state.vote
-        for entry in log.entries { log.durable[entry.index] = entry.term }
+        log.durable = log.entries.map { Place(index: $0.index, term: $0.term) }
         logs[machine] = log
         checkRevision(process)
     }
@@ -110,9 +112,10 @@ final class RaftObserver {
     /// What a disk acknowledged is there after a restart, unless something later replaced it.
     private func checkDurability(_ machine: Int, _ old: MachineLog, _ new: MachineLog) {
         let replaced = old.pending.compactMap { $0.first?.index }.min() ?? .max
-        for (index, term) in old.durable.sorted(by: { $0.key < $1.key }) where index > new.before && index < replaced {
+        for place in old.durable where place.index > new.before && place.index < replaced {
             recorder.check(
-                new.entry(index)?.term == term, "m\(machine) lost entry \(index) of term \(term) that was on its disk")
+                new.entry(place.index)?.term == place.term,
+                "m\(machine) lost entry \(place.index) of term \(place.term) that was on its disk")
         }
     }
 
@@ -121,8 +124,8 @@ final class RaftObserver {
 
     /// A repair is about to install a store. Another entry at its index shows that those behind it can never be committed.
     func repairs(_ machine: SimulatedMachine, from place: SnapshotMetadata) {
-        guard let term = logs[machine.number]?.durable[place.index], term != place.term else { return }
-        logs[machine.number]?.durable = [:]
+        guard let log = logs[machine.number] else { return }
+        if log.durable.contains(where: { $0.index == place.index && $0.term != place.term }) { log.durable = [] }
     }
 
     func ended(_ machine: SimulatedMachine) {
@@ -131,13 +134,10 @@ final class RaftObserver {
 
     /// The disk of a machine says that the order is durable.
     func appended(_ message: Message, on machine: Int) {
-        guard var log = logs.removeValue(forKey: machine) else { return }
-        defer { logs[machine] = log }
+        guard let log = logs[machine] else { return }
         if let first = message.entries.first {
-            if let last = log.durable.keys.max(), last >= first.index {
-                for index in first.index...last { log.durable[index] = nil }
-            }
-            for entry in message.entries { log.durable[entry.index] = entry.term }
+            while let last = log.durable.last, last.index >= first.index { log.durable.removeLast() }
+            for entry in message.entries { log.durable.append(Place(index: entry.index, term: entry.term)) }
             if !log.pending.isEmpty { log.pending.removeFirst() }
         }
         if message.term != 0 {
@@ -152,36 +152,26 @@ final class RaftObserver {
     func turned(_ process: MemberProcess, _ appends: [Message]) {
         let machine = process.machine.number
         let core = process.core
-        guard var log = logs.removeValue(forKey: machine) else { return }
+        guard let log = logs[machine] else { return }
         recorder.check(core.term >= log.term, "m\(machine) went back from term \(log.term) to \(core.term)")
         log.term = core.term
         for message in appends {
             if let snapshot = message.snapshot, snapshot.metadata.index > log.before {
-                log = restarted(log, at: snapshot.metadata.index)
+                log.restart(at: snapshot.metadata.index)
             }
             guard !message.entries.isEmpty else { continue }
             log.append(message.entries)
             log.pending.append(message.entries)
             for entry in message.entries { note(entry, in: log, machine) }
         }
-        commit(&log, core, machine)
+        commit(log, core, machine)
         if core.isLeader && !log.wasLeader { noteLeader(core, log, machine) }
         if !core.isLeader && log.wasLeader { recorder.note(.lostLeader, machine, core.term) }
         log.wasLeader = core.isLeader
-        logs[machine] = log
         recorder.check(
             core.appliedIndex <= committed.count,
             "m\(machine) applied entry \(core.appliedIndex) before it is committed")
         checkRevision(process)
-    }
-
-    private func restarted(_ log: MachineLog, at index: UInt64) -> MachineLog {
-        var log = log
-        log.before = index
-        log.entries = []
-        log.durable = [:]
-        log.pending = []
-        return log
     }
 
     /// Log matching: an index and a term belong to one entry, and to one entry before it.
@@ -219,7 +209,7 @@ final class RaftObserver {
     }
 
     /// State machine safety: at every index all members commit the same entry.
-    private func commit(_ log: inout MachineLog, _ core: MemberCore, _ machine: Int) {
+    private func commit(_ log: MachineLog, _ core: MemberCore, _ machine: Int) {
         let end = core.committedIndex
         guard end > log.committed else { return }
         for index in (log.committed + 1)...end {
@@ -267,7 +257,7 @@ final class RaftObserver {
         let index = Int(max(core.appliedIndex, core.applier.backend.consistentIndex))
         // Damage may stop a member halfway through an entry, which nobody must see.
         let store = core.applier.store
-        let isHalfway = core.isDamaged && core.applier.obstacle != nil
+        let isHalfway = core.applier.obstacle != nil && core.isDamaged
         let revision = isHalfway ? store.publisher.latest().currentRevision : store.currentRevision
         guard index < revisions.count, !isHalfway || revision > revisions[index] else { return }
         recorder.check(

@@ -55,6 +55,11 @@ class SimulatedClient {
         }
     }
 
+    /// So many dots. `String(repeating:count:)` appends them one by one.
+    static func filler(_ count: Int) -> String {
+        String(decoding: [UInt8](repeating: UInt8(ascii: "."), count: count), as: UTF8.self)
+    }
+
     /// Asks the member; `completion` is called once.
     func call(
         _ request: @escaping (MemberProcess, _ reply: @escaping (MemberProcess.Reply) -> Void) -> Void,

@@ -46,6 +46,7 @@ final class SimulatedMachine {
     private var startsAt: Int64?
 
     unowned let world: World
+    private let simulator: Simulator
     private var random: SimulationRandom
 
     init(
@@ -57,6 +58,7 @@ final class SimulatedMachine {
         self.memberID = memberID
         self.configuration = configuration
         self.world = world
+        simulator = world.simulator
         random = world.simulator.makeRandom()
         disk = MemoryDisk(seed: random.next())
         clockOffset = random.within(1_000...1_000_000)
@@ -64,7 +66,7 @@ final class SimulatedMachine {
     }
 
     /// Milliseconds of its clock.
-    var clock: Int64 { clockOffset + world.simulator.now / 1_000 }
+    var clock: Int64 { clockOffset + simulator.now / 1_000 }
 
     var isRunning: Bool { process != nil }
 

@@ -9,18 +9,22 @@ final class Simulator {
     private var random: SimulationRandom
     private var queue: [Event] = []
     /// What the events do, apart from them, so that the heap moves plain numbers.
-    private var bodies: [(() -> Void)?] = []
+    private var bodies: [Body] = []
     private var freeSlots: [Int] = []
     private var planned: UInt64 = 0
+
+    /// A closure as an array's element would be wrapped in two more.
+    private struct Body {
+        var run: (() -> Void)?
+    }
 
     private struct Event {
         var time: Int64
         var order: UInt64
         var slot: Int
 
-        static func < (left: Event, right: Event) -> Bool {
-            left.time != right.time ? left.time < right.time : left.order < right.order
-        }
+        /// One number, so that a comparison has no branch.
+        var rank: UInt128 { UInt128(UInt64(bitPattern: time)) << 64 | UInt128(order) }
     }
 
     init(seed: UInt64, recorder: Recorder) {
@@ -38,9 +42,8 @@ final class Simulator {
     func at(_ time: Int64, _ body: @escaping () -> Void) {
         planned += 1
         let slot = freeSlots.popLast() ?? bodies.count
-        if slot == bodies.count { bodies.append(body) } else { bodies[slot] = body }
-        queue.append(Event(time: max(now, time), order: planned, slot: slot))
-        siftUp(queue.count - 1)
+        if slot == bodies.count { bodies.append(Body(run: body)) } else { bodies[slot].run = body }
+        push(Event(time: max(now, time), order: planned, slot: slot))
     }
 
     /// Lets time pass until `end`, or until an invariant is violated.
@@ -49,7 +52,8 @@ final class Simulator {
             let event = pop()
             now = event.time
             recorder.time = now
-            let body = bodies[event.slot].take()
+            let body = bodies[event.slot].run
+            bodies[event.slot].run = nil
             freeSlots.append(event.slot)
             body?()
         }
@@ -61,36 +65,32 @@ final class Simulator {
 
     // MARK: The heap
 
+    private func push(_ event: Event) {
+        queue.append(event)
+        queue.withUnsafeMutableBufferPointer { heap in
+            var position = heap.count - 1
+            while position > 0, event.rank < heap[(position - 1) / 2].rank {
+                heap[position] = heap[(position - 1) / 2]
+                position = (position - 1) / 2
+            }
+            heap[position] = event
+        }
+    }
+
     private func pop() -> Event {
         let first = queue[0]
         let last = queue.removeLast()
-        if !queue.isEmpty {
-            queue[0] = last
-            siftDown(0)
+        queue.withUnsafeMutableBufferPointer { heap in
+            guard !heap.isEmpty else { return }
+            var position = 0
+            while case var child = 2 * position + 1, child < heap.count {
+                if child + 1 < heap.count { child += heap[child + 1].rank < heap[child].rank ? 1 : 0 }
+                guard heap[child].rank < last.rank else { break }
+                heap[position] = heap[child]
+                position = child
+            }
+            heap[position] = last
         }
         return first
-    }
-
-    private func siftUp(_ start: Int) {
-        var position = start
-        while position > 0 {
-            let parent = (position - 1) / 2
-            guard queue[position] < queue[parent] else { return }
-            queue.swapAt(position, parent)
-            position = parent
-        }
-    }
-
-    private func siftDown(_ start: Int) {
-        var position = start
-        while true {
-            var least = position
-            let left = 2 * position + 1
-            if left < queue.count, queue[left] < queue[least] { least = left }
-            if left + 1 < queue.count, queue[left + 1] < queue[least] { least = left + 1 }
-            if least == position { return }
-            queue.swapAt(position, least)
-            position = least
-        }
     }
 }

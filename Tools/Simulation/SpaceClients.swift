@@ -9,7 +9,7 @@ final class FillingClient: SimulatedClient {
     override func begin() {
         afterPause(around: 60_000) { [self] in
             count += 1
-            let value = "\(number)-\(count)" + String(repeating: ".", count: random.below(4_000))
+            let value = "\(number)-\(count)" + Self.filler(random.below(4_000))
             let request = Requests.put("z\(random.below(8))", value)
             call { process, reply in
                 process.propose(.put, request, reply: reply)

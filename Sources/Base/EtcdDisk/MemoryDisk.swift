@@ -124,8 +124,7 @@ public final class MemoryDisk: Disk {
         if let stall = withWorld({ $0.nextStall(operation, path) }) { stallObserver?(stall) }
         return try withWorld { world throws(DiskError) in
             let verdict = try world.admit(operation, path)
-            let isSynchronization = operation.hasSuffix("sync")
-            if verdict == .losePower && isSynchronization { throw DiskError(operation, path, EIO) }
+            if verdict == .losePower && operation.hasSuffix("sync") { throw DiskError(operation, path, EIO) }
             let result = try body(world)
             if verdict == .losePower { throw DiskError(operation, path, EIO) }
             return result

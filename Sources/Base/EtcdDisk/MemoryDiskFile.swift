@@ -45,7 +45,7 @@ final class MemoryFileNode {
 
     func synchronize() {
         for change in pending { apply(change) }
-        pending = []
+        pending.removeAll(keepingCapacity: true)
     }
 
     private func apply(_ change: Change) {
@@ -83,7 +83,7 @@ final class MemoryFileNode {
         lockOwner = nil
         // Mappings from before the crash keep the old content; a file that is opened from now on gets this region.
         guard let fresh = MemoryRegion() else { invariantFailure("no address space for a file after a crash") }
-        fresh.copy(durable, count: durableSize)
+        fresh.copy(durable)
         live = fresh
         size = durableSize
     }
@@ -107,53 +107,6 @@ final class MemoryFileNode {
             position = end
         }
         return parts
-    }
-}
-
-/// Address space for a file's largest size, of which only what was written takes memory. It reads as zeros elsewhere.
-final class MemoryRegion: FileMapping, @unchecked Sendable {
-    private static let pageSize = 4096
-
-    private let base: UnsafeMutableRawPointer
-
-    var bytes: UnsafeRawBufferPointer { UnsafeRawBufferPointer(start: base, count: MemoryDisk.largestFile) }
-
-    init?() {
-        let flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE
-        guard let base = mmap(nil, MemoryDisk.largestFile, PROT_READ | PROT_WRITE, flags, -1, 0), base != MAP_FAILED
-        else { return nil }
-        self.base = base
-    }
-
-    deinit { munmap(base, MemoryDisk.largestFile) }
-
-    func write(_ bytes: UnsafeRawBufferPointer, at offset: Int) {
-        guard let source = bytes.baseAddress else { return }
-        memcpy(base + offset, source, bytes.count)
-    }
-
-    /// Makes `range` read as zeros, and frees the whole pages in it.
-    func clear(_ range: Range<Int>) {
-        let firstPage = (range.lowerBound + Self.pageSize - 1) / Self.pageSize * Self.pageSize
-        let pagesEnd = range.upperBound / Self.pageSize * Self.pageSize
-        guard firstPage < pagesEnd else {
-            memset(base + range.lowerBound, 0, range.count)
-            return
-        }
-        memset(base + range.lowerBound, 0, firstPage - range.lowerBound)
-        madvise(base + firstPage, pagesEnd - firstPage, MADV_DONTNEED)
-        memset(base + pagesEnd, 0, range.upperBound - pagesEnd)
-    }
-
-    /// Copies the first `count` bytes of `other` into this region, which is all zeros; pages of zeros take no memory.
-    func copy(_ other: MemoryRegion, count: Int) {
-        var offset = 0
-        while offset < count {
-            let length = min(Self.pageSize, count - offset)
-            let page = UnsafeRawBufferPointer(start: other.base + offset, count: length)
-            if !page.allSatisfy({ $0 == 0 }) { memcpy(base + offset, other.base + offset, length) }
-            offset += length
-        }
     }
 }
 

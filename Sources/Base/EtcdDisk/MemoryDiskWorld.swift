@@ -97,11 +97,24 @@ final class MemoryWorld: @unchecked Sendable {
 
     // MARK: Names
 
+    /// The names in `path`, split by bytes as a kernel does.
+    private static func names(in path: String) -> [String] {
+        var path = path
+        return path.withUTF8 { bytes in
+            bytes.split(separator: UInt8(ascii: "/")).compactMap { name in
+                name.elementsEqual(".".utf8)
+                    ? nil : String(decoding: UnsafeBufferPointer(rebasing: name), as: UTF8.self)
+            }
+        }
+    }
+
     /// The file or directory at `path`.
-    func node(_ path: String) -> MemoryNode? {
+    func node(_ path: String) -> MemoryNode? { node(Self.names(in: path)[...]) }
+
+    private func node(_ names: ArraySlice<String>) -> MemoryNode? {
         var node: MemoryNode = .directory(root)
-        for name in path.split(separator: "/") where name != "." {
-            guard case .directory(let directory) = node, let next = directory.names[String(name)] else { return nil }
+        for name in names {
+            guard case .directory(let directory) = node, let next = directory.names[name] else { return nil }
             node = next
         }
         return node
@@ -117,10 +130,10 @@ final class MemoryWorld: @unchecked Sendable {
 
     /// The directory that `path` is in, and the name in it.
     private func place(_ path: String, _ operation: String) throws(DiskError) -> (MemoryDirectory, String) {
-        let parts = path.split(separator: "/").filter { $0 != "." }
+        let parts = Self.names(in: path)
         guard let name = parts.last else { throw DiskError(operation, path, EINVAL) }
-        switch node(parts.dropLast().joined(separator: "/")) {
-        case .directory(let directory): return (directory, String(name))
+        switch node(parts.dropLast()) {
+        case .directory(let directory): return (directory, name)
         case .file: throw DiskError(operation, path, ENOTDIR)
         case nil: throw DiskError(operation, path, ENOENT)
         }
@@ -141,13 +154,13 @@ final class MemoryWorld: @unchecked Sendable {
 
     func createDirectory(_ path: String) throws(DiskError) {
         var directory = root
-        for name in path.split(separator: "/") where name != "." {
-            switch directory.names[String(name)] {
+        for name in Self.names(in: path) {
+            switch directory.names[name] {
             case .directory(let next): directory = next
             case .file: throw DiskError(operation: "mkdir", path: path, code: ENOTDIR, reason: "not a directory")
             case nil:
                 let next = MemoryDirectory()
-                directory.change([(String(name), .directory(next))])
+                directory.change([(name, .directory(next))])
                 directory = next
             }
         }

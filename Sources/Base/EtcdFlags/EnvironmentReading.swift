@@ -12,6 +12,7 @@ package enum EnvironmentReading {
     package static func read(_ environment: [String: String], into settings: Settings) -> [Variable] {
         var found: [Variable] = []
         var variables = environment.filter { $0.key.hasPrefix("ETCD_") }
+        if variables.isEmpty { return [] }
         for name in settings.definitions.keys.sorted() where settings.definitions[name]?.isFileOnly == false {
             let key = FlagDefinition.environmentName(name)
             guard let text = variables.removeValue(forKey: key) else { continue }

@@ -61,7 +61,7 @@ package struct JSONBuilder {
 
     package mutating func literal(_ text: String) {
         separate()
-        bytes += Array(text.utf8)
+        bytes.append(contentsOf: text.utf8)
         needsComma = true
     }
 
