@@ -19,7 +19,7 @@ final class BulkClient: SimulatedClient {
     private func act() {
         world.recorder.note(.invoked, -number)
         count += 1
-        switch random.below(100) {
+        switch random.below(120) {
         case 0..<30: write(.txn, Requests.txn(TxnRequest(success: puts(lease: 0))))
         case 30..<45: grant()
         case 45..<60: revoke()
@@ -28,12 +28,19 @@ final class BulkClient: SimulatedClient {
             write(.deleteRange, Requests.delete(key, end: end))
         case 75..<85: write(.txn, Requests.txn(exchange()))
         case 85..<90: collide()
+        case 90..<100: amend()
+        case 100..<110: write(.txn, Requests.txn(nesting()))
         default: read()
         }
         if random.one(in: 10) { move() }
     }
 
-    private func key(_ number: Int) -> String { "b\(number < 10 ? "0" : "")\(number)" }
+    /// In the order of their numbers. Some differ only after a long prefix, since keys are compared by words.
+    static func key(_ number: Int) -> String {
+        number < 40 ? "b\(number < 10 ? "0" : "")\(number)" : "b4/registry/\(number)/default"
+    }
+
+    private func key(_ number: Int) -> String { Self.key(number) }
 
     private func range() -> (String, String) {
         let half = Self.keys / 2
@@ -63,6 +70,44 @@ final class BulkClient: SimulatedClient {
         return TxnRequest(
             compare: [comparison], success: [.put(puts[0]), .deleteRange(deletion), .range(range), .put(puts[1])],
             failure: [.deleteRange(DeleteRangeRequest(key: Array("a".utf8), rangeEnd: Array("e".utf8)))])
+    }
+
+    /// A put that may keep the value or the lease of its key, which must exist then.
+    private func amendment(of number: Int) -> PutRequest {
+        var put = PutRequest(key: Array(key(number).utf8))
+        (put.prevKV, put.ignoreValue, put.ignoreLease) = (random.one(in: 2), random.one(in: 3), random.one(in: 3))
+        if !put.ignoreValue { put.value = Array("\(self.number)-\(count)".utf8) }
+        return put
+    }
+
+    private func amend() {
+        let put = amendment(of: random.below(Self.keys))
+        write(.put, Requests.put(put)) { [self] bytes in
+            guard let response = try? Etcdserverpb_PutResponse(serializedBytes: bytes) else {
+                return world.recorder.violate("a response does not decode")
+            }
+            let key = KeyValueModel.text(put.key)
+            let before = put.prevKV ? world.observer.model.value(of: key, at: response.header.revision - 1) : nil
+            let told = response.hasPrevKv ? String(decoding: response.prevKv.value, as: UTF8.self) : nil
+            world.recorder.check(told == before, "c\(number) is told of a wrong previous value of \(key)")
+        }
+    }
+
+    /// Transactions inside a transaction. All compare with the store as it was before the outermost one, which changes what they
+    /// compare; and all is refused if a branch that is taken lacks its key or its revision.
+    private func nesting() -> TxnRequest {
+        let first = random.below(Self.keys - 3)
+        let name = Array(key(first).utf8)
+        let isAbsent = Compare(key: name, target: .version, operand: .version(0))
+        var past = RangeRequest(key: name)
+        past.revision = max(1, world.newestRevision + random.within(-20...3))
+        let deletion = DeleteRangeRequest(key: Array(key(first + 2).utf8))
+        let inner = TxnRequest(
+            compare: [isAbsent], success: [.put(amendment(of: first + 1))],
+            failure: [.deleteRange(deletion), .range(past)])
+        let middle = TxnRequest(
+            compare: [isAbsent], success: [.txn(inner)], failure: [.put(amendment(of: first + 3)), .txn(inner)])
+        return TxnRequest(success: [.put(PutRequest(key: name, value: Array("\(count)".utf8))), .txn(middle)])
     }
 
     /// A transaction that may write a key twice. It is refused if and only if it does.
@@ -95,7 +140,7 @@ final class BulkClient: SimulatedClient {
     private func grant() {
         let lease = Int64(number) * 1_000_000 + count
         let puts = puts(lease: lease)
-        write(.leaseGrant, Requests.grant(lease, ttl: random.within(2...6))) { [self] in
+        write(.leaseGrant, Requests.grant(lease, ttl: random.within(2...6))) { [self] _ in
             leases.append(lease)
             write(.txn, Requests.txn(TxnRequest(success: puts)))
         }
@@ -108,7 +153,7 @@ final class BulkClient: SimulatedClient {
         write(.leaseRevoke, Requests.revoke(lease))
     }
 
-    private func write(_ kind: RaftRequestView.Kind, _ request: [UInt8], then: @escaping () -> Void = {}) {
+    private func write(_ kind: RaftRequestView.Kind, _ request: [UInt8], then: @escaping ([UInt8]) -> Void = { _ in }) {
         let floor = world.newestRevision
         call { process, reply in
             process.propose(kind, request, reply: reply)
@@ -119,7 +164,7 @@ final class BulkClient: SimulatedClient {
                 answer.revision >= floor,
                 "c\(number) wrote at revision \(answer.revision), but \(floor) was known before it began")
             world.note(revision: answer.revision)
-            then()
+            then(bytes)
         }
     }
 

@@ -88,6 +88,9 @@ final class Injuries {
         machine.start(after: random.delay(around: 200_000))
     }
 
+    /// Whether a key is of those that members may apply wrongly.
+    static func isProbe(_ key: String) -> Bool { key.hasPrefix("~~") }
+
     func misapply(on machine: SimulatedMachine) {
         // With the flags of this workload the leader raises the alarm instead.
         guard !world.workloads.contains(.hashChecks), begin(.misapplied, on: machine), let process = machine.process

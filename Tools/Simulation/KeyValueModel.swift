@@ -125,11 +125,29 @@ struct KeyValueModel {
     }
 
     private mutating func put(_ request: PutRequest) -> Expected {
-        if !alarms.isEmpty { return .failure }
-        if request.lease != 0 && leases[request.lease] == nil { return .failure }
+        guard alarms.isEmpty, canRun(.put(request)) else { return .failure }
         revision += 1
-        set(Self.text(request.key), Self.text(request.value), lease: request.lease)
+        set(request)
         return .success(revision: revision, number: nil)
+    }
+
+    /// Whether the lease, the key and the revision that an operation needs are there.
+    private func canRun(_ operation: RequestOp) -> Bool {
+        switch operation {
+        case .put(let put):
+            (put.lease == 0 || leases[put.lease] != nil)
+                && (!put.ignoreValue && !put.ignoreLease || versions[Self.text(put.key)]?.last?.value != nil)
+        case .range(let range): range.revision == 0 || (compactedRevision...revision).contains(range.revision)
+        case .deleteRange, .txn, .none: true
+        }
+    }
+
+    private mutating func set(_ put: PutRequest) {
+        let key = Self.text(put.key)
+        let before = put.ignoreValue || put.ignoreLease ? versions[key]?.last : nil
+        set(
+            key, put.ignoreValue ? before?.value : Self.text(put.value),
+            lease: put.ignoreLease ? before?.lease ?? 0 : put.lease)
     }
 
     private mutating func set(_ key: String, _ value: String?, lease: Int64 = 0) {
@@ -174,17 +192,15 @@ struct KeyValueModel {
     private mutating func txn(_ request: TxnRequest) -> Expected {
         if !alarms.isEmpty && RequestCost.txn(request) > 0 { return .failure }
         let holds = request.compare.allSatisfy { self.holds($0) }
-        let operations = holds ? request.success : request.failure
-        for operation in operations {
-            if case .put(let put) = operation, put.lease != 0, leases[put.lease] == nil { return .failure }
-        }
+        let operations = chosen(holds ? request.success : request.failure)
+        guard operations.allSatisfy(canRun) else { return .failure }
         let before = revision
         revision += 1
         var writes = false
         for operation in operations {
             switch operation {
             case .put(let put):
-                set(Self.text(put.key), Self.text(put.value), lease: put.lease)
+                set(put)
                 writes = true
             case .deleteRange(let request):
                 for key in present(Self.text(request.key), request.rangeEnd) {
@@ -196,6 +212,14 @@ struct KeyValueModel {
         }
         if !writes { revision = before }
         return .success(revision: revision, number: holds ? 1 : 0)
+    }
+
+    /// The operations that run, with the branches of nested transactions in their places.
+    private func chosen(_ operations: [RequestOp]) -> [RequestOp] {
+        operations.flatMap { operation -> [RequestOp] in
+            guard case .txn(let nested) = operation else { return [operation] }
+            return chosen(nested.compare.allSatisfy(holds) ? nested.success : nested.failure)
+        }
     }
 
     private func holds(_ compare: Compare) -> Bool {

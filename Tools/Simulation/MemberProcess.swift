@@ -183,7 +183,7 @@ final class MemberProcess {
     }
 
     /// Renews a lease, here or at the leader.
-    func renew(_ lease: Int64, reply: @escaping (Reply) -> Void) {
+    func renew(_ lease: Int64, as login: Login = .root, reply: @escaping (Reply) -> Void) {
         if makes(.renewsNothing) {
             let ttl = (try? core.applier.lessor.timeToLive(id: lease, now: now, keys: false))?.grantedTTL ?? 0
             return reply(.success(Self.renewed(lease, ttl: ttl)))
@@ -194,7 +194,7 @@ final class MemberProcess {
         let ticket = nextTicket()
         calls[ticket] = WaitingCall(reply: reply)
         send(
-            .loop(.renewals([Renewal(lease: lease, caller: caller(.root), reply: .client(origin: 0, ticket: ticket))])))
+            .loop(.renewals([Renewal(lease: lease, caller: caller(login), reply: .client(origin: 0, ticket: ticket))])))
     }
 
     private static func renewed(_ lease: Int64, ttl: Int64) -> [UInt8] {
@@ -203,6 +203,9 @@ final class MemberProcess {
         response.ttl = ttl
         return (try? response.serializedBytes()) ?? []
     }
+
+    /// The revision that readers see.
+    var publishedRevision: Int64 { core.applier.store.publisher.latest().currentRevision }
 
     /// A header without a revision.
     var header: ResponseHeader {

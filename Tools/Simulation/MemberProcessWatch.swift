@@ -23,6 +23,8 @@ struct WatchWork {
     var wakesAt: Int64?
     /// Commits were not posted: the watchers read them from the store.
     var hasMissed = false
+    /// When the last commits that are late will be posted, in microseconds of the simulator.
+    var postsAt: Int64 = 0
     var streams: [WatchStreamID: Stream] = [:]
     var lastStream: UInt64 = 0
 
@@ -78,7 +80,7 @@ extension MemberProcess {
     /// Starts a watch as the service does.
     func createWatch(_ request: WatchCreate, on id: WatchStreamID) {
         var request = request
-        request.askedAt = core.applier.store.publisher.latest().currentRevision
+        request.askedAt = publishedRevision
         let state = core.applier.auth.publisher.latest
         let holder = state.isEnabled ? watch.streams[id]?.holder : nil
         do throws(EtcdError) {
@@ -89,8 +91,10 @@ extension MemberProcess {
         }
     }
 
+    func cancelWatch(_ watchID: Int64, on id: WatchStreamID) { ask(.cancel(id, watchID), on: id) }
+
     func requestWatchProgress(on id: WatchStreamID) {
-        ask(.progress(id, askedAt: core.applier.store.publisher.latest().currentRevision), on: id)
+        ask(.progress(id, askedAt: publishedRevision), on: id)
     }
 
     /// A client's next request is read when the loop has taken the one before it.
@@ -109,7 +113,13 @@ extension MemberProcess {
             watch.hasMissed = true
             return sendToWatch(nil)
         }
-        sendToWatch(.commits(commits, view))
+        // Readers see a view before its commits are posted. Changes of permissions would overtake late ones here, and cannot there.
+        let time = world.simulator.now
+        if world.workloads.contains(.sharedStreams), !world.workloads.contains(.permissions), random.one(in: 20) {
+            watch.postsAt = max(watch.postsAt, time + random.delay(around: 10_000))
+        }
+        guard watch.postsAt >= time else { return sendToWatch(.commits(commits, view)) }
+        later(watch.postsAt - time) { [self] in sendToWatch(.commits(commits, view)) }
     }
 
     /// Sends an event to the watchers' thread, or only wakes it.

@@ -137,14 +137,18 @@ final class UserClient: SimulatedClient {
         count += 1
         let first = random.below(9)
         let (key, end) = ("p\(first)", random.one(in: 2) ? "" : "p\(first + 1 + random.below(9 - first))")
-        let put = PutRequest(key: Array(key.utf8), value: Array("\(number)-\(count)".utf8))
+        var put = PutRequest(key: Array(key.utf8), value: Array("\(number)-\(count)".utf8))
+        put.prevKV = random.one(in: 3)
         let range = RangeRequest(key: Array(key.utf8), rangeEnd: Array(end.utf8))
         switch random.below(10) {
-        case 0..<3: write(.put, Requests.put(key, "\(number)-\(count)"))
+        case 0..<3: write(.put, Requests.put(put))
         case 3: write(.deleteRange, Requests.delete(key, end: end))
         case 4:
             let comparison = Compare(key: put.key, target: .version, operand: .version(0))
-            write(.txn, Requests.txn(TxnRequest(compare: [comparison], success: [.put(put)], failure: [.range(range)])))
+            let txn = TxnRequest(compare: [comparison], success: [.put(put)], failure: [.range(range)])
+            // Nested, it has a put beside it, so that an alarm refuses it under the rules of every version.
+            let other = PutRequest(key: Array("p\((first + 1) % 9)".utf8), value: put.value)
+            write(.txn, Requests.txn(random.one(in: 3) ? TxnRequest(success: [.put(other), .txn(txn)]) : txn))
         default: read(range)
         }
     }

@@ -155,11 +155,7 @@ extension KeyValueModel {
         switch kind {
         case .put: return allows(caller, .put(try PutRequest(decoding: request)))
         case .deleteRange: return allows(caller, .deleteRange(try DeleteRangeRequest(decoding: request)))
-        case .txn:
-            let txn = try TxnRequest(decoding: request)
-            return txn.compare.allSatisfy {
-                permissions.allows(caller, .read, Self.text($0.key), Self.text($0.rangeEnd))
-            } && (txn.success + txn.failure).allSatisfy { allows(caller, $0) }
+        case .txn: return allows(caller, .txn(try TxnRequest(decoding: request)))
         case .leaseRevoke:
             return allows(caller, lease: try Etcdserverpb_LeaseRevokeRequest(serializedBytes: Array(request)).id)
         default: return true
@@ -170,13 +166,18 @@ extension KeyValueModel {
         switch operation {
         case .put(let put):
             return permissions.allows(caller, .write, Self.text(put.key)) && allows(caller, lease: put.lease)
+                && (!put.prevKV || permissions.allows(caller, .read, Self.text(put.key)))
         case .deleteRange(let request):
             let (key, end) = (Self.text(request.key), Self.text(request.rangeEnd))
             return permissions.allows(caller, .write, key, end)
                 && (!request.prevKV || permissions.allows(caller, .read, key, end))
         case .range(let range):
             return permissions.allows(caller, .read, Self.text(range.key), Self.text(range.rangeEnd))
-        case .none, .txn: return true
+        case .txn(let txn):
+            return txn.compare.allSatisfy {
+                permissions.allows(caller, .read, Self.text($0.key), Self.text($0.rangeEnd))
+            } && (txn.success + txn.failure).allSatisfy { allows(caller, $0) }
+        case .none: return true
         }
     }
 

@@ -10,13 +10,13 @@ final class Recorder {
         case becameLeader, lostLeader, committed, applied, answered, readAnswered, failed
         case invoked, completed, refused, refusedForSpace, timedOut, watchOpened, watchEvents, watchCanceled,
             watchProgress
-        case leaseGranted, leaseRenewed, leaseGone, leaseInspected, renewalForwarded
+        case leaseGranted, leaseRenewed, leaseGone, leaseInspected, leaseDenied, renewalForwarded
         case promotionForwarded, downgraded, hashesCompared, compactionsCompared
         case storeV2Answered, storeV2Changed, storeV2Expired
         case fault, healed, memberAdded, memberUpdated, memberRemoved, memberPromoted
         case alarmRaised, alarmDisarmed, permissionsChanged, denied
         case defragmentationStep, defragmented, databaseChecked
-        case listed, readInChunks, watchRevoked, autoCompacted
+        case listed, readInChunks, watchRevoked, watchEnded, autoCompacted
         case injured, historyCompared, repairBegan, repaired
         case autopilotCompacted, autopilotDefragments, autopilotDisarms, autopilotPromoted, autopilotThrottled
         case failedOver

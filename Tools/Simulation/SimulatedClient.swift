@@ -179,8 +179,12 @@ enum Requests {
     static func check(_ request: TxnRequest) throws(EtcdError) { try RequestCheck.check(request, limit: 128) }
 
     static func put(_ key: String, _ value: String, lease: Int64 = 0) -> [UInt8] {
+        put(PutRequest(key: Array(key.utf8), value: Array(value.utf8), lease: lease))
+    }
+
+    static func put(_ request: PutRequest) -> [UInt8] {
         var writer = WireWriter()
-        PutRequest(key: Array(key.utf8), value: Array(value.utf8), lease: lease).encode(into: &writer)
+        request.encode(into: &writer)
         return writer.bytes
     }
 

@@ -28,6 +28,8 @@ package enum Workload: String, CaseIterable, Sendable {
     case autopilot
     /// A continuous backup to a store that is slow, fails and loses responses, and restores from it.
     case backup
+    /// Many watches with every option on one stream.
+    case sharedStreams
 }
 
 extension World {
@@ -73,7 +75,9 @@ extension World {
             add(1) { PermissionOperator(number: $0, world: self) }
             add(2) { UserClient(number: $0, world: self) }
             add(2) { UserWatcher(number: $0, world: self) }
+            add(1) { UserLeaseClient(number: $0, world: self) }
         }
+        if workloads.contains(.sharedStreams) { add(2) { SharedStreamClient(number: $0, world: self) } }
         if workloads.contains(.autopilot) { add(1) { HoardingClient(number: $0, world: self) } }
         if workloads.contains(.lists) { add(2) { ListClient(number: $0, world: self) } }
         if workloads.contains(.longLeases) { add(2) { LeaseClient(number: $0, world: self, terms: 5...9) } }

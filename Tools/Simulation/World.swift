@@ -202,7 +202,7 @@ final class World {
         if process.core.applier.cluster.removed.contains(message.from) {
             // As the transport refuses a removed member, and says so.
             if let sender = numbers[message.from] {
-                simulator.after(1_000) { [unowned self] in machines[sender].retire() }
+                simulator.after(1_000) { [unowned self] in machines[sender].process?.send(.loop(.removedByPeers)) }
             }
             return true
         }

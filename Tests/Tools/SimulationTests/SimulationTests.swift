@@ -25,7 +25,8 @@ import Testing
         arguments: [
             (.crowding, ["refused"]),
             (.filling, ["refusedForSpace", "alarmRaised", "alarmDisarmed", "defragmented"]),
-            (.permissions, ["permissionsChanged", "denied", "watchRevoked"]),
+            (.permissions, ["permissionsChanged", "denied", "watchRevoked", "leaseDenied"]),
+            (.sharedStreams, ["watchEnded"]),
             (.lists, ["listed", "readInChunks"]),
             (.autoCompaction, ["autoCompacted"]),
             (

@@ -160,6 +160,7 @@ package struct DamageSweep {
                     // The file travels without its checksums.
                     (trial.isKnown, trial.seemsCompacted) = (blind == nil, seemsCompacted)
                     try sender.send(database, at: map.consistentIndex, trial)
+                    if hasChecksums { try trial.salvage(damaged) { possible(from: $0 ?? map.consistentIndex)[0] } }
                 }
                 if trial.hasReported { return "reported" }
                 guard isThrough else { return "refused" }

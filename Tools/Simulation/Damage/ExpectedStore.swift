@@ -81,6 +81,8 @@ struct ExpectedStore {
         return next
     }
 
+    func value(of key: String) -> String? { pairs[key].map { KeyValueModel.text($0.value) } }
+
     /// Whether the member has come as far as this, by what it knows without reading keys.
     func isReached(by core: MemberCore) -> Bool {
         let applier = core.applier
