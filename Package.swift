@@ -515,7 +515,9 @@ let toolTargets = place(
                 "EtcdWriteAheadLog", "Linearizability", log, protobuf,
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOHPACK", package: "swift-nio-http2"),
             ]),
-        program("simulate", ["Simulation"]),
+        .executableTarget(
+            name: "simulate", dependencies: ["Simulation"], swiftSettings: strict,
+            linkerSettings: [.linkedLibrary("jemalloc", .when(platforms: [.linux], configuration: .release))]),
         program("bolt-check", ["EtcdBolt", "EtcdDisk"]),
         program("check-history", ["EtcdDisk", "Linearizability"]),
         program("count-allocations", ["CEtcdAllocations", "EtcdServer"]),
@@ -588,3 +590,11 @@ let package = Package(
         ].joined()),
     swiftLanguageModes: [.v6]
 )
+
+// For Scripts/coverage: only the pure modules count their lines, which spares a second build of all dependencies.
+if Context.environment["SWIFT_ETCD_COVERAGE"] != nil {
+    for target in consensusTargets + storageTargets + memberTargets where !target.isTest {
+        target.swiftSettings?.append(.unsafeFlags(["-profile-generate", "-profile-coverage-mapping"]))
+        target.linkerSettings = [.unsafeFlags(["-profile-generate"])]
+    }
+}

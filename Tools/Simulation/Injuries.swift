@@ -88,6 +88,9 @@ final class Injuries {
         machine.start(after: random.delay(around: 200_000))
     }
 
+    /// Whether a key is of those that members may apply wrongly.
+    static func isProbe(_ key: String) -> Bool { key.hasPrefix("~~") }
+
     func misapply(on machine: SimulatedMachine) {
         // With the flags of this workload the leader raises the alarm instead.
         guard !world.workloads.contains(.hashChecks), begin(.misapplied, on: machine), let process = machine.process
@@ -176,8 +179,9 @@ final class Injuries {
     func hasMisapplied(_ process: MemberProcess) -> Bool {
         guard open[process.machine.number]?.kind == .misapplied else { return false }
         var isFound = false
+        let wrong = Array(Self.wrongValue.utf8)
         try? process.core.applier.backend.view().forEach(fromMain: 0) { _, value in
-            isFound = value.count < 100 && value.firstRange(of: Self.wrongValue.utf8) != nil
+            isFound = value.count < 100 && value.indices.contains { value[$0...].starts(with: wrong) }
             return !isFound
         }
         return isFound

@@ -55,6 +55,11 @@ class SimulatedClient {
         }
     }
 
+    /// So many dots. `String(repeating:count:)` appends them one by one.
+    static func filler(_ count: Int) -> String {
+        String(decoding: [UInt8](repeating: UInt8(ascii: "."), count: count), as: UTF8.self)
+    }
+
     /// Asks the member; `completion` is called once.
     func call(
         _ request: @escaping (MemberProcess, _ reply: @escaping (MemberProcess.Reply) -> Void) -> Void,
@@ -174,8 +179,12 @@ enum Requests {
     static func check(_ request: TxnRequest) throws(EtcdError) { try RequestCheck.check(request, limit: 128) }
 
     static func put(_ key: String, _ value: String, lease: Int64 = 0) -> [UInt8] {
+        put(PutRequest(key: Array(key.utf8), value: Array(value.utf8), lease: lease))
+    }
+
+    static func put(_ request: PutRequest) -> [UInt8] {
         var writer = WireWriter()
-        PutRequest(key: Array(key.utf8), value: Array(value.utf8), lease: lease).encode(into: &writer)
+        request.encode(into: &writer)
         return writer.bytes
     }
 
