@@ -17,6 +17,7 @@ extension PutRequest: LogRequest {}
 extension PutRequestView: LogRequest {}
 extension DeleteRangeRequest: LogRequest {}
 extension TxnRequest: LogRequest {}
+extension UpdateRequestView: LogRequest {}
 extension CompactionRequest: LogRequest {}
 
 /// One of the requests that have generated messages, on its way into the log.

@@ -283,6 +283,7 @@ package final class Applier {
             let deletion = try decode { () throws(WireError) in try DeleteRangeRequest(decoding: request.request) }
             return try step(DeleteRangeSteps(deletion), &budget)
         case .txn:
+            if let response = update(request.request) { return .message(response) }
             let txn = try transaction(request.request)
             if alarms.isOutOfSpace && RequestCost.appliedTxn(txn, seriesRules) > 0 { throw .noSpace }
             return try step(TxnSteps(txn), &budget)

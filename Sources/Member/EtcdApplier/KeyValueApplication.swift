@@ -12,12 +12,35 @@ extension Applier {
         }
         if alarms.isOutOfSpace { throw .noSpace }
         if view.lease != 0, !lessor.contains(view.lease) { throw .leaseNotFound }
+        write(view)
+        return encodePut(header: header(), previous: nil)
+    }
+
+    /// An update that succeeds goes into the store the same way, and the index has what it compares. Nil, with nothing
+    /// changed, for any other transaction or outcome: those take the way of ``TxnSteps``.
+    func update(_ bytes: UnsafeRawBufferPointer) -> [UInt8]? {
+        guard !alarms.isOutOfSpace, let update = UpdateRequestView(bytes),
+            update.put.lease == 0 || lessor.contains(update.put.lease),
+            update.compare.holds(for: store.revisions(of: update.compare.key))
+        else { return nil }
+        counts.ranges += 1
+        write(update.put)
+        guard answers else { return [] }
+        let header = header()
+        let put = encodePut(header: ResponseHeader(revision: header.revision), previous: nil)
+        let size = header.encodedFieldSize + 2 + WireSize.alwaysBytes(3, WireSize.alwaysBytes(2, put.count))
+        var response = TxnResponseWriter(header: header, succeeded: true, into: WireWriter(capacity: size))
+        response.append(.put, response: put)
+        return response.finish().bytes
+    }
+
+    /// Makes a revision of a plain put.
+    private func write(_ put: PutRequestView) {
         store.begin()
         counts.puts += 1
-        counts.putBytes += view.key.count + view.value.count
-        _ = store.put(key: view.key, value: view.value, lease: view.lease)
+        counts.putBytes += put.key.count + put.value.count
+        _ = store.put(key: put.key, value: put.value, lease: put.lease)
         endTransaction()
-        return encodePut(header: header(), previous: nil)
     }
 
     private func put(_ request: PutRequest) throws(EtcdError) -> [UInt8] {

@@ -34,6 +34,14 @@ package enum RequestCheck {
         try checkKept(request, goneFrom: &gone)
     }
 
+    /// Checks an update as the transaction that it is. With one operation in a branch, no key can be written twice.
+    package static func check(_ request: UpdateRequestView, limit: Int) throws(EtcdError) {
+        if limit < 1 { throw .tooManyOperations }
+        if request.compare.key.isEmpty { throw .emptyKey }
+        try check(request.put)
+        if let range = request.otherwise { try check(range) }
+    }
+
     /// No put may keep the value or the lease of a key that the same transaction deletes before it. etcd notices only
     /// when half of the transaction is written, and then all its members exit, now and at every start. Its check for
     /// duplicate keys, which `writes(of:)` repeats, misses deletions that reach to the last key.

@@ -37,13 +37,14 @@ struct TxnExecution {
 
     /// Whether `request` writes nothing, whichever branches it takes.
     static func isReadOnly(_ request: TxnRequest) -> Bool {
-        (request.success + request.failure).allSatisfy { operation in
+        func reads(_ operation: RequestOp) -> Bool {
             switch operation {
             case .range: true
             case .txn(let nested): isReadOnly(nested)
             case .none, .put, .deleteRange: false
             }
         }
+        return request.success.allSatisfy(reads) && request.failure.allSatisfy(reads)
     }
 
     /// Whether every range in `request` may be answered from this member's state, without asking the others.
@@ -295,6 +296,20 @@ extension Compare {
         case .lease: difference = order(pair.lease, number)
         case .unrecognized: difference = 0
         }
+        return holds(difference: difference)
+    }
+
+    /// Whether a comparison of a revision or the version holds for a key.
+    func holds(for key: KeyRevisions) -> Bool {
+        switch target {
+        case .createRevision: holds(difference: order(key.createRevision, number))
+        case .modRevision: holds(difference: order(key.modRevision, number))
+        case .version: holds(difference: order(key.version, number))
+        case .value, .lease, .unrecognized: invariantFailure("the index is asked for what it does not know")
+        }
+    }
+
+    private func holds(difference: Int) -> Bool {
         switch result {
         case .equal: return difference == 0
         case .notEqual: return difference != 0

@@ -96,3 +96,10 @@ public struct RawChange {
     /// The bytes of the key-value as an event carries it, see ``Change/encodedKeyValue``.
     public let encoded: UnsafeRawBufferPointer
 }
+
+/// The revisions and the version of a key; all 0 if it does not exist.
+package struct KeyRevisions {
+    package var createRevision: Int64 = 0
+    package var modRevision: Int64 = 0
+    package var version: Int64 = 0
+}

@@ -253,6 +253,12 @@ public final class Store {
         }
     }
 
+    /// The revisions of `key` now. They come from the index, so nothing is read from the backend.
+    package func revisions(of key: [UInt8]) -> KeyRevisions {
+        guard let state = key.withUnsafeBytes({ index.reader.state(of: $0, at: .max) }) else { return KeyRevisions() }
+        return KeyRevisions(createRevision: state.created, modRevision: state.main, version: state.version)
+    }
+
     /// The lease that `key` is attached to now, 0 for none or when the key does not exist.
     public func lease(of key: [UInt8]) throws(StoreError) -> Int64 {
         let state = key.withUnsafeBytes { index.reader.record(of: $0)?.pointee.current }

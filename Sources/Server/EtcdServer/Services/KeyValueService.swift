@@ -194,7 +194,25 @@ final class KeyValueService: Sendable {
         try propose(.compaction, request, cost: 0, call)
     }
 
+    /// Proposes an update straight from the bytes of its message. False for any other transaction.
+    private func update(_ call: UnaryCall, _ message: [UInt8]) throws -> Bool {
+        // Permissions and traces look at the decoded request.
+        guard !authority.isEnabled, call.span == nil else { return false }
+        return try message.withUnsafeBytes { bytes in
+            guard let request = UpdateRequestView(bytes) else { return false }
+            try RequestCheck.check(request, limit: limits.txnOperations)
+            var answer = 0
+            if let range = request.otherwise, !range.countOnly, !range.keysOnly {
+                answer = reserved(for: publisher.latest().storedCount(of: range.key))
+            }
+            let cost = RequestCost.put(key: request.put.key.count, value: request.put.value.count)
+            try propose(.txn, request, cost: cost, call, answer: answer)
+            return true
+        }
+    }
+
     private func txn(_ call: UnaryCall, _ message: [UInt8]) throws {
+        if try update(call, message) { return }
         let arrival = Int64(call.arrival.uptimeNanoseconds)
         let request: TxnRequest
         do {
@@ -393,7 +411,7 @@ final class KeyValueService: Sendable {
         if reads.keys.isEmpty && reads.ranges.isEmpty { return 0 }
         let view = publisher.latest()
         var bytes = 0
-        for key in reads.keys { _ = try? view.range(key: key, end: nil) { bytes += $0.encoded.count } }
+        for key in reads.keys { bytes += view.storedCount(of: key) }
         if !reads.ranges.isEmpty {
             func count(_ key: [UInt8], _ end: [UInt8]) -> Int {
                 (try? view.range(key: key, end: end, countOnly: true) { _ in }.count) ?? 0
@@ -402,8 +420,12 @@ final class KeyValueService: Sendable {
             let pairs = reads.ranges.reduce(0) { $0 + min($1.limit, count($1.key, $1.end)) }
             bytes += pairs * (status.databaseBytesInUse.load(ordering: .relaxed) / all + 64)
         }
-        // At most half of the memory, so that a response larger than the memory can still be made.
-        return bytes > Self.smallAnswer ? min(bytes, large.memory.limit / 2) : 0
+        return reserved(for: bytes)
+    }
+
+    /// What is reserved for a response of `bytes`: at most half of the memory, so that a larger one can still be made.
+    private func reserved(for bytes: Int) -> Int {
+        bytes > Self.smallAnswer ? min(bytes, large.memory.limit / 2) : 0
     }
 }
 
