@@ -25,6 +25,7 @@ public final class CommitJob: Sendable {
     /// As ``run()``; `entering` is told of the phases of the Bolt commit.
     package func run(entering: @escaping (CommitPhase?) -> Void) throws(BackendError) {
         let database = current.database
+        defer { withExtendedLifetime(generation) {} }
         do throws(BoltError) {
             let transaction = try database.beginWrite()
             do throws(BoltError) {

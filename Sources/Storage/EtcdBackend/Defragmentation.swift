@@ -109,6 +109,7 @@ public final class Defragmentation: @unchecked Sendable {
         let bytes = max(piece.bytes, 2 * changed.bytes)
         let records = max(piece.records, 2 * changed.records)
         try checkSpace(for: bytes)
+        defer { withExtendedLifetime(changes) {} }
         return try onFile { () throws(BoltError) in
             let isComplete = try copy.advance(bytes: bytes, records: records) { (write) throws(BoltError) in
                 for generation in changes { try generation.write(to: write, behind: copy) }

@@ -7,6 +7,8 @@ extension FrozenGeneration {
 
     /// Writes the generation into the file of `transaction`. With `copy`, whose unfinished file this is, only changes
     /// behind the copy's position are written; the copy will read the others from the original.
+    ///
+    /// Key-values go to their pages straight from the generation, which must therefore outlive the transaction.
     func write(to transaction: WriteTransaction, behind copy: CompactCopy? = nil) throws(BoltError) {
         func isWanted(_ bucket: BackendBucket, _ key: [UInt8]) -> Bool {
             guard let copy else { return true }
@@ -25,7 +27,7 @@ extension FrozenGeneration {
                 if copy != nil && !isWanted(.key, entry.pointee.key.bytes) { continue }
                 try entry.pointee.key.withBytes { (key) throws(BoltError) in
                     try entry.pointee.value.span.withUnsafeBytes { (value) throws(BoltError) in
-                        try bucket.put(key, value)
+                        try bucket.put(key, borrowing: value)
                     }
                 }
             }

@@ -155,17 +155,32 @@ extension Node {
 
     /// Content larger than this may be cut into pages of a single element.
     private static let hugeContent = 1 << 31
+    /// An element fills its pages if it leaves no more than this share of its size unused: always from 16 pages on.
+    private static let unusedShare = 16
 
     /// Where to cut the entries into pages: each cut but the last fills `fillPercent` of a page, none has fewer than two
     /// elements (bbolt's rule), and a node that fits in a page, or has too few elements to cut, stays whole.
+    ///
+    /// Leaves that overflow are cut otherwise than by bbolt, which reads them all the same. They take further elements while
+    /// their last page has room. An element that fills its pages gets a leaf of its own, so that it is not written again when
+    /// a neighbour comes or goes.
     func cuts(pageSize: Int, fillPercent: Double) -> [(range: Range<Int>, size: Int)] {
         let percent = min(max(fillPercent, BoltLimit.fillPercents.lowerBound), BoltLimit.fillPercents.upperBound)
         let threshold = Int(Double(pageSize) * percent)
         var cuts: [(range: Range<Int>, size: Int)] = []
         var start = 0
         var rest = contentSize
+        func wholePages(_ size: Int) -> Int { (size + pageSize - 1) / pageSize * pageSize }
         while true {
             let count = entries.count - start
+            if isLeaf, count > 1, case let size = Format.pageHeaderSize + entries[start].size, size > pageSize,
+                wholePages(size) - size <= size / Self.unusedShare
+            {
+                cuts.append((start..<start + 1, size))
+                rest -= entries[start].size
+                start += 1
+                continue
+            }
             // Positions in a page are 32 bits, so huge elements do not share one.
             let fewest = rest > Self.hugeContent ? 1 : BoltLimit.minimumElementsPerPage
             let fits = Format.pageHeaderSize + rest <= pageSize && count <= BoltLimit.elementsPerPage
@@ -174,7 +189,8 @@ extension Node {
             var size = Format.pageHeaderSize
             while end < entries.count - fewest && end - start < BoltLimit.elementsPerPage {
                 let next = entries[end].size
-                if end - start >= fewest && size + next > threshold { break }
+                let room = isLeaf && size > pageSize ? wholePages(size) : threshold
+                if end - start >= fewest && size + next > room { break }
                 size += next
                 end += 1
             }

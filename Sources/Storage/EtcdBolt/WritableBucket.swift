@@ -79,6 +79,11 @@ public final class WritableBucket {
         try place(Entry(key: key, value: value, flags: 0))
     }
 
+    /// Like ``putBorrowed(_:_:)``, but the key is copied.
+    package func put(_ key: UnsafeRawBufferPointer, borrowing value: UnsafeRawBufferPointer) throws(BoltError) {
+        try putBorrowed(scope.database.arena.copy(ByteView(key)).buffer, value)
+    }
+
     /// Removes `key` and returns whether it existed. Throws `incompatibleValue` when it names a bucket, and
     /// `damagedPage`.
     @discardableResult

@@ -21,7 +21,7 @@ import Testing
         try contents(of: try database.beginRead()).buckets[bytes("b")]?.orderedKeys ?? []
     }
 
-    @Test(arguments: [(0, 0.5), (30, 0.9), (200, 0.5), (600, 1.0), (1500, 0.5)])
+    @Test(arguments: [(0, 0.5), (30, 0.9), (200, 0.5), (600, 1.0), (1500, 0.5), (2000, 0.9)])
     func everyCountThenEveryPrefixAndSuffixDeleted(valueSize: Int, fillPercent: Double) throws {
         for count in 0...60 {
             let database = try database(count, valueSize: valueSize, fillPercent: fillPercent)
@@ -37,6 +37,24 @@ import Testing
             }
             #expect(try keys(database) == [])
         }
+    }
+
+    /// Two such values overflow a page of 1,024 bytes, and a third fits into the second page.
+    @Test func leavesThatOverflowFillTheirPages() throws {
+        #expect(try database(300, valueSize: 520, fillPercent: 0.9).sizeInUse < 220 * 1024)
+    }
+
+    @Test func aLargeValueIsNotWrittenAgainForItsNeighbours() throws {
+        let size = 20_000
+        let database = try database(10, valueSize: size, fillPercent: 0.9)
+        // This reader keeps freed pages from being used again, so the file grows by what is written.
+        let reader = try database.beginRead()
+        defer { reader.close() }
+        let before = database.fileSize
+        try write(database) { _ = try $0.bucket(bytes("b"))?.delete(key(4)) }
+        #expect(database.fileSize - before < size)
+        try write(database) { try $0.bucket(bytes("b"))?.put(key(10), [UInt8](repeating: 1, count: size)) }
+        #expect(database.fileSize - before < 3 * size, "the new value, and the one in the last leaf")
     }
 
     @Test func everySingleRecordDeletedAndPutBack() throws {
