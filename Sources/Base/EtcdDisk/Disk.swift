@@ -91,6 +91,9 @@ public protocol DiskFile: AnyObject, Sendable {
     /// When the file was last written, in nanoseconds of the system's clock; nil where that is not known.
     func modifiedAt() throws(DiskError) -> Int64?
 
+    /// Hints that the file will not be read again, so that the system need not keep it in memory.
+    func dropCache()
+
     /// Closes the file and drops its lock. Mappings stay valid.
     func close()
 }
@@ -162,6 +165,9 @@ extension DiskFile {
     public func hasName() throws(DiskError) -> Bool { true }
 
     public func isOpenElsewhere() -> Bool { true }
+
+    /// Does nothing, as is right for a file in memory.
+    public func dropCache() {}
 
     /// The `count` bytes from `offset` on, or fewer at the end of the file.
     public func read(at offset: Int, count: Int) throws(DiskError) -> [UInt8] {

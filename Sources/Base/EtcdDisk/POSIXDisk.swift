@@ -164,9 +164,11 @@ final class POSIXFile: DiskFile {
         let failure = DiskError(errnoOf: "fdatasync", path)
         // Linux keeps pages that it could not write in its cache, as if they were written. The next process must read what the
         // disk has, or it would append to a log that has a gap after a reboot.
-        posix_fadvise(number, 0, 0, POSIX_FADV_DONTNEED)
+        dropCache()
         throw failure
     }
+
+    func dropCache() { posix_fadvise(number, 0, 0, POSIX_FADV_DONTNEED) }
 
     func truncate(to length: Int) throws(DiskError) {
         guard retrying({ ftruncate(number, off_t(length)) }) == 0 else { throw DiskError(errnoOf: "truncate", path) }

@@ -77,6 +77,8 @@ extension WriteAheadLog {
     public func releaseLocks(below index: UInt64) {
         let firstAtOrAbove = segments.firstIndex { $0.name.firstIndex >= index } ?? segments.count
         let released = max(0, firstAtOrAbove - 1)
+        // A restart does not read these. In the page cache they would crowd out the database until they are purged.
+        if options.synchronizes { for segment in segments.prefix(released) { segment.file.dropCache() } }
         // Dropping the reference closes a file, but not while another thread is still synchronising it.
         segments.removeFirst(released)
     }

@@ -152,8 +152,8 @@ public final class WriteAheadLog: @unchecked Sendable {
         }
     }
 
-    /// A batch beyond this is written in parts, so that the buffer stays bounded.
-    private static let largestWrite = 4 << 20
+    /// A batch beyond this is written in parts, so that the buffer stays in the processor's cache.
+    private static let largestWrite = 512 << 10
 
     /// Appends the record of a snapshot and makes it durable.
     public func saveSnapshot(_ snapshot: WALSnapshot) throws(WALError) {
