@@ -163,6 +163,23 @@ def test_a_new_member_joins_from_a_snapshot(cluster_with, joining, leading):
     assert_version_of_3_4(cluster)
 
 
+@pytest.mark.parametrize("joining", (GO, OURS))
+def test_a_lone_member_that_has_dropped_its_entries_is_joined(cluster_with, joining):
+    """It has saved no snapshot yet. Its database has leaves of one large value each, which the other then writes to."""
+    cluster = cluster_with(OURS)
+    first = cluster.members[0]
+    for number in range(12):
+        first.put(f"large/{number % 8}", str(number % 10) * 500_000)
+    assert not snapshots(first)
+    joined = cluster.add(joining)
+    cluster.wait_applied(cluster.revision())
+    assert snapshots(joined)
+    joined.ask("KV.DeleteRange", key=b"large/5")
+    joined.ask("KV.Compact", revision=joined.put("large/6", "small").header.revision, physical=True)
+    assert joined.get("large/3") == "1" * 500_000
+    cluster.assert_equal_hashes()
+
+
 @EITHER_WAY
 def test_a_member_that_fell_far_behind_catches_up_from_a_snapshot(cluster_with, joining, leading):
     cluster = cluster_with(leading, leading, joining, **SNAPSHOTS)

@@ -103,12 +103,13 @@ package struct BackendSchedule<Waiter> {
         isWanted = true
     }
 
-    /// Begins a commit if one is due or was asked for. Call this at the end of every turn.
-    package mutating func beginIfDue(_ core: MemberCore, now: Int64) -> Beginning? {
+    /// Begins a commit if one is due or was asked for. Call this at the end of every turn. More than `bytes` pending
+    /// make one due, too.
+    package mutating func beginIfDue(_ core: MemberCore, now: Int64, bytes: Int = .max) -> Beginning? {
         guard mayBegin(core) else { return nil }
         let backend = core.applier.backend
         let pending = backend.pendingOperations
-        let isDue = pending >= limits.operations || (now >= dueAt && pending > 0)
+        let isDue = pending >= limits.operations || backend.pendingBytes > bytes || (now >= dueAt && pending > 0)
         // A snapshot goes with a commit. Without anything to commit it waits, or every turn would ask for the next one.
         let isSnapshotDue =
             !isSnapshotting && core.isSnapshotDue(count: limits.snapshotCount) && !backend.hasCommittedAll

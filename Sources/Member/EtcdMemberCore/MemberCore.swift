@@ -139,6 +139,10 @@ package final class MemberCore {
     package internal(set) var snapshotIndex: UInt64
     /// Bytes of the entries applied since the last snapshot was made; they are in memory until one is saved.
     package internal(set) var bytesSinceSnapshot = 0
+    /// The index of the newest snapshot that was saved here or installed, or 0.
+    var savedSnapshotIndex: UInt64
+    /// Bytes of the entries applied since ``dropUnneededEntries()`` last dropped some.
+    var bytesSinceDrop = 0
     package internal(set) var confState: ConfState
     /// Committed entries that are not applied yet.
     var committed = CommittedEntries()
@@ -205,6 +209,7 @@ package final class MemberCore {
         self.stateMachine = stateMachine
         appliedIndex = snapshot.index
         snapshotIndex = snapshot.index
+        savedSnapshotIndex = (try? log.snapshot().metadata.index) ?? 0
         confState = snapshot.confState
         self.requestIDs = requestIDs
         var seeds = requestIDs
@@ -493,6 +498,7 @@ package final class MemberCore {
             let responses = committed.removeFirst()
             if !responses.isEmpty { route(responses) }
         }
+        dropUnneededEntries()
     }
 
     /// Returns whether the whole entry is applied.
@@ -527,6 +533,7 @@ package final class MemberCore {
         backupJournal?.record(committed.first ?? entry, isNew: isNew, of: applier, now: now)
         appliedIndex = entry.index
         bytesSinceSnapshot += entry.data.count
+        bytesSinceDrop += entry.data.count
         lastAppliedTerm = entry.term
         return true
     }

@@ -39,6 +39,7 @@ extension MemberCore {
         route(committed.removeAll())
         appliedIndex = place.index
         snapshotIndex = place.index
+        savedSnapshotIndex = place.index
         confState = place.confState
         lastAppliedTerm = place.term
         bytesSinceSnapshot = 0

@@ -43,13 +43,27 @@ extension MemberCore {
         return SnapshotMetadata(confState: confState, index: appliedIndex, term: term)
     }
 
-    /// The index of the newest snapshot that was saved here or installed, or 0.
-    var savedSnapshotIndex: UInt64 { (try? log.snapshot().metadata.index) ?? 0 }
+    /// The only member has no followers that would need old entries.
+    private var isAlone: Bool { confState.voters == [settings.memberID] && confState.learners.isEmpty }
+
+    /// The bytes of applied entries that the only member keeps: 4 MiB, so that one who joins a young cluster gets the log.
+    private var bytesKeptAlone: Int { settings.snapshotBytes / 32 }
+
+    /// The only member drops applied entries from memory without waiting for a snapshot. The WAL keeps them for a restart.
+    func dropUnneededEntries() {
+        // Raft knows that entries are applied once none of them waits.
+        guard bytesSinceDrop > bytesKeptAlone, committed.first == nil, isAlone else { return }
+        bytesSinceDrop = 0
+        // Raft needs only the index of this snapshot: what a member gets is made when it is sent (`SnapshotTransfers`).
+        guard (try? log.createSnapshot(at: appliedIndex, confState: confState, data: [])) != nil else { return }
+        try? log.compact(to: min(appliedIndex, transfers.neededFrom))
+    }
 
     /// `snapshot` is saved. Drops the entries far enough before it, except those that a member receiving a snapshot
     /// will need next.
     package func snapshotSaved(_ snapshot: Snapshot) {
         applier.snapshotSaved(at: snapshot.metadata.index)
+        savedSnapshotIndex = max(savedSnapshotIndex, snapshot.metadata.index)
         do {
             _ = try log.createSnapshot(
                 at: snapshot.metadata.index, confState: snapshot.metadata.confState, data: snapshot.data)
@@ -58,8 +72,6 @@ extension MemberCore {
             return
         }
         let index = snapshot.metadata.index
-        // The only member has no followers that would need old entries.
-        let isAlone = confState.voters == [settings.memberID] && confState.learners.isEmpty
         let kept = isAlone ? 0 : settings.catchUpEntries
         // Entries that members of the cluster's version cannot read are not kept for them either.
         let old = max(index > kept ? index - kept : 0, applier.clusterForms.lastUnreadable)

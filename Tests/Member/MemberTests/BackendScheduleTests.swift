@@ -55,6 +55,18 @@ import Testing
         #expect(try begun(schedule.beginIfDue(member.core, now: now + 101)).snapshot == nil)
     }
 
+    @Test func aCommitIsDueByBytes() throws {
+        var (member, schedule) = try scene()
+        try put(1, member)
+        let first = try begun(schedule.beginIfDue(member.core, now: member.now))
+        try first.job.run()
+        _ = schedule.finishCommit(first.job, of: member.core)
+        try put(1, member)
+        #expect(schedule.beginIfDue(member.core, now: member.now, bytes: 100) == nil)
+        try put(5, member)
+        #expect(try begun(schedule.beginIfDue(member.core, now: member.now, bytes: 100)).job.operations == 6)
+    }
+
     @Test func whoWaitsIsServedByTheNextCommitAndNotByTheRunningOne() throws {
         var (member, schedule) = try scene()
         schedule.await("idle")

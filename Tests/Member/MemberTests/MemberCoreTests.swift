@@ -217,6 +217,19 @@ import Testing
         #expect(try member.contents() == ["1": "49", "2": "49", "3": "49", "4": "49", "5": "49", "6": "1"])
     }
 
+    @Test func theOnlyMemberDropsLargeEntriesBeforeItSavesASnapshot() throws {
+        let member = try member()
+        let value = String(repeating: "v", count: 1 << 20)
+        for number in 1...5 {
+            member.put("\(number)", value)
+            try member.settle()
+        }
+        #expect(member.core.log.lastIndex - member.core.log.firstIndex < 2)
+        #expect(member.core.savedSnapshotIndex == 0)
+        try member.commitNow(withSnapshot: true)
+        #expect(member.core.savedSnapshotIndex == member.core.appliedIndex)
+    }
+
     @Test func aSnapshotOfSeveralMembersKeepsWhatLateOnesWant() throws {
         let cluster = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3"
         let member = try SimulatedMember(name: "a", cluster: cluster)

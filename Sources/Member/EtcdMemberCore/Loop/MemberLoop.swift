@@ -61,8 +61,9 @@ package final class MemberLoop {
         package var compactionStep: Int?
         /// The bytes and records one step of a defragmentation copies.
         package var defragmentationPiece = Defragmentation.usualPiece
-        /// The bytes that the backend may have to commit before requests for the log wait for it.
-        package var uncommittedBytes = 256 << 20
+        /// The bytes that the backend may have to commit before requests for the log wait for it. A quarter of
+        /// them makes a commit due, which is enough for its syncs to count for little.
+        package var uncommittedBytes = 32 << 20
         /// The pause between two comparisons of hashes, in milliseconds.
         package var comparisonPause = HashComparisons.usualPause
         /// How long a request that was with the last leader may still take once the next one commits, in milliseconds. A leader that
@@ -291,7 +292,7 @@ package final class MemberLoop {
 
     /// The commit to begin now, if one is due. Call it after ``settle()``.
     package func nextCommit() -> Commit? {
-        switch schedule.beginIfDue(core, now: now) {
+        switch schedule.beginIfDue(core, now: now, bytes: pace.uncommittedBytes / 4) {
         case nil: return nil
         case .nothing(let waiters):
             release(waiters)

@@ -110,10 +110,21 @@ struct RequestQueue {
     private static let fullBatch = (requests: 128, bytes: 128 << 10)
 
     /// Whether requests wait for more. While a leader's log is being written, they could not be written anyway; proposed together,
-    /// they are one append and one message for each follower.
-    private func gathers(_ core: MemberCore) -> Bool {
-        core.isLeader && core.isWritingEntries && entries.count < Self.fullBatch.requests
-            && entries.reduce(0) { $0 + $1.data.count } < Self.fullBatch.bytes
+    /// they are one append and one message for each follower. They also wait while more than `largestBatch` bytes are on their way.
+    private func gathers(_ core: MemberCore, largestBatch: Int) -> Bool {
+        guard core.isLeader && core.isWritingEntries else { return false }
+        let bytes = entries.reduce(0) { $0 + $1.data.count }
+        return entries.count < Self.fullBatch.requests && bytes < Self.fullBatch.bytes
+            || waitingBytes - bytes > largestBatch
+    }
+
+    /// How many of `entries` it takes to exceed `bytes`, or all.
+    private func count(upTo bytes: Int) -> Int {
+        var sum = 0
+        return entries.prefix { entry in
+            defer { sum += entry.data.count }
+            return sum <= bytes
+        }.count
     }
 
     mutating func add(_ batch: MemberLoop.Proposals) { backlog.append(batch) }
@@ -127,8 +138,14 @@ struct RequestQueue {
     ) {
         let held = entries.count
         if !backlog.isEmpty { admit(core, now: now, stamp: stamp, elsewhere: elsewhere, &answers) }
-        guard !entries.isEmpty, core.applier.backend.pendingBytes < uncommittedLimit, !gathers(core) else { return }
-        let count = waitingBytes < allowance ? entries.count : allowedEntries
+        // What is proposed together is applied together, so it has to fit within that limit, however many callers there are.
+        let largestBatch = uncommittedLimit / 4
+        guard !entries.isEmpty, core.applier.backend.pendingBytes < uncommittedLimit,
+            !gathers(core, largestBatch: largestBatch)
+        else { return }
+        var count = waitingBytes < allowance ? entries.count : allowedEntries
+        // The rest follows when the leader's log has written these.
+        if core.isLeader, waitingBytes > largestBatch { count = min(count, self.count(upTo: largestBatch)) }
         for entry in entries.prefix(min(held, count)) { proposed[entry.id]?.proposed = stamp }
         core.propose(count == entries.count ? entries : Array(entries.prefix(count)), now: now)
         entries.removeFirst(count)
