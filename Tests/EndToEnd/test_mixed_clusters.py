@@ -163,20 +163,31 @@ def test_a_new_member_joins_from_a_snapshot(cluster_with, joining, leading):
     assert_version_of_3_4(cluster)
 
 
-@pytest.mark.parametrize("joining", (GO, OURS))
-def test_a_lone_member_that_has_dropped_its_entries_is_joined(cluster_with, joining):
-    """It has saved no snapshot yet. Its database has leaves of one large value each, which the other then writes to."""
+def test_a_lone_member_that_has_dropped_its_entries_is_joined(cluster_with):
     cluster = cluster_with(OURS)
     first = cluster.members[0]
-    for number in range(12):
-        first.put(f"large/{number % 8}", str(number % 10) * 500_000)
+    for number in range(10):
+        first.put(f"large/{number}", str(number) * 500_000)
     assert not snapshots(first)
-    joined = cluster.add(joining)
+    joined = cluster.add(OURS)
     cluster.wait_applied(cluster.revision())
     assert snapshots(joined)
-    joined.ask("KV.DeleteRange", key=b"large/5")
-    joined.ask("KV.Compact", revision=joined.put("large/6", "small").header.revision, physical=True)
-    assert joined.get("large/3") == "1" * 500_000
+    assert joined.get("large/3") == "3" * 500_000
+    cluster.assert_equal_hashes()
+
+
+def test_etcd_changes_leaves_that_overflow_as_ours_cuts_them(cluster_with):
+    cluster = cluster_with(OURS, GO)
+    first = cluster.members[0]
+    for batch, size in enumerate((2_100, 100_000, 2_100, 8_000)):
+        first.ask("KV.Txn", success=[
+            {"request_put": {"key": f"{number}/{batch}".encode(), "value": b"v" * size}} for number in range(10)])
+    cluster.exchange(first, GO)
+    cluster.leader()
+    first.ask("KV.DeleteRange", key=b"3", range_end=b"8")
+    first.ask("KV.Compact", revision=first.put("9/1", "small").header.revision, physical=True)
+    first.put("9/2", "after the compaction")
+    assert first.get("8/1") == "v" * 100_000
     cluster.assert_equal_hashes()
 
 
