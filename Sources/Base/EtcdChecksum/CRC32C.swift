@@ -5,12 +5,29 @@ import CEtcdChecksum
 public enum CRC32C {
     /// Continues `crc` over `bytes`. Start with 0; the result of one call is the `crc` of the next.
     public static func update(_ crc: UInt32, _ bytes: UnsafeRawBufferPointer) -> UInt32 {
-        if hasInstructions { return cchecksum_crc32c(crc, bytes.baseAddress, bytes.count) }
-        return updateByTables(crc, bytes)
+        update(crc, bytes, by: fastest)
     }
 
-    /// Whether the processor has instructions for this CRC, which are four times as fast as the tables.
-    static let hasInstructions = cchecksum_has_crc32c()
+    /// The ways to compute it. A processor that has one has those before it.
+    enum Method: Comparable, CaseIterable {
+        case tables
+        /// The CRC instructions of SSE 4.2 or ARMv8, on little-endian processors.
+        case instructions
+        /// AVX-512 with VPCLMULQDQ.
+        case vectors
+    }
+
+    static let fastest: Method = {
+        guard cchecksum_has_crc32c() else { return .tables }
+        cchecksum_prepare()
+        return cchecksum_has_vectors() ? .vectors : .instructions
+    }()
+
+    @inline(__always)
+    static func update(_ crc: UInt32, _ bytes: UnsafeRawBufferPointer, by method: Method) -> UInt32 {
+        guard method != .tables else { return updateByTables(crc, bytes) }
+        return cchecksum_crc32c_in_parts(crc, bytes.baseAddress, bytes.count, method == .vectors)
+    }
 
     /// Continues `crc` over `bytes` on a processor that has no instructions for it.
     static func updateByTables(_ crc: UInt32, _ bytes: UnsafeRawBufferPointer) -> UInt32 {

@@ -7,15 +7,41 @@ package enum SectorChecksum {
     /// less than 1 % of its size.
     @inlinable package static var size: Int { 512 }
 
-    private static let hasInstructions: Bool = {
-        if CRC32C.hasInstructions { cchecksum_prepare_sectors() }
-        return CRC32C.hasInstructions
-    }()
-
     /// The checksum of the sector at `start`.
     package static func of(_ start: UnsafeRawPointer) -> UInt32 {
-        if hasInstructions { return cchecksum_crc32c_sector(start) }
-        return CRC32C.updateByTables(0, UnsafeRawBufferPointer(start: start, count: size))
+        CRC32C.update(0, UnsafeRawBufferPointer(start: start, count: size))
+    }
+
+    /// Fills `sums` with the little-endian checksums of the sectors from `start` on.
+    package static func fill(_ sums: UnsafeMutableBufferPointer<UInt32>, from start: UnsafeRawPointer) {
+        fill(sums, from: start, by: CRC32C.fastest)
+    }
+
+    /// The first of the sectors from `start` on whose little-endian checksum is not the one in `sums`.
+    package static func firstMismatch(of sums: UnsafeBufferPointer<UInt32>, from start: UnsafeRawPointer) -> Int? {
+        firstMismatch(of: sums, from: start, by: CRC32C.fastest)
+    }
+
+    @inline(__always)
+    static func fill(_ sums: UnsafeMutableBufferPointer<UInt32>, from start: UnsafeRawPointer, by method: CRC32C.Method)
+    {
+        guard method == .tables else {
+            return cchecksum_of_sectors(start, sums.count, sums.baseAddress, method == .vectors)
+        }
+        for index in sums.indices { sums[index] = byTables(index, from: start) }
+    }
+
+    @inline(__always)
+    static func firstMismatch(
+        of sums: UnsafeBufferPointer<UInt32>, from start: UnsafeRawPointer, by method: CRC32C.Method
+    ) -> Int? {
+        guard method != .tables else { return sums.indices.first { sums[$0] != byTables($0, from: start) } }
+        let intact = cchecksum_intact_sectors(start, sums.count, sums.baseAddress, method == .vectors)
+        return intact < sums.count ? intact : nil
+    }
+
+    private static func byTables(_ sector: Int, from start: UnsafeRawPointer) -> UInt32 {
+        CRC32C.updateByTables(0, UnsafeRawBufferPointer(start: start + sector * size, count: size)).littleEndian
     }
 
     /// The one byte whose change explains why the sector at `start` does not have the checksum `expected`, and the bits that

@@ -47,28 +47,25 @@ struct ChecksumTable {
     mutating func note(_ pages: UnsafeRawBufferPointer, at offset: Int) -> Range<Int> {
         let sectors = offset / SectorChecksum.size..<(offset + pages.count) / SectorChecksum.size
         extend(to: sectors.upperBound)
-        guard var next = pages.baseAddress else { return sectors }
-        let sums = storage.sums
-        for sector in sectors {
-            sums[sector] = SectorChecksum.of(next).littleEndian
-            next += SectorChecksum.size
-        }
+        if let start = pages.baseAddress { SectorChecksum.fill(.init(rebasing: storage.sums[sectors]), from: start) }
         return sectors
     }
 }
 
 extension ChecksumTable {
-    /// The database is read in chunks of this size.
-    private static let chunkSize = 1 << 20
+    /// The database is read in chunks of this size, which stay in the processor's cache.
+    private static let chunkSize = 256 << 10
 
     /// The checksums of what `database` holds now, as far as the state `meta` reaches.
     init(of database: any DiskFile, _ meta: Meta) throws(DiskError) {
         self.init()
         let length = Int(meta.pageCount) * meta.pageSize
         reserve(length / SectorChecksum.size)
+        let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: min(Self.chunkSize, length), alignment: 64)
+        defer { buffer.deallocate() }
         for offset in stride(from: 0, to: length, by: Self.chunkSize) {
-            let chunk = try database.read(at: offset, count: min(Self.chunkSize, length - offset))
-            chunk.withUnsafeBytes { _ = note($0, at: offset) }
+            let count = try database.read(into: .init(rebasing: buffer.prefix(length - offset)), at: offset)
+            note(UnsafeRawBufferPointer(rebasing: buffer[..<count]), at: offset)
         }
         extend(to: length / SectorChecksum.size)
     }

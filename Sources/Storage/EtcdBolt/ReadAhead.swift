@@ -1,3 +1,4 @@
+import CEtcdShims
 import EtcdDisk
 
 /// Prefetches the leaves that a cursor will reach next.
@@ -8,6 +9,9 @@ struct ReadAhead {
     /// Between this many bytes and twice as many are prefetched: few enough that the log does not wait long for the
     /// disk.
     private static let distance = 128 << 10
+
+    /// So much of the next leaf is also fetched into the processor's cache, a line at a time.
+    private static let (head, line) = (4096, 64)
 
     private var branch: UInt64?
     /// The first child of `branch` that has not been prefetched.
@@ -22,6 +26,10 @@ struct ReadAhead {
         if leaf.byteCount > assumedBytes {
             let start = leaf.base - space.base
             space.mapping.willRead(start..<start + leaf.byteCount)
+        }
+        if index + 1 < parent.count, parent.child(index + 1) < space.pageCount {
+            let start = space.base + Int(parent.child(index + 1)) * space.pageSize
+            for offset in stride(from: 0, to: Self.head, by: Self.line) { etcd_prefetch(start + offset) }
         }
         let leaves = max(1, Self.distance / leaf.byteCount)
         guard next - index <= leaves else { return }

@@ -14,15 +14,10 @@ extension PageSpace {
     /// Throws unless `sectors` have their checksums. Their bytes are at `copy`, or else in the mapping.
     func verify(_ sectors: Range<Int>, copy: UnsafeRawPointer? = nil) throws(BoltError) {
         guard let sums else { return }
-        var next = copy ?? base + sectors.lowerBound &* SectorChecksum.size
-        var sector = sectors.lowerBound
-        while sector < sectors.upperBound {
-            guard SectorChecksum.of(next) == UInt32(littleEndian: sums[sector]) else {
-                throw .damagedPage(id: UInt64(sector * SectorChecksum.size / pageSize), defect: .checksum)
-            }
-            next += SectorChecksum.size
-            sector &+= 1
-        }
+        let expected = UnsafeBufferPointer(start: sums + sectors.lowerBound, count: sectors.count)
+        let start = copy ?? base + sectors.lowerBound &* SectorChecksum.size
+        guard let index = SectorChecksum.firstMismatch(of: expected, from: start) else { return }
+        throw .damagedPage(id: UInt64((sectors.lowerBound + index) * SectorChecksum.size / pageSize), defect: .checksum)
     }
 
     func verify(_ page: PageView) throws(BoltError) { try verify(sectors(at: page.base, count: page.byteCount)) }

@@ -67,7 +67,7 @@ public struct RevisionHash: Sendable, Equatable {
         }
         var crc = CRC32C.update(0, BackendBucket.key.name)
         var byOtherRule: UInt32?
-        if !keep(at: revision), keep(at: compactedRevision) {
+        if compactedRevision >= 0, !keep(at: revision), keep(at: compactedRevision) {
             index.forEach { _, record in
                 if record.pointee.state(at: revision)?.main == revision { byOtherRule = crc }
             }
