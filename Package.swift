@@ -97,7 +97,7 @@ let baseTargets = group(
         library("EtcdFileText", ["EtcdGoText"]),
         library("EtcdGoText"),
         library("EtcdWireFormat", ["EtcdInvariants"]),
-        library("EtcdDisk", ["EtcdInvariants"]),
+        library("EtcdDisk", ["CEtcdShims", "EtcdInvariants"]),
         library("EtcdMetrics", ["EtcdInvariants"]),
         library("EtcdFlags", ["EtcdGoText", "EtcdInvariants"]),
         library("EtcdObjectStore"),
@@ -460,7 +460,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcdutl",
             [
-                "EtcdReports", "EtcdUsage", crypto,
+                "CEtcdShims", "EtcdReports", "EtcdUsage", crypto,
                 "EtcdBackup", "EtcdBackupStorage", "EtcdObjectStore", "EtcdThreads",
                 "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
                 "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdGoText",

@@ -63,6 +63,13 @@ public protocol DiskFile: AnyObject, Sendable {
     /// Cuts or lengthens the file to `length` bytes; what is added reads as zeros.
     func truncate(to length: Int) throws(DiskError)
 
+    /// Hints that `range` will be synchronised, so that the disk can begin to write it. Promises nothing.
+    func startWriting(_ range: Range<Int>)
+
+    /// Hands what was written to the disk and waits for it, so that a later ``synchronize()`` has little to do. Nothing is
+    /// durable by that. A failure is reported once, so the file must not be trusted after it, whatever a later sync says.
+    func writeBack() throws(DiskError)
+
     /// Reserves storage for the first `length` bytes and lengthens the file to them.
     func allocate(_ length: Int) throws(DiskError)
 
@@ -155,6 +162,10 @@ extension DiskError {
 extension DiskFile {
     /// A file that has one kind of lock uses it for both.
     public func lock(_ kind: FileLock, wait: Bool) throws(DiskError) -> Bool { try lock(wait: wait) }
+
+    public func startWriting(_ range: Range<Int>) {}
+
+    public func writeBack() throws(DiskError) {}
 
     public func modifiedAt() throws(DiskError) -> Int64? { nil }
 

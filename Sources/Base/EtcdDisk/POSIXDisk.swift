@@ -1,3 +1,4 @@
+import CEtcdShims
 import Glibc
 import Synchronization
 
@@ -170,6 +171,15 @@ final class POSIXFile: DiskFile {
 
     func truncate(to length: Int) throws(DiskError) {
         guard retrying({ ftruncate(number, off_t(length)) }) == 0 else { throw DiskError(errnoOf: "truncate", path) }
+    }
+
+    func startWriting(_ range: Range<Int>) {
+        if synchronizes && !range.isEmpty { etcd_start_writing(number, Int64(range.lowerBound), Int64(range.count)) }
+    }
+
+    func writeBack() throws(DiskError) {
+        guard synchronizes, retrying({ etcd_write_back(number) }) != 0 else { return }
+        throw DiskError(errnoOf: "sync_file_range", path)
     }
 
     func allocate(_ length: Int) throws(DiskError) {

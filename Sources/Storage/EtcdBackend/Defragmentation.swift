@@ -33,11 +33,14 @@ public final class Defragmentation: @unchecked Sendable {
         case done
     }
 
-    /// How much a step copies, in bytes and in entries: about what a disk writes in the time of one or two
+    /// How much a step copies, in bytes and in entries: about what a disk writes in the time of two
     /// synchronisations of the log.
-    public static let usualPiece = (bytes: 256 << 10, records: 1_000)
+    public static let usualPiece = (bytes: 512 << 10, records: 2_000)
     /// Bytes that the copy leaves free on the disk: the log's next segment must find room, or the member would stop.
     public static let reservedBytes = 64 << 20
+    /// Every step waits for the disk to take its pages, but only one in so many syncs the copy and its checksums. That bounds
+    /// what the last step finds unwritten, also on a file system that ignores a request to write back.
+    private static let stepsPerSync = 64
 
     private let current: CurrentDatabase
     private let disk: any Disk
@@ -50,6 +53,7 @@ public final class Defragmentation: @unchecked Sendable {
     /// What was committed since the last step.
     private var behind: [FrozenGeneration] = []
     private var view: FileView?
+    private var steps = 0
 
     init(_ current: CurrentDatabase, disk: any Disk, path: String, piece: (bytes: Int, records: Int)) {
         self.piece = piece
@@ -113,7 +117,14 @@ public final class Defragmentation: @unchecked Sendable {
             let isComplete = try copy.advance(bytes: bytes, records: records) { (write) throws(BoltError) in
                 for generation in changes { try generation.write(to: write, behind: copy) }
             }
-            if isComplete { try copy.makeDurable() } else { try copy.synchronize() }
+            steps += 1
+            if isComplete {
+                try copy.makeDurable()
+            } else if steps.isMultiple(of: Self.stepsPerSync) {
+                try copy.synchronize()
+            } else {
+                try copy.writeBack()
+            }
             return isComplete
         }
     }

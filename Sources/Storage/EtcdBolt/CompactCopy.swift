@@ -81,6 +81,11 @@ public final class CompactCopy {
         try target.synchronize()
     }
 
+    /// Returns when the disk has been given their pages, which takes half as long. After an error the copy is useless.
+    package func writeBack() throws(BoltError) {
+        try onDisk { () throws(DiskError) in try target.file.file.writeBack() }
+    }
+
     /// To be called once the copy durably has the original's name.
     package func replaceChecksums() throws(BoltError) {
         guard let old = source.file.checksums else { return }
@@ -144,7 +149,7 @@ public final class CompactCopy {
                 return try enter([UInt8](key), of: original, &chunk)
             }
             if let leaf = cursor.leaf, leaf.base != borrowed.last?.base { borrowed.append(leaf) }
-            try copy?.putBorrowed(key, value)
+            if reached == nil { try copy?.appendBorrowed(key, value) } else { try copy?.putBorrowed(key, value) }
             reached = key
             chunk.bytes -= key.count + value.count
             chunk.records -= 1

@@ -1,6 +1,8 @@
-import EtcdBolt
 import EtcdDisk
+import TestSupport
 import Testing
+
+@testable import EtcdBolt
 
 /// Copies of a database: the whole image for a snapshot, and the tightly packed one of defragmentation.
 @Suite struct CopyTests {
@@ -31,6 +33,76 @@ import Testing
         #expect(try contents(of: copy.beginRead()) == contents(of: database.beginRead()))
         #expect(copy.fileSize < database.fileSize / 2)
         #expect(try Check.findings(in: copy) == [])
+    }
+
+    /// A leaf that was written again would leave a gap, which the next larger one does not fit.
+    @Test(arguments: [700, 3_000, 20_000], [1, 2, 3, 5])
+    func largeValuesAreWrittenOnceHoweverSmallTheSteps(size: Int, valuesPerStep: Int) throws {
+        let disk = MemoryDisk()
+        let database = try Database(disk: disk, path: "db", options: .small())
+        try write(database) { transaction in
+            let bucket = try transaction.createBucket(ifAbsent: bytes("key"))
+            for number in 100..<220 {
+                try bucket.put(bytes("k\(number)"), [UInt8](repeating: UInt8(number), count: size))
+            }
+        }
+        let copy = try CompactCopy(of: database, at: "copy", on: disk)
+        /// Where each value is in the copy's file.
+        func places() throws -> [Int] {
+            let state = try copy.target.beginRead()
+            defer { state.close() }
+            guard let bucket = try state.bucket(bytes("key")) else { return [] }
+            return try (100..<220).compactMap {
+                try bucket.get(bytes("k\($0)"))?.baseAddress.map { $0 - state.space.base }
+            }
+        }
+        var (before, moved) = ([Int](), 0)
+        while try !copy.advance(bytes: .max, records: valuesPerStep) {
+            let now = try places()
+            // The root is written again until it has become a branch.
+            if before.count > 5 { moved += zip(before, now).count { $0 != $1 } }
+            before = now
+        }
+        // One value of less than a page stays open for the next.
+        #expect(moved <= (size < database.pageSize && valuesPerStep == 1 ? 60 : 0))
+        #expect(try contents(of: copy.target.beginRead()) == contents(of: database.beginRead()))
+        #expect(try Check.findings(in: copy.target) == [])
+    }
+
+    /// Between the steps, values of all sizes come and go on both sides of the copy's position, and right at it.
+    @Test(arguments: 0..<20 as Range<UInt64>)
+    func aCopyInStepsFollowsChangesAroundItsLastLeaf(seed: UInt64) throws {
+        var random = SplitMix64(seed: seed)
+        let (disk, name) = (MemoryDisk(), bytes("key"))
+        let database = try Database(disk: disk, path: "db", options: .small())
+        func value() -> [UInt8] { [UInt8](repeating: UInt8(seed), count: 1 << Int.random(in: 4...12, using: &random)) }
+        try write(database) { transaction in
+            let bucket = try transaction.createBucket(ifAbsent: name)
+            for number in 100..<250 { try bucket.put(bytes("k\(number)"), value()) }
+        }
+        let copy = try CompactCopy(of: database, at: "copy", on: disk)
+        var isComplete = false
+        while !isComplete {
+            let position = (100..<250).last { copy.hasCopied(bucket: name, key: bytes("k\($0)")) } ?? 100
+            let changes = (0..<Int.random(in: 0...4, using: &random)).map { _ in
+                (
+                    key: bytes("k\(position + Int.random(in: -6...1, using: &random))"),
+                    value: Bool.random(using: &random) ? value() : nil
+                )
+            }
+            func apply(_ transaction: WriteTransaction, onlyCopied: Bool) throws(BoltError) {
+                for (key, value) in changes where !onlyCopied || copy.hasCopied(bucket: name, key: key) {
+                    let bucket = try transaction.createBucket(ifAbsent: name)
+                    if let value { try bucket.put(key, value) } else { try bucket.delete(key) }
+                }
+            }
+            try write(database) { try apply($0, onlyCopied: false) }
+            isComplete = try copy.advance(bytes: .max, records: Int.random(in: 1...4, using: &random)) {
+                (transaction) throws(BoltError) in try apply(transaction, onlyCopied: true)
+            }
+        }
+        #expect(try contents(of: copy.target.beginRead()) == contents(of: database.beginRead()))
+        #expect(try Check.findings(in: copy.target) == [])
     }
 
     /// The image is of the state at the start, however the database changes meanwhile, and is a database of its own.

@@ -155,11 +155,8 @@ package final class BackendWork {
 package struct DefragmentationPace {
     /// After this long without commits, no writer needs to share the disk.
     private static let quietTime: Int64 = 500_000_000
-    /// The pause after a step while others write, as a multiple of the step's duration: on a slow disk, steps and
-    /// pauses are long.
-    private static let pausesPerStep: Int64 = 4
-    /// The minimum pause after a step while others write.
-    private static let leastPause: Int64 = 2_000_000
+    /// Its owner sleeps until whole milliseconds.
+    private static let tick: Int64 = 1_000_000
 
     private let startedAt: Int64
     /// When the next step is due.
@@ -177,9 +174,11 @@ package struct DefragmentationPace {
     /// A step took from `start` to `end`.
     package mutating func stepped(from start: Int64, to end: Int64) {
         longestStep = max(longestStep, end - start)
-        // Most of the disk and processor time is left to writers.
-        let isShared = end - lastCommit < Self.quietTime
-        nextStep = isShared ? end + max(Self.leastPause, Self.pausesPerStep * (end - start)) : end
+        guard end - lastCommit < Self.quietTime else { return nextStep = end }
+        // Half of the disk's and the processor's time is left to writers. How long a write can wait depends on the size of
+        // a step, not on the pause.
+        let pause = max(end - start, Self.tick / 2)
+        nextStep = (end + pause + Self.tick / 2) / Self.tick * Self.tick
     }
 
     /// The report of a defragmentation whose last step took from `start` to `end`.

@@ -37,8 +37,7 @@ package enum DefragmentationOutcome: Sendable {
 struct DefragmentationCalls {
     typealias Answer = (EtcdError?) -> Void
 
-    /// Under NOSPACE a step copies this many times the usual bytes. No puts wait for it, and each step may leave a gap as large as a
-    /// value: with small steps, a copy of large values can be a quarter larger than its contents.
+    /// Under NOSPACE a step copies this many times the usual bytes. No puts wait for it, and the copy is done sooner.
     fileprivate static let stepsAtOnce = 32
 
     fileprivate var running: [Answer] = []
