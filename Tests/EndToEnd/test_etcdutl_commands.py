@@ -2,6 +2,7 @@
 
 import json
 import os
+import random
 import shutil
 import subprocess
 from pathlib import Path
@@ -64,6 +65,20 @@ def test_what_a_snapshot_holds(stopped):
         "hash": live, "hashRevision": 42, "compactRevision": 20,
     }
     assert ours("snapshot", "hashkv", backup(stopped)) == ours("hashkv", backup(stopped))
+
+
+def test_status_counts_keys_that_come_and_go(member_with):
+    """Enough of them that its table grows several times."""
+    member = member_with(settings.UNDER_TEST).start()
+    member.etcdctl = settings.ETCDCTL_UNDER_TEST
+    ctl, chance, live = Session(member), random.Random(1), set()
+    for turn in range(20):
+        keys = [f"key/{number}" for number in chance.sample(range(100 + 60 * turn), 100)]
+        lines = [f"put {key} v" for key in keys[:70]] + [f"del {key}" for key in keys[70:]]
+        assert ctl.quiet("txn", stdin="\n" + "\n".join(lines) + "\n\n\n").ok
+        live = live.union(keys[:70]).difference(keys[70:])
+    assert ctl.quiet("snapshot", "save", "backup.db").ok
+    assert json.loads(ours("snapshot", "status", backup(member), "-w", "json"))["totalKey"] == len(live) > 400
 
 
 @pytest.mark.parametrize("server", SERVERS)

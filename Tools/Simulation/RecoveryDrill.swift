@@ -36,6 +36,7 @@ struct RecoveryDrill {
             drill.rehearse("a backup of m\(process.machine.number)", noting: .backupRestored, floor: floor) { member in
                 try member.disk.plant(backup, at: "backup", modifiedAt: nil)
                 var restoration = SnapshotRestoration(snapshot: "backup")
+                restoration.chunkSize = 10_000
                 restoration.checksIntegrity = false
                 restoration.revisionBump = bump
                 try restoration.restore(member.configuration, on: member.disk)

@@ -8,6 +8,7 @@ import EtcdDisk
 import EtcdMembership
 import EtcdMessages
 import EtcdSockets
+import EtcdThreads
 
 /// `etcdutl snapshot`. etcd's `etcdctl` has had the same commands until 3.5.
 package enum SnapshotFile {
@@ -65,13 +66,24 @@ package enum SnapshotFile {
         init(_ database: Database) throws {
             let transaction = try database.beginRead()
             defer { transaction.close() }
-            let damage = Check.findings(in: transaction)
+            // Reading is safe in a damaged file, too. Its error says less than the findings.
+            var damage: [Finding] = []
+            var failure: (any Error)?
+            ServiceThread.run {
+                damage = Check.findings(in: transaction)
+            } alongside: {
+                do { try read(transaction) } catch { failure = error }
+            }
             guard damage.isEmpty else {
                 throw CommandFailure(
                     .error,
                     "snapshot file integrity check failed. \(damage.count) errors found.\n"
                         + damage.map { "\($0)" }.joined(separator: "\n"))
             }
+            if let failure { throw failure }
+        }
+
+        private mutating func read(_ transaction: ReadTransaction) throws {
             size = transaction.fileSize
             var progress = ProgressLine { NumberText.size($0) }
             defer { progress.finish() }
@@ -80,7 +92,7 @@ package enum SnapshotFile {
             for name in try transaction.bucketNames() {
                 checksum = CRC32C.update(checksum, name)
                 let isHistory = name == BackendBucket.key.name
-                var live: Set<[UInt8]> = []
+                var live = LiveKeys()
                 guard var cursor = try transaction.bucket(name)?.scanningCursor() else { continue }
                 var next = try cursor.first()
                 while let (key, value) = next {
@@ -88,14 +100,13 @@ package enum SnapshotFile {
                     if let value { checksum = CRC32C.update(checksum, value) }
                     if isHistory, let value, let place = RevisionKey(key) {
                         revision = place.main
-                        let pair = try KeyValueView(value)
-                        if place.isTombstone { live.remove(Array(pair.key)) } else { live.insert(Array(pair.key)) }
+                        live.note(try KeyValueView(value).key, exists: !place.isTombstone)
                     }
                     read += key.count + (value?.count ?? 0)
                     progress.update(read, of: size)
                     next = try cursor.next()
                 }
-                if isHistory { keys = live.count }
+                if isHistory { keys = live.count() }
             }
             hash = checksum
             if let text = try transaction.bucket(BackendBucket.meta.name)?.get(MetaKey.storageVersion) {
@@ -143,6 +154,7 @@ package enum SnapshotFile {
         var progress = ProgressLine { NumberText.size($0) }
         defer { progress.finish() }
         restoration.progress = { progress.update($0, of: $1) }
+        restoration.runBoth = ServiceThread.run
         let member = try configuration(invocation, directory)
         for host in URLComparison.namesToResolve(try member.ownInitialPeerURLs(), member.initialAdvertisePeerURLs) {
             restoration.comparison.addresses[host] = firstAddress(of: host).address

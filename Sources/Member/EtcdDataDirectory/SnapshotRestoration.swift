@@ -26,6 +26,13 @@ package struct SnapshotRestoration {
     package var comparison = URLComparison()
     /// Called with the bytes copied so far and the total.
     package var progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
+    /// The bytes copied at once. Hashing them takes milliseconds, far longer than handing work to a thread.
+    package var chunkSize = 4 << 20
+    /// Runs two jobs that share nothing that either changes. A caller that has threads may run them side by side.
+    package var runBoth: (_ disk: () -> Void, _ processor: () -> Void) -> Void = { disk, processor in
+        disk()
+        processor()
+    }
 
     /// The restoration of the snapshot at this path.
     package init(snapshot: String) {
@@ -34,7 +41,6 @@ package struct SnapshotRestoration {
 
     /// The length of a checksum, and the minimum unit of a database.
     private static let (checksumSize, sectorSize) = (32, 512)
-    private static let copiedAtOnce = 1 << 20
     /// A raised revision leaves room for more writes than any cluster makes.
     private static let highestRevision = Int64.max - (1 << 48)
 
@@ -112,13 +118,30 @@ package struct SnapshotRestoration {
         let target = try disk.open(path, .create)
         defer { target.close() }
         var hash = SHA256()
+        let buffers = UnsafeMutableRawBufferPointer.allocate(
+            byteCount: 2 * min(chunkSize, length), alignment: 4096)
+        defer { buffers.deallocate() }
+        /// Copies the chunk at `offset`, through the buffer that the chunk before it did not use.
+        func copy(at offset: Int) throws -> UnsafeRawBufferPointer {
+            let start = offset / chunkSize % 2 * chunkSize
+            let chunk = UnsafeMutableRawBufferPointer(
+                rebasing: buffers[start..<start + min(chunkSize, length - offset)])
+            guard try source.read(into: chunk, at: offset) == chunk.count else {
+                throw StartError("\(snapshot) became shorter while it was read")
+            }
+            try target.write(UnsafeRawBufferPointer(chunk), at: offset)
+            target.startWriting(offset..<offset + chunk.count)
+            return UnsafeRawBufferPointer(chunk)
+        }
+        // Each chunk is hashed while the next is copied.
+        var next = Result { try copy(at: 0) }
         var done = 0
         while done < length {
-            let chunk = try source.read(at: done, count: min(Self.copiedAtOnce, length - done))
-            guard !chunk.isEmpty else { throw StartError("\(snapshot) became shorter while it was read") }
-            if checksIntegrity { hash.update(data: chunk) }
-            try target.write(chunk, at: done)
+            let chunk = try next.get()
             done += chunk.count
+            runBoth(
+                { if done < length { next = Result { try copy(at: done) } } },
+                { if checksIntegrity { hash.update(bufferPointer: chunk) } })
             progress(done, length)
         }
         if checksIntegrity {

@@ -60,6 +60,27 @@ import Testing
         #expect(directory.applier.backend.consistentIndex == 1)
     }
 
+    /// One chunk is hashed while the next is copied, so either may come first.
+    @Test(arguments: [false, true])
+    func aSnapshotOfManyChunksIsCopiedAndHashedWhole(hashesFirst: Bool) throws {
+        try saveSnapshot()
+        var restoration = SnapshotRestoration(snapshot: "/snapshot")
+        restoration.chunkSize = 3_000
+        if hashesFirst {
+            restoration.runBoth = { copy, hash in
+                hash()
+                copy()
+            }
+        }
+        try restoration.restore(try configuration(), on: disk)
+        #expect(try open().applier.store.keyCount == 1)
+        let file = try disk.open("/snapshot", .write)
+        try file.write([1], at: try file.size() - 33)
+        #expect { try restoration.restore(try configuration("--data-dir=/other"), on: disk) } throws: {
+            "\($0)".hasPrefix("expected sha256 [")
+        }
+    }
+
     /// Clients that have seen later revisions than the snapshot's never see the store go back.
     @Test func theRevisionCanBeRaised() throws {
         try saveSnapshot()
