@@ -30,6 +30,7 @@ struct DrawnThresholds {
         draw(&pace.comparisonPause, [300, 800])
         pace.autopilot = AutopilotPace(&random)
         pace.failoverGrace = random.pick([0, 100, pace.failoverGrace])
+        if random.one(in: 3) { member.inflightBytes = random.pick([1_000, 20_000]) }
         segmentSize = random.pick([4, 16, 16, 64]) * 1024
     }
 

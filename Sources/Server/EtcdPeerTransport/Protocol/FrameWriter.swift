@@ -23,13 +23,13 @@ struct FrameWriter {
         position += 8
     }
 
-    mutating func bytes(_ value: [UInt8]) {
+    mutating func bytes(_ value: ArraySlice<UInt8>) {
         invariant(memory.count - position >= value.count, "a frame is longer than its computed size")
-        UnsafeMutableRawBufferPointer(rebasing: memory[position...]).copyBytes(from: value)
+        value.withUnsafeBytes { UnsafeMutableRawBufferPointer(rebasing: memory[position...]).copyMemory(from: $0) }
         position += value.count
     }
 
-    private mutating func varint(_ value: UInt64) {
+    mutating func varint(_ value: UInt64) {
         var rest = value
         while rest >= 0x80 {
             byte(UInt8(truncatingIfNeeded: rest) | 0x80)
@@ -38,11 +38,9 @@ struct FrameWriter {
         byte(UInt8(rest))
     }
 
-    /// An entry's length and the entry. Its data goes straight from the log's array into the frame.
+    /// The entry's data goes straight from the log's array into the frame.
     mutating func entry(_ entry: Entry) {
-        let size = entry.encodedSize
-        bigEndian(UInt64(size))
-        let end = position + size
+        let end = position + entry.encodedSize
         byte(1 << 3)
         varint(entry.type.rawValue)
         byte(2 << 3)
@@ -52,7 +50,7 @@ struct FrameWriter {
         if !entry.data.isEmpty {
             byte(4 << 3 | 2)
             varint(UInt64(entry.data.count))
-            bytes(entry.data)
+            bytes(entry.data[...])
         }
         invariant(position == end, "an entry takes as many bytes as it says")
     }

@@ -3,7 +3,7 @@ import EtcdWireFormat
 
 /// Decodes the frames of one stream, however the bytes are split.
 ///
-/// Memory grows with what has arrived, not with what a length announces. After an error, the rest of the stream cannot
+/// Beyond 2 MiB, memory grows with what has arrived, not with what a length announces. After an error, the rest of the stream cannot
 /// be decoded.
 package struct StreamDecoder: Sendable {
     /// What the next bytes are.
@@ -27,7 +27,7 @@ package struct StreamDecoder: Sendable {
     }
 
     /// Above this, the buffer of a long message is freed once the message is decoded.
-    private static let keptCapacity = 1 << 20
+    private static let keptCapacity = 2 << 20
 
     /// Which stream this is.
     package let kind: StreamKind
@@ -61,21 +61,25 @@ package struct StreamDecoder: Sendable {
     package mutating func feed(
         _ bytes: UnsafeRawBufferPointer, into messages: inout [Message]
     ) throws(PeerProtocolError) {
-        if pending.isEmpty {
-            let taken = try take(bytes, into: &messages)
-            if taken < bytes.count { pending.append(contentsOf: bytes[taken...]) }
-            return
+        var rest = bytes
+        if !pending.isEmpty {
+            // Only the part that is split is put together. The others are decoded where they are.
+            let missing = next.length - pending.count
+            pending.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes.prefix(missing)))
+            guard bytes.count >= missing else { return }
+            rest = UnsafeRawBufferPointer(rebasing: bytes[missing...])
+            var whole: [UInt8] = []
+            swap(&whole, &pending)
+            _ = try whole.span.withUnsafeBytes { (pointer) throws(PeerProtocolError) in
+                try take(pointer, into: &messages)
+            }
+            whole.removeAll(keepingCapacity: whole.capacity <= Self.keptCapacity)
+            swap(&whole, &pending)
         }
-        pending.append(contentsOf: bytes)
-        guard pending.count >= next.length else { return }
-        var whole: [UInt8] = []
-        swap(&whole, &pending)
-        let taken = try whole.span.withUnsafeBytes { (pointer) throws(PeerProtocolError) in
-            try take(pointer, into: &messages)
-        }
-        if taken == whole.count && whole.capacity > Self.keptCapacity { return }
-        whole.removeFirst(taken)
-        swap(&whole, &pending)
+        let taken = try take(rest, into: &messages)
+        guard taken < rest.count else { return }
+        pending.reserveCapacity(min(next.length, Self.keptCapacity))
+        pending.append(contentsOf: UnsafeRawBufferPointer(rebasing: rest[taken...]))
     }
 
     /// Whether the stream is between two frames.

@@ -1,4 +1,5 @@
 import EtcdRaftMessages
+import EtcdWireFormat
 
 extension Message {
     /// The message that shows on an idle stream that both ends are alive. It has no sender and no receiver, unlike any
@@ -48,7 +49,10 @@ package struct StreamEncoder: Sendable {
         } else if goesOn(message) {
             writer.byte(AppendFrame.entries)
             writer.bigEndian(UInt64(message.entries.count))
-            for entry in message.entries { writer.entry(entry) }
+            for entry in message.entries {
+                writer.bigEndian(UInt64(entry.encodedSize))
+                writer.entry(entry)
+            }
             writer.bigEndian(message.commit)
             index += UInt64(message.entries.count)
         } else {
@@ -60,9 +64,20 @@ package struct StreamEncoder: Sendable {
     }
 
     private static func whole(_ message: Message, into writer: inout FrameWriter) {
-        let bytes = message.encoded()
-        writer.bigEndian(UInt64(bytes.count))
-        writer.bytes(bytes)
+        writer.bigEndian(UInt64(message.encodedSize))
+        // The entries go straight into the frame, at their place among the fields: after six numbers.
+        var others = message
+        others.entries = []
+        let bytes = others.encoded()
+        let numbers = [message.type.rawValue, message.to, message.from, message.term, message.logTerm, message.index]
+        let place = numbers.reduce(0) { $0 + 1 + WireSize.rawVarint($1) }
+        writer.bytes(bytes[..<place])
+        for entry in message.entries {
+            writer.byte(7 << 3 | 2)
+            writer.varint(UInt64(entry.encodedSize))
+            writer.entry(entry)
+        }
+        writer.bytes(bytes[place...])
     }
 
     /// `message` as a frame of its own.
