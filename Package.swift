@@ -192,6 +192,7 @@ let memberTargets = group(
                 "EtcdMembership", "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat",
                 "EtcdWriteAheadLog", crypto,
             ]),
+        library("EtcdSnapshotTransfer", ["EtcdBackend", "EtcdWriteAheadLog", crypto]),
         library(
             "EtcdBackup",
             [
@@ -229,6 +230,9 @@ let memberTargets = group(
                 "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog",
                 "TestSupport", crypto, protobuf,
             ]),
+        tests(
+            "SnapshotTransferTests",
+            ["EtcdBackend", "EtcdDisk", "EtcdSnapshotTransfer", "EtcdWriteAheadLog", "EtcdZstd", "TestSupport"]),
         tests("LeaseTests", ["EtcdLease", "EtcdWireFormat", "TestSupport"]),
         tests("PasswordTests", ["EtcdPassword"]),
         tests("AuthTests", ["EtcdAPI", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdWireFormat", "TestSupport"]),
@@ -352,12 +356,14 @@ let serverTargets = group(
         library(
             "EtcdPeerTransport",
             [
+                "EtcdSnapshotTransfer",
                 "EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdGoText", "EtcdInvariants", "EtcdMembership", "EtcdMetrics",
                 "EtcdRaftMessages", "EtcdSockets", "EtcdTLS", "EtcdWireFormat", "EtcdWriteAheadLog", crypto, log,
             ] + nio),
         library(
             "EtcdServer",
             [
+                "EtcdSnapshotTransfer",
                 "EtcdUsage",
                 "EtcdBackup", "EtcdObjectStore",
                 "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth", "EtcdAuthToken", "EtcdBackend",
@@ -392,7 +398,7 @@ let serverTargets = group(
             "PeerTransportTests",
             [
                 "EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdMembership", "EtcdMetrics",
-                "EtcdPeerTransport", "EtcdRaftMessages", "EtcdWriteAheadLog", "GenuineEtcd", log,
+                "EtcdPeerTransport", "EtcdRaftMessages", "EtcdWriteAheadLog", "GenuineEtcd", crypto, log,
             ] + nio),
         tests(
             "JSONGatewayTests",
@@ -440,7 +446,7 @@ let commandsTargets = group(
         shippedProgram(
             "etcd",
             [
-                "EtcdServices",
+                "EtcdServices", "EtcdSnapshotTransfer", "EtcdZstd",
                 "EtcdBackup", "EtcdBackupStorage",
                 "EtcdCommandLine", "EtcdConfiguration", "EtcdFileText", "EtcdFlags", "EtcdGateway", "EtcdInvariants",
                 "EtcdLogOutput", "EtcdProfiling", "EtcdProxy", "EtcdServer", "EtcdSockets", log,
@@ -508,6 +514,7 @@ let toolTargets = place(
         library(
             "Simulation",
             [
+                "EtcdSnapshotTransfer", "EtcdZstd",
                 "EtcdBackup", "EtcdObjectStore", "EtcdUsage",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdClient", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMessages",

@@ -20,6 +20,7 @@ final class Recorder {
         case injured, historyCompared, repairBegan, repaired
         case autopilotCompacted, autopilotDefragments, autopilotDisarms, autopilotPromoted, autopilotThrottled
         case failedOver
+        case transferResumed, transferExpired
         case clientLog, lockTaken
         case backupLineBegun, backupDutyTaken, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed
         case backupReplayed, backupVerified, standbyCompared, backupClusterRestored

@@ -28,6 +28,7 @@ final class World {
     let workPerTurn: Int
     private(set) lazy var membership = MembershipChanger(world: self)
     private(set) lazy var injuries = Injuries(world: self)
+    private lazy var transfers = SimulatedTransfers(world: self)
     /// Whether the trouble is over.
     var isHealed = false
     private(set) lazy var backup = workloads.contains(.backup) ? SimulatedBackup(world: self) : nil
@@ -182,6 +183,7 @@ final class World {
         // Before the next comparison nobody can know that this would make two wrong members of one.
         let isWrong = message.context.isEmpty && injuries.hasMisapplied(process)
         if isWrong { injuries.droppedSnapshot() }
+        if !isWrong, transfers.takes(message, database, from: process, to: target) { return }
         network.transfer(from: process.machine.number, to: to) { [unowned self] isWhole in
             var succeeded = false
             if isWhole, !isWrong, let receiver = target.process, !receiver.isPaused {

@@ -12,7 +12,9 @@ import EtcdProxy
 import EtcdRelease
 import EtcdServer
 import EtcdServices
+import EtcdSnapshotTransfer
 import EtcdSockets
+import EtcdZstd
 import Glibc
 import Logging
 
@@ -51,6 +53,8 @@ struct Etcd {
             var events = MemberSupervisor.Events(removed: { signals.interrupt() })
             events.willServe = { signals.arm() }
             events.openBackup = { try BackupArchive(url: $0.url, keyFile: $0.keyFile, access: .write) }
+            events.compression = ChunkCompression(
+                name: "zstd", compress: ZstdBlock.compress, decompress: ZstdBlock.decompress)
             let member = MemberSupervisor(configuration, logger: logger, events: events)
             do {
                 try await member.start()

@@ -23,6 +23,8 @@ final class ChunkGate: Sendable {
         }
     }
 
+    var isOpen: Bool { !isClosed.load(ordering: .acquiring) }
+
     /// One chunk was sent.
     func open() { permits.signal() }
 

@@ -78,8 +78,9 @@ package struct Dialer {
         return error.connectionErrors.allSatisfy { isRefusal($0.error) }
     }
 
-    /// Reads of up to 64 KiB, as in etcd.
-    static let receiveBuffers = AdaptiveRecvByteBufferAllocator(minimum: 1024, initial: 16384, maximum: 65536)
+    /// Streams come on these connections. A large entry that one read brings whole is copied once.
+    private static let receiveBuffers = AdaptiveRecvByteBufferAllocator(
+        minimum: 1024, initial: 16384, maximum: 512 << 10)
 }
 
 extension HTTPHeaders {

@@ -102,7 +102,7 @@ final class Peer {
 
     func activate() {
         guard status.activeSince == nil else { return }
-        status.activeSince = Int64(NIODeadline.now().uptimeNanoseconds / 1_000_000)
+        status.activeSince = NIODeadline.now().milliseconds
         metrics.active.set(1)
         post()
         core.logger.info(

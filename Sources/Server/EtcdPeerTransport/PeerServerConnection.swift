@@ -20,8 +20,8 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         case gathering(limit: Int)
         /// A snapshot is arriving, or is being stored.
         case receiving(SnapshotReceiver)
-        /// The request is refused, and the rest of it is discarded.
-        case refusing(PeerResponse, discarded: Int)
+        /// The response is known, such as a refusal, and the rest of the request is discarded.
+        case discarding(PeerResponse, discarded: Int)
         /// The response is being made.
         case answering
         /// The response is a stream that does not end.
@@ -107,7 +107,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
 
     /// Decides by the head whether the body is wanted.
     private func begin() {
-        if core.settings.takesOnlySnapshots, path != "/raft/snapshot" {
+        if core.settings.takesOnlySnapshots, path != "/raft/snapshot", path != SnapshotBody.chunksPath {
             return refuse(PeerResponse(status: 503, text: "this member is being repaired\n"))
         }
         switch path {
@@ -119,7 +119,8 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
             let announcesHash = head.headers[canonicalForm: "trailer"].contains {
                 $0.lowercased() == PeerHeader.databaseSHA256.lowercased()
             }
-            state = .receiving(SnapshotReceiver(self, core: core, announcesHash: announcesHash))
+            state = .receiving(SnapshotReceiver(self, core: core, form: .whole(announcesHash: announcesHash)))
+        case SnapshotBody.chunksPath: beginTransfer()
         case "/raft/probing": state = .gathering(limit: 0)
         default: state = .gathering(limit: Self.otherBodyLimit)
         }
@@ -137,10 +138,10 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         case .receiving(let receiver):
             receiver.feed(part)
             setPaused(!receiver.hasRoom)
-        case .refusing(let response, let discarded):
+        case .discarding(let response, let discarded):
             let total = discarded + part.readableBytes
             guard total <= Self.discardLimit else { return answer(response, thenClose: true) }
-            state = .refusing(response, discarded: total)
+            state = .discarding(response, discarded: total)
         default: break
         }
     }
@@ -166,7 +167,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
             case let path where path.hasPrefix("/raft/stream/"): openStream(path)
             default: hand()
             }
-        case .refusing(let response, _): answer(response)
+        case .discarding(let response, _): answer(response)
         default: break
         }
     }
@@ -308,7 +309,27 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         return (try? options.getOption(.bufferedWritableBytes)) ?? 0
     }
 
+    func growSendBuffer(taken: Int) { if let channel { SendBuffer.grow(channel, taken: taken) } }
+
     // MARK: Snapshots
+
+    /// A sender asks what is here of a transfer, or posts its chunks.
+    private func beginTransfer() {
+        if let refusal = head.method == .GET ? core.identity.refusal(of: headers).map(response) : refusalOfPost() {
+            return refuse(refusal)
+        }
+        guard let id = head.headers.first(name: PeerHeader.snapshotTransfer).flatMap({ PeerHeaders.id($0) }),
+            let size = head.headers.first(name: PeerHeader.snapshotSize).flatMap({ Int($0) }), size > 0
+        else { return refuse(response(.unreadable)) }
+        if head.method == .POST {
+            state = .receiving(SnapshotReceiver(self, core: core, form: .chunks(transfer: id, size: size)))
+            return
+        }
+        var offer = PeerResponse(status: 200, headers: [clusterHeader])
+        offer.headers.append((PeerHeader.snapshotOffset, "\(core.partialDatabase.progress.offset(of: id))"))
+        if let name = core.settings.compression?.name { offer.headers.append((PeerHeader.snapshotCompression, name)) }
+        state = .discarding(offer, discarded: 0)
+    }
 
     private func setPaused(_ pauses: Bool) {
         guard pauses != isPaused, let channel else { return }
@@ -335,7 +356,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         if case .closed = state { return }
         setPaused(false)
         if isRequestComplete { return answer(response) }
-        state = .refusing(response, discarded: 0)
+        state = .discarding(response, discarded: 0)
     }
 
     private func write(_ part: HTTPServerResponsePart) {
@@ -368,7 +389,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     /// Whether nothing is lost when the connection ends: there is no stream, no snapshot and no response on it.
     var mayGo: Bool {
         switch state {
-        case .idle, .gathering, .refusing: true
+        case .idle, .gathering, .discarding: true
         case .receiving, .answering, .streaming, .closed: false
         }
     }
@@ -377,7 +398,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         switch state {
         case .answering, .streaming, .closed: break
         case .receiving where isPaused || isRequestComplete: break
-        case .idle, .gathering, .receiving, .refusing:
+        case .idle, .gathering, .receiving, .discarding:
             if now - lastRead > PeerTimeout.idleRequest { close() }
         }
     }

@@ -1,6 +1,7 @@
 import EtcdBackend
 import EtcdMetrics
 import EtcdRaftMessages
+import EtcdSnapshotTransfer
 import EtcdTLS
 import EtcdWriteAheadLog
 import Logging
@@ -54,6 +55,9 @@ package final class PeerTransport: Sendable {
         package var backlogBytes = PeerBacklog.byteLimit
         /// Whether all of Raft's other traffic is refused, so that peers take this member for down: it is being repaired.
         package var takesOnlySnapshots = false
+        /// For snapshots between swift-etcd members; nil to send and take them uncompressed.
+        package var compression: ChunkCompression?
+        package var transferLimits = TransferLimits()
 
         package typealias DatabaseCheck = @Sendable (_ path: String, _ index: UInt64) throws -> Void
         /// Throws unless a received database may be kept. Without it, only the pages of one that has no hash are checked.
@@ -123,13 +127,19 @@ package final class PeerTransport: Sendable {
             box.isLoopWoken = false
             return taken
         }
+        var onlyCommits = true
         for order in orders {
             switch order {
-            case .send(let messages): core.send(messages)
-            case .perform(let work): work(core)
+            case .send(let messages):
+                core.send(messages)
+                onlyCommits = onlyCommits && messages.allSatisfy { $0.type == .append && $0.entries.isEmpty }
+            case .perform(let work):
+                work(core)
+                onlyCommits = false
             }
         }
-        core.flush()
+        // The turn that commits also responds to clients, and those responses are written first.
+        if onlyCommits { core.loop.execute { [core] in core.flush() } } else { core.flush() }
     }
 
     /// Serves the peer protocol on the listening socket `descriptor`, which it closes in the end; over TLS when `tls` is
@@ -165,7 +175,16 @@ package final class PeerTransport: Sendable {
 
     /// Sends each message to the peer that it is for. What cannot be sent is dropped and reported as unreachable.
     package func send(_ messages: [Message]) {
-        if !messages.isEmpty { put(.send(messages)) }
+        guard !messages.isEmpty else { return }
+        // Entries leave at once if they can, before the caller wakes the thread that writes them to this member's log.
+        if messages.contains(where: { !$0.entries.isEmpty }), core.loop.inEventLoop,
+            box.withLock({ $0.orders.isEmpty && !$0.isStopped })
+        {
+            core.send(messages)
+            core.flush()
+        } else {
+            put(.send(messages))
+        }
     }
 
     /// Sends a snapshot message and the database that goes with it; ``PeerEvents/snapshotReported`` reports the

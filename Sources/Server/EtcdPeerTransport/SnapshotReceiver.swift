@@ -1,10 +1,7 @@
-import Crypto
-import EtcdBolt
-import EtcdDisk
 import EtcdMembership
 import EtcdMetrics
 import EtcdRaftMessages
-import EtcdWriteAheadLog
+import EtcdSnapshotTransfer
 import Logging
 import NIOCore
 import NIOHTTP1
@@ -12,16 +9,21 @@ import NIOHTTP1
 /// Receives one posted snapshot: its message, and its database, which goes to a file as it arrives. Confined to the
 /// event loop; the file is written on the transport's disk threads.
 final class SnapshotReceiver: @unchecked Sendable {
+    /// How the database is sent.
+    enum Form {
+        case whole(announcesHash: Bool)
+        case chunks(transfer: UInt64, size: Int)
+    }
+
     /// How many bytes may wait for the disk. Beyond that, the connection is not read.
     private static let waitingLimit = 4 << 20
 
     private let core: TransportCore
     private let connection: PeerServerConnection
-    /// Whether the sender has announced that the database's hash follows it.
-    private let announcesHash: Bool
+    private let form: Form
     private var preamble = SnapshotPreamble()
     private var message: Message?
-    private var keeper: DatabaseKeeper?
+    private var keeper: (any ArrivingDatabase)?
     /// Bytes of the message that have come.
     private var gathered = 0
     private var waiting: [ByteBuffer] = []
@@ -32,10 +34,10 @@ final class SnapshotReceiver: @unchecked Sendable {
     private var isOver = false
     private let startedAt = NIODeadline.now()
 
-    init(_ connection: PeerServerConnection, core: TransportCore, announcesHash: Bool) {
+    init(_ connection: PeerServerConnection, core: TransportCore, form: Form) {
         self.connection = connection
         self.core = core
-        self.announcesHash = announcesHash
+        self.form = form
     }
 
     /// Whether the connection should go on reading.
@@ -79,8 +81,13 @@ final class SnapshotReceiver: @unchecked Sendable {
         }
         self.message = message
         core.settings.metrics.snapshotsBeingReceived[sender].add(1)
-        keeper = DatabaseKeeper(
-            core.settings.snapshots, index: index, serial: core.nextSerial(), check: core.settings.checkDatabase)
+        switch form {
+        case .whole(let announcesHash):
+            keeper = WholeDatabase(core.settings, index: index, serial: core.nextSerial(), announcesHash: announcesHash)
+        case .chunks(let id, let size):
+            let transfer = IncomingTransfer.Description(id: id, term: message.term, index: index, size: size)
+            keeper = ChunkedDatabase(transfer, into: core.partialDatabase, core.settings)
+        }
         core.logger.info("receiving database snapshot", metadata: metadata)
         return true
     }
@@ -111,55 +118,53 @@ final class SnapshotReceiver: @unchecked Sendable {
             let bytes = chunks.reduce(0) { $0 + $1.readableBytes }
             // NIO reuses a buffer that nobody holds. Keeping them until the loop has heard of the write orders that reuse by a
             // lock, which the thread sanitizer sees, and not by a reference count alone.
-            run(
-                { try keeper.abandonOnFailure { try keeper.write(chunks) } },
-                then: { receiver in withExtendedLifetime(chunks) { receiver.waitingBytes -= bytes } })
+            run({ try keeper.write(chunks) }) { [self] in withExtendedLifetime(chunks) { waitingBytes -= bytes } }
         } else if let end {
-            let announcesHash = announcesHash
-            run(
-                { [diskMetrics = core.settings.diskMetrics] in
-                    try keeper.abandonOnFailure {
-                        try keeper.finish(hash: end.hash, announcesHash: announcesHash, diskMetrics)
-                    }
-                },
-                then: { $0.deliver() })
-        }
-    }
-
-    private func run(
-        _ job: @escaping @Sendable () throws -> Void, then: @escaping @Sendable (SnapshotReceiver) -> Void
-    ) {
-        isWorking = true
-        core.diskThreads.runIfActive(eventLoop: core.loop, job).whenComplete { [self] result in
-            isWorking = false
-            if isOver { return discard() }
-            switch result {
-            case .success:
-                then(self)
-                connection.readMore()
-                work()
-            case .failure(let error): refuse(500, "failed to save KV snapshot (\(error))")
+            run({ try keeper.finish(hash: end.hash) }) { [self] isNew in
+                // Also if the connection has ended during the check.
+                if isNew { deliver(size: keeper.size) }
+                succeed()
             }
         }
     }
 
-    private func deliver() {
-        guard let message, let keeper else { return }
-        isOver = true
-        self.keeper = nil
+    private func run<Value: Sendable>(
+        _ job: @escaping @Sendable () throws -> Value, then: @escaping @Sendable (Value) -> Void
+    ) {
+        isWorking = true
+        core.diskThreads.runIfActive(eventLoop: core.loop, job).whenComplete { [self] result in
+            isWorking = false
+            switch result {
+            case .success(let value): then(value)
+            case .failure(let error): if !isOver { refuse(500, "failed to save KV snapshot (\(error))") }
+            }
+            if isOver { return discard() }
+            connection.readMore()
+            work()
+        }
+    }
+
+    private func deliver(size: Int) {
+        guard let message, !core.isStopped else { return }
         let metrics = core.settings.metrics
         metrics.snapshotsReceived[sender].add()
-        metrics.snapshotsBeingReceived[sender].add(-1)
         let took = (NIODeadline.now() - startedAt).nanoseconds
         metrics.snapshotReceipts[sender].observe(nanoseconds: took)
         core.settings.diskMetrics.sentDatabaseSave.observe(nanoseconds: took)
         core.logger.info(
             "received and saved database snapshot",
             metadata: metadata.merging([
-                "incoming-snapshot-size-bytes": .stringConvertible(keeper.size),
-                "download-took": .string("\((NIODeadline.now() - startedAt).nanoseconds / 1_000_000)ms"),
+                "incoming-snapshot-size-bytes": .stringConvertible(size),
+                "download-took": .string("\(took / 1_000_000)ms"),
             ]) { first, _ in first })
         core.events.received(core.posted.add([message], bytes: message.encodedSize))
+    }
+
+    private func succeed() {
+        guard !isOver else { return }
+        isOver = true
+        keeper = nil
+        core.settings.metrics.snapshotsBeingReceived[sender].add(-1)
         connection.received()
     }
 
@@ -175,7 +180,7 @@ final class SnapshotReceiver: @unchecked Sendable {
         connection.refuse(response)
     }
 
-    /// The transfer has failed: its file is removed.
+    /// The request has failed.
     func abandon() {
         if message != nil && !isOver {
             core.settings.metrics.snapshotsBeingReceived[sender].add(-1)
@@ -201,85 +206,5 @@ final class SnapshotReceiver: @unchecked Sendable {
             "remote-snapshot-sender-id": .string(Identity.text(message?.from ?? 0)),
             "incoming-snapshot-index": .stringConvertible(message?.snapshot?.metadata.index ?? 0),
         ]
-    }
-}
-
-/// The file of a database that is arriving, and its hash. Used by one disk thread at a time.
-private final class DatabaseKeeper: @unchecked Sendable {
-    struct Damaged: Error, CustomStringConvertible { let description: String }
-
-    private let directory: SnapshotDirectory
-    private let index: UInt64
-    private let serial: UInt64
-    private let ownersCheck: PeerTransport.Settings.DatabaseCheck?
-    private var file: IncomingDatabase?
-    private var hash = SHA256()
-    private(set) var size = 0
-
-    init(_ directory: SnapshotDirectory, index: UInt64, serial: UInt64, check: PeerTransport.Settings.DatabaseCheck?) {
-        ownersCheck = check
-        self.directory = directory
-        self.index = index
-        self.serial = serial
-    }
-
-    /// Removes the file if `work` fails, before the sender learns of the failure.
-    func abandonOnFailure(_ work: () throws -> Void) throws {
-        do {
-            try work()
-        } catch {
-            abandon()
-            throw error
-        }
-    }
-
-    func write(_ chunks: [ByteBuffer]) throws {
-        let file = try file ?? directory.receiveDatabase(index: index, serial: serial)
-        self.file = file
-        for chunk in chunks {
-            try chunk.withUnsafeReadableBytes { bytes in
-                hash.update(bufferPointer: bytes)
-                try file.append(bytes)
-            }
-        }
-        size = file.size
-    }
-
-    /// Checks the whole file, and keeps it. A hash shows only that the file is what the sender had.
-    func finish(hash expected: String?, announcesHash: Bool, _ metrics: DiskMetrics) throws {
-        guard let file else { throw Damaged(description: "no database was received") }
-        if announcesHash {
-            guard let expected else { throw Damaged(description: "the database's hash is missing") }
-            let found = DatabaseHash.text(hash.finalize())
-            guard found == expected.lowercased() else {
-                throw Damaged(description: "the database's SHA-256 is \(found) where \(expected) was sent")
-            }
-        }
-        if let ownersCheck {
-            try ownersCheck(file.temporaryPath, index)
-        } else if !announcesHash {
-            try check(file.temporaryPath)
-        }
-        let start = NIODeadline.now()
-        try file.keep()
-        metrics.sentDatabaseSync.observe(nanoseconds: (NIODeadline.now() - start).nanoseconds)
-        self.file = nil
-    }
-
-    /// Walks the file as Bolt's own check does, since a member of etcd sends no hash.
-    private func check(_ path: String) throws {
-        let database = try Database(disk: directory.disk, path: path, options: DatabaseOptions(readOnly: true))
-        defer { database.close() }
-        let transaction = try database.beginRead()
-        defer { transaction.close() }
-        let findings = Check.findings(in: transaction)
-        if let first = findings.first {
-            throw Damaged(description: "the database is damaged (\(findings.count) findings), first: \(first)")
-        }
-    }
-
-    func abandon() {
-        file?.abandon()
-        file = nil
     }
 }

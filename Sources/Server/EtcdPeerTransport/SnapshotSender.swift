@@ -1,40 +1,37 @@
-import Crypto
 import EtcdBackend
 import EtcdMembership
 import EtcdRaftMessages
+import EtcdSnapshotTransfer
 import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// Posts one snapshot, with its database, to a member. Confined to the event loop; a thread of its own reads the
-/// database.
-///
-/// The connection carries nothing else, so that no message waits behind the database.
+/// Sends one snapshot, with its database, to a member: it carries out the steps of an `OutgoingTransfer`. Confined to the event
+/// loop; a thread of its own reads the database.
 final class SnapshotSender: @unchecked Sendable {
-    /// How many chunks of 256 KiB may wait for the network.
-    private static let chunksInFlight = 4
-    /// The timeout for the receiver to accept more of the database.
-    private static let progressTimeout = TimeAmount.seconds(30)
-    /// How long the receiver may take to check and store the database once it has all of it. Gigabytes take minutes.
-    private static let answerTimeout = TimeAmount.minutes(10)
-    private static let answerLimit = 4096
+    /// The receiver says from memory what it has.
+    private static let questionTimeout = TimeAmount.seconds(5)
 
     var to: UInt64 { message.to }
     private let message: Message
     private let database: BackendSnapshot
     private let core: TransportCore
     private let picker: URLPicker
-    private let gate = ChunkGate(chunksInFlight)
+    private let id = UInt64.random(in: 0 ... .max)
+    private var transfer: OutgoingTransfer
     private let thread = NIOThreadPool(numberOfThreads: 1)
+    /// Closed at the end, after which the event loop may be gone.
+    private let gate = ChunkGate(1)
+    private let questions: RequestConnection
+    private var pause: Scheduled<Void>?
+    private var post: SnapshotPost?
     private let startedAt = NIODeadline.now()
-    private var url: ServiceURL?
-    private var channel: (any Channel)?
-    private var lastProgress = NIODeadline.now()
-    private var isSent = false
+    /// What both members support.
+    private var compression: ChunkCompression?
+    private var sentBytes = 0
+    private var lastError = TransportError.closed
     private var isFinished = false
-    private var answer: HTTPResponseHead?
-    private var text = ByteBuffer()
     private let finished: (SnapshotSender, TransportError?) -> Void
 
     /// A transfer of `message` and `database`, after which `finished` is called with the error, if there was one.
@@ -47,11 +44,12 @@ final class SnapshotSender: @unchecked Sendable {
         self.picker = picker
         self.core = core
         self.finished = finished
+        transfer = OutgoingTransfer(size: database.size, limits: core.settings.transferLimits)
+        questions = RequestConnection(dialer: core.dialer)
     }
 
     func start() {
-        guard let url = picker.pick() else { return finish(.noURL) }
-        self.url = url
+        guard picker.pick() != nil else { return finish(.noURL) }
         log(.info, "sending database snapshot")
         thread.start()
         // Before the connection is made, since a member of etcd does not wait that long for the next byte.
@@ -59,109 +57,120 @@ final class SnapshotSender: @unchecked Sendable {
             guard state == .active else { return }
             let result = Result { try database.check() }
             guard (try? gate.pass()) != nil else { return }
-            gate.open()
             core.loop.execute { [self] in
                 if case .failure(let error) = result { return finish(.malformed("\(error)")) }
-                if !isFinished { connect(to: url) }
+                ask()
             }
         }
     }
 
-    private func connect(to url: ServiceURL) {
-        core.dialer.connect(to: url, handler: SnapshotSenderHandler(self)).whenComplete { [self] result in
-            switch result {
-            case .success(let channel):
-                guard !isFinished else { return channel.close(promise: nil) }
-                self.channel = channel
-                lastProgress = .now()
-                begin(channel, url)
-            case .failure(let error): finish(TransportError(dialling: url, error))
-            }
-        }
-    }
-
-    private func begin(_ channel: any Channel, _ url: ServiceURL) {
-        var headers = core.headers(to: url)
-        headers.add(name: "Content-Type", value: "application/octet-stream")
-        headers.add(name: "Transfer-Encoding", value: "chunked")
-        headers.add(name: "Trailer", value: PeerHeader.databaseSHA256)
-        let head = HTTPRequestHead(version: .http1_1, method: .POST, uri: "/raft/snapshot", headers: headers)
-        channel.write(HTTPClientRequestPart.head(head), promise: nil)
-        let preamble = ByteBuffer(bytes: SnapshotBody.preamble(message))
-        channel.writeAndFlush(HTTPClientRequestPart.body(.byteBuffer(preamble)), promise: nil)
-        thread.submit { [self] state in
-            guard state == .active else { return }
-            let result = Result { try readDatabase(to: channel) }
-            core.loop.execute { self.readEnded(result) }
-        }
-    }
-
-    /// Runs on the thread: passes the database on at the pace of the network, and returns its hash.
-    private func readDatabase(to channel: any Channel) throws -> String {
-        var hash = SHA256()
-        try database.write { chunk in
-            try gate.pass()
-            hash.update(bufferPointer: chunk)
-            let bytes = ByteBuffer(bytes: chunk)
-            core.loop.execute {
-                channel.writeAndFlush(HTTPClientRequestPart.body(.byteBuffer(bytes))).whenComplete { _ in
-                    self.lastProgress = .now()
-                    self.gate.open()
+    /// Asks the receiver whether it takes chunks, and how many bytes of this transfer it has.
+    private func ask() {
+        guard !isFinished else { return }
+        guard let url = picker.pick() else { return finish(.noURL) }
+        let question = RequestConnection.Question(
+            method: .GET, path: SnapshotBody.chunksPath, headers: transferHeaders(to: url), body: nil,
+            answerLimit: SnapshotPost.answerLimit, timeout: Self.questionTimeout)
+        questions.ask(question, at: url) { [self] result in
+            guard !isFinished else { return }
+            questions.close()
+            var answer = OutgoingTransfer.Answer.unanswered
+            if case .success(let response) = result {
+                if response.status == 404 { answer = .unsupported }
+                if response.status == 200,
+                    let bytes = response.headers.first(name: PeerHeader.snapshotOffset).flatMap({ Int($0) })
+                {
+                    answer = .has(bytes: bytes)
+                    let offered = response.headers[canonicalForm: PeerHeader.snapshotCompression]
+                    compression = core.settings.compression.flatMap { offered.contains($0.name[...]) ? $0 : nil }
                 }
             }
-        }
-        return DatabaseHash.text(hash.finalize())
-    }
-
-    private func readEnded(_ result: Result<String, any Error>) {
-        guard !isFinished, let channel else { return }
-        switch result {
-        case .success(let hash):
-            lastProgress = .now()
-            isSent = true
-            channel.writeAndFlush(HTTPClientRequestPart.end([PeerHeader.databaseSHA256: hash]), promise: nil)
-        case .failure(let error): finish(.malformed("\(error)"))
+            carryOut(transfer.take(answer, now: NIODeadline.now().milliseconds), url)
         }
     }
 
-    fileprivate func read(_ part: HTTPClientResponsePart) {
-        switch part {
-        case .head(let head): if head.status.code >= 200 { answer = head }
-        case .body(let chunk):
-            if text.readableBytes + chunk.readableBytes <= Self.answerLimit { text.writeImmutableBuffer(chunk) }
-        case .end:
-            guard let answer else { return }
-            let result = Result<RequestConnection.Answer, any Error>.success(
-                RequestConnection.Answer(
-                    status: answer.status.code, headers: answer.headers, body: text, roundTrip: .zero))
-            if PostAnswer.saysRemoved(result) { core.reportRemoval() }
-            do throws(TransportError) {
-                try PostAnswer.check(result)
-                // A receiver that accepts the snapshot before its end has misunderstood something.
-                finish(isSent ? nil : .malformed("the peer responded before the end of the snapshot"))
-            } catch { finish(error) }
+    private func transferHeaders(to url: ServiceURL) -> HTTPHeaders {
+        var headers = core.headers(to: url)
+        headers.add(name: PeerHeader.snapshotTransfer, value: String(id, radix: 16))
+        headers.add(name: PeerHeader.snapshotSize, value: "\(database.size)")
+        return headers
+    }
+
+    private func carryOut(_ step: OutgoingTransfer.Step, _ url: ServiceURL) {
+        switch step {
+        case .sendWhole:
+            var headers = core.headers(to: url)
+            headers.add(name: "Trailer", value: PeerHeader.databaseSHA256)
+            send(to: url, path: "/raft/snapshot", headers) { [database] send in
+                var hash = DatabaseHash()
+                try database.write { chunk in
+                    hash.update(chunk)
+                    try send(ByteBuffer(bytes: chunk))
+                }
+                return [PeerHeader.databaseSHA256: hash.text]
+            }
+        case .sendChunks(let offset):
+            if offset > 0 {
+                log(
+                    .info, "resuming database snapshot",
+                    ["offset": .stringConvertible(offset), "error": .string("\(lastError)")])
+            }
+            let limits = core.settings.transferLimits
+            send(to: url, path: SnapshotBody.chunksPath, transferHeaders(to: url)) { [database, id, compression] send in
+                var encoder = ChunkEncoder(transfer: id, compression: compression, limits: limits)
+                try encoder.encode(database, from: offset) { header, body in
+                    var bytes = ByteBufferAllocator().buffer(capacity: header.count + body.count)
+                    bytes.writeBytes(header)
+                    bytes.writeBytes(body)
+                    try send(bytes)
+                }
+                return nil
+            }
+        case .ask(let delay):
+            picker.unreachable(url)
+            pause = core.loop.scheduleTask(in: .milliseconds(delay)) { self.ask() }
+        case .giveUp:
+            picker.unreachable(url)
+            finish(lastError)
         }
     }
 
-    func tick(_ now: NIODeadline) {
-        guard channel != nil else { return }
-        if now - lastProgress > (isSent ? Self.answerTimeout : Self.progressTimeout) { finish(.timedOut) }
+    private func send(to url: ServiceURL, path: String, _ headers: HTTPHeaders, _ body: @escaping SnapshotPost.Body) {
+        let post = SnapshotPost(core: core) { [self] outcome, bytes in
+            self.post = nil
+            sentBytes += bytes
+            switch outcome {
+            case .accepted: finish(nil)
+            case .failed(let error):
+                picker.unreachable(url)
+                finish(error)
+            case .broken(let error):
+                lastError = error
+                carryOut(transfer.connectionBroke(now: NIODeadline.now().milliseconds), url)
+            }
+        }
+        self.post = post
+        post.start(message, to: url, path: path, headers, on: thread, body)
     }
+
+    func tick(_ now: NIODeadline) { post?.tick(now) }
 
     /// Ends the transfer.
     func finish(_ error: TransportError?) {
         guard !isFinished else { return }
         isFinished = true
         gate.close()
-        channel?.close(promise: nil)
-        channel = nil
+        pause.take()?.cancel()
+        questions.close()
+        post.take()?.cancel()
         thread.shutdownGracefully { _ in }
         if let error {
-            if let url { picker.unreachable(url) }
             log(.warning, "failed to send database snapshot", ["error": .string("\(error)")])
         } else {
             let took = (NIODeadline.now() - startedAt).nanoseconds / 1_000_000
-            log(.info, "sent database snapshot", ["took": .string("\(took)ms")])
+            log(
+                .info, "sent database snapshot",
+                ["took": .string("\(took)ms"), "sent-bytes": .stringConvertible(sentBytes)])
         }
         finished(self, error)
     }
@@ -177,36 +186,7 @@ final class SnapshotSender: @unchecked Sendable {
     }
 }
 
-/// The hash that tells whether a database arrived as it was sent.
-enum DatabaseHash {
-    static func text(_ digest: SHA256.Digest) -> String {
-        digest.reduce(into: "") { text, byte in
-            text += byte < 16 ? "0" : ""
-            text += String(byte, radix: 16)
-        }
-    }
-}
-
-/// The channel's side of a ``SnapshotSender``.
-private final class SnapshotSenderHandler: ChannelInboundHandler, @unchecked Sendable {
-    typealias InboundIn = HTTPClientResponsePart
-
-    private let sender: SnapshotSender
-
-    init(_ sender: SnapshotSender) {
-        self.sender = sender
-    }
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        sender.read(unwrapInboundIn(data))
-    }
-
-    func channelInactive(context: ChannelHandlerContext) {
-        sender.finish(.closed)
-    }
-
-    func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        sender.finish(TransportError(onConnection: error))
-        context.close(promise: nil)
-    }
+extension NIODeadline {
+    /// On the monotonic clock.
+    var milliseconds: Int64 { Int64(uptimeNanoseconds / 1_000_000) }
 }

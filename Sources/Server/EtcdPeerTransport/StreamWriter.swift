@@ -121,9 +121,13 @@ final class StreamWriter: @unchecked Sendable {
             // A slow network takes a large batch bit by bit.
             let taken = writtenBytes - connection.unwrittenBytes
             if taken > takenBytes { lastProgress = now }
+            connection.growSendBuffer(taken: taken - takenBytes)
             takenBytes = taken
             if now - lastProgress > .milliseconds(core.settings.writeTimeout) { broken(TransportError.timedOut) }
-        } else if now - lastWrite >= PeerTimeout.linkHeartbeat {
+            return
+        }
+        takenBytes = writtenBytes
+        if now - lastWrite >= PeerTimeout.linkHeartbeat {
             send(.linkHeartbeat)
             flush()
         }

@@ -2,6 +2,7 @@ import EtcdBackend
 import EtcdInvariants
 import EtcdMembership
 import EtcdRaftMessages
+import EtcdSnapshotTransfer
 import EtcdSockets
 import EtcdTLS
 import Logging
@@ -27,6 +28,8 @@ final class TransportCore: @unchecked Sendable {
     private static let snapshotMessageBudget = PeerLimit.message + (1 << 20)
     /// The longest response to a request other than Raft's traffic: the keys of a large lease, for example.
     static let answerLimit = 64 << 20
+    /// Reads of up to 64 KiB, as in etcd, on connections that anyone may open.
+    private static let receiveBuffers = AdaptiveRecvByteBufferAllocator(minimum: 1024, initial: 16384, maximum: 65536)
 
     let loop: any EventLoop
     let settings: PeerTransport.Settings
@@ -39,6 +42,8 @@ final class TransportCore: @unchecked Sendable {
     let posted: PeerBacklog
     /// Threads that read and write databases.
     let diskThreads = NIOThreadPool(numberOfThreads: 2)
+    let partialDatabase: PartialDatabase
+    private var isExpiring = false
     var logger: Logger { settings.logger }
 
     private(set) var peers: [UInt64: Peer] = [:]
@@ -64,6 +69,7 @@ final class TransportCore: @unchecked Sendable {
             let minimum = ServerVersion(settings.minimumClusterVersion)
         else { invariantFailure("the member's own versions have the form major.minor.patch") }
         posted = PeerBacklog(byteLimit: settings.backlogBytes)
+        partialDatabase = PartialDatabase(settings.snapshots, limits: settings.transferLimits)
         identity = PeerIdentity(
             memberID: settings.memberID, clusterID: settings.clusterID, serverVersion: version,
             minimumClusterVersion: minimum)
@@ -93,6 +99,15 @@ final class TransportCore: @unchecked Sendable {
         for remote in remotes.values { remote.tick(now) }
         for sender in senders.values { sender.tick(now) }
         for connection in served.values { connection.tick(now) }
+        expirePartialDatabase(now: now.milliseconds)
+    }
+
+    private func expirePartialDatabase(now: Int64) {
+        guard now >= partialDatabase.progress.expiry, !isExpiring else { return }
+        isExpiring = true
+        diskThreads.runIfActive(eventLoop: loop) { [self] in
+            if partialDatabase.use({ $0.expire(now: now) }) { logger.info("removed an unfinished database") }
+        }.whenComplete { _ in self.isExpiring = false }
     }
 
     // MARK: Peers
@@ -288,7 +303,7 @@ final class TransportCore: @unchecked Sendable {
             }
             .childChannelOption(.maxMessagesPerRead, value: 1)
             .childChannelOption(.socketOption(.so_keepalive), value: 1)
-            .childChannelOption(.recvAllocator, value: Dialer.receiveBuffers)
+            .childChannelOption(.recvAllocator, value: Self.receiveBuffers)
     }
 
     private func setUp(_ channel: any Channel) throws {
@@ -413,7 +428,10 @@ final class TransportCore: @unchecked Sendable {
         (listeners, peers, remotes, requests) = ([], [:], [:], [:])
         return EventLoopFuture.andAllComplete(endings, on: loop).flatMap { [self] in
             let promise = loop.makePromise(of: Void.self)
-            diskThreads.shutdownGracefully { _ in promise.succeed() }
+            diskThreads.shutdownGracefully { [partialDatabase] _ in
+                partialDatabase.use { $0.discard() }
+                promise.succeed()
+            }
             return promise.futureResult
         }
     }

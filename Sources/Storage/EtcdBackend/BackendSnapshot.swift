@@ -37,10 +37,13 @@ public final class BackendSnapshot: Sendable {
 
     /// Hands the file image, from its first byte to its last, to `sink` in chunks that are valid during the call. If a
     /// member's file is damaged, it throws before handing out anything; if that happens meanwhile, before the damaged chunk.
-    public func write(to sink: (UnsafeRawBufferPointer) throws -> Void) throws {
+    public func write(to sink: (UnsafeRawBufferPointer) throws -> Void) throws { try write(from: 0, to: sink) }
+
+    /// As ``write(to:)``, without the bytes before `start`.
+    package func write(from start: Int, to sink: (UnsafeRawBufferPointer) throws -> Void) throws {
         try check()
         do {
-            try file.transaction.writeCopy(to: sink)
+            try file.transaction.writeCopy(from: start, to: sink)
         } catch let error as BoltError {
             throw file.damage.noting(.bolt(error))
         }

@@ -71,18 +71,22 @@ public final class ReadTransaction: @unchecked Sendable {
     /// pages describe this state, the second under a transaction number lower by one. The borrowed bytes are valid for the
     /// call. With checksums, each chunk is verified as it is handed out, and free pages are zeros. Throws what `sink`
     /// throws, and `damagedPage`.
-    public func writeCopy(to sink: (UnsafeRawBufferPointer) throws -> Void) throws {
+    public func writeCopy(to sink: (UnsafeRawBufferPointer) throws -> Void) throws { try writeCopy(from: 0, to: sink) }
+
+    /// As ``writeCopy(to:)``, without the bytes before `start`.
+    package func writeCopy(from start: Int, to sink: (UnsafeRawBufferPointer) throws -> Void) throws {
         // The pages were read a moment ago by whoever checked the state, so they are not fetched again.
         var free = space.sums == nil ? [] : try Reachability.freeIDs(in: space, of: nil, meta)[...]
         var second = meta
         second.transaction = max(meta.transaction, 1) - 1
         let metaPages = meta.page(slot: 0) + second.page(slot: 1)
-        try metaPages.withUnsafeBytes(sink)
+        if start < metaPages.count { try metaPages[start...].withUnsafeBytes(sink) }
         let buffer = UnsafeMutableRawBufferPointer.allocate(
             byteCount: max(Self.copyChunkSize, meta.pageSize), alignment: 4096)
         defer { buffer.deallocate() }
         try withExtendedLifetime(self) {
-            var offset = metaPages.count
+            var offset = max(metaPages.count, start - start % meta.pageSize)
+            free = free.drop { $0 < offset / meta.pageSize }
             while offset < fileSize {
                 let chunk = UnsafeMutableRawBufferPointer(rebasing: buffer[..<min(buffer.count, fileSize - offset)])
                 // Read, not taken from the mapping, because the system then reads ahead when the file is not cached.
@@ -90,7 +94,7 @@ public final class ReadTransaction: @unchecked Sendable {
                     chunk.copyMemory(from: UnsafeRawBufferPointer(start: space.base + offset, count: chunk.count))
                 }
                 if space.sums != nil { try verify(chunk, at: offset, clearing: &free) }
-                try sink(UnsafeRawBufferPointer(chunk))
+                try sink(UnsafeRawBufferPointer(rebasing: chunk[max(0, start - offset)...]))
                 offset += chunk.count
             }
         }

@@ -35,6 +35,8 @@ import Testing
             Case(request: "POST /raft", headers: tooNew, status: 412, text: "incompatible version\n"),
             Case(request: "POST /raft", headers: odd, status: 412, text: "incompatible version\n"),
             Case(request: "POST /raft", headers: other, status: 412, text: "cluster ID mismatch\n"),
+            Case(request: "GET /swift-etcd/v1/snapshot", headers: other, status: 412, text: "cluster ID mismatch\n"),
+            Case(request: "POST /swift-etcd/v1/snapshot", headers: other, status: 412, text: "cluster ID mismatch\n"),
             Case(request: "POST /raft/snapshot", headers: other, status: 412, text: "cluster ID mismatch\n"),
             Case(request: "GET /raft/stream/message/1", headers: other, status: 412, text: "cluster ID mismatch\n"),
             Case(request: "GET /raft/stream/message/1", headers: tooOld, status: 412, text: "incompatible version\n"),

@@ -1,3 +1,4 @@
+import Crypto
 import EtcdBackend
 import EtcdBolt
 import EtcdDisk
@@ -157,7 +158,9 @@ private func snapshotMessage(from: UInt64 = 1, to: UInt64 = 2, index: UInt64 = 7
         try await node.stop()
     }
 
-    @Test("A database whose hash is another, or missing though it was promised, is refused and leaves no file")
+    @Test(
+        "A database whose hash is another, or missing though it was promised, is refused and leaves no file; one with its own is taken"
+    )
     func wrongHash() async throws {
         let node = try await Node(2)
         let backend = try makeBackend(in: node.directory, megabytes: 1)
@@ -173,6 +176,10 @@ private func snapshotMessage(from: UInt64 = 1, to: UInt64 = 2, index: UInt64 = 7
         #expect(missing.text.contains("missing"))
         #expect(try POSIXDisk().list(node.directory).isEmpty)
         #expect(node.log.now.received.isEmpty)
+        let hash = SHA256.hash(data: body.dropFirst(SnapshotBody.preamble(snapshotMessage()).count))
+        let digits = hash.map { String(0x100 + Int($0), radix: 16).dropFirst() }.joined()
+        #expect(try await post(body, to: node, trailer: digits, announces: true)?.status == 204)
+        #expect(node.log.now.received == [snapshotMessage()])
         try await node.stop()
     }
 

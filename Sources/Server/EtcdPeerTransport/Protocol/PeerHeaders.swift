@@ -9,6 +9,12 @@ package enum PeerHeader {
     /// A trailer of a posted snapshot: the SHA-256 of the database in hexadecimal digits. etcd's members do not send
     /// it, and ignore it.
     package static let databaseSHA256 = "X-Database-SHA256"
+    /// Of requests for ``SnapshotBody/chunksPath``: the transfer's ID in hexadecimal digits, and the database's length.
+    package static let snapshotTransfer = "X-Snapshot-Transfer"
+    package static let snapshotSize = "X-Snapshot-Size"
+    /// Of the response to a GET there: how many bytes the receiver has, and the formats that it can decompress.
+    package static let snapshotOffset = "X-Snapshot-Offset"
+    package static let snapshotCompression = "X-Snapshot-Compression"
 }
 
 /// What the headers of a request say about its sender.

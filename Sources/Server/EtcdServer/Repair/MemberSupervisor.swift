@@ -2,6 +2,7 @@ import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdMemberCore
 import EtcdRPC
+import EtcdSnapshotTransfer
 import Logging
 import NIOPosix
 import Synchronization
@@ -21,6 +22,8 @@ package final class MemberSupervisor: Sendable {
         package var ended: @Sendable (_ reason: String) -> Void = MemberEnd.ofProcess
         /// Opens what `--backup-url` names, also after a repair.
         package var openBackup: BackupOpener?
+        /// Compresses snapshots between members.
+        package var compression: ChunkCompression?
 
         package init(removed: @escaping @Sendable () -> Void) {
             self.removed = removed
@@ -121,7 +124,8 @@ package final class MemberSupervisor: Sendable {
     }
 
     private func repair(_ cause: String, wasRunning: Bool) async throws -> Bool {
-        let repair = RepairRun(configuration: configuration, metrics: metrics, logger: logger)
+        let repair = RepairRun(
+            configuration: configuration, compression: events.compression, metrics: metrics, logger: logger)
         switch try await repair.run(cause: cause, wasRunning: wasRunning, until: { self.isStopping }) {
         case .repaired: return true
         case .stopped: return false

@@ -7,6 +7,7 @@ import EtcdMetrics
 import EtcdPeerTransport
 import EtcdRPC
 import EtcdRaftMessages
+import EtcdSnapshotTransfer
 import EtcdWriteAheadLog
 import Logging
 import NIOCore
@@ -24,6 +25,7 @@ struct RepairRun {
     private static let pauseStep: Int64 = 20
 
     let configuration: MemberConfiguration
+    let compression: ChunkCompression?
     let metrics: RepairMetrics
     let logger: Logger
 
@@ -103,7 +105,7 @@ struct RepairRun {
             advertisedPeerURLs: configuration.initialAdvertisePeerURLs,
             electionMilliseconds: Int64(configuration.electionMilliseconds), snapshots: directory.snapshots,
             logger: logger, dialler: tls.dialler
-        ).following(configuration)
+        ).following(configuration, compression: compression)
         settings.takesOnlySnapshots = true
         let events = PeerEvents(
             received: { received in

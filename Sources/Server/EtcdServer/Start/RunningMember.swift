@@ -9,6 +9,7 @@ import EtcdMembership
 import EtcdMetrics
 import EtcdPeerTransport
 import EtcdRPC
+import EtcdSnapshotTransfer
 import EtcdThreads
 import EtcdTracing
 import EtcdWatch
@@ -84,6 +85,7 @@ final class RunningMember: @unchecked Sendable {
         let member = RunningMember(
             configuration, opened, disk, tls, tokens, observation, audit: audit, logger: logger, group: group,
             end: MemberEnd(logger, opened.paths, run: run, ended: events.ended), run: run, repairs: repairs,
+            compression: events.compression,
             removed: {
                 events.removed()
                 run.giveUpStart()
@@ -145,7 +147,8 @@ final class RunningMember: @unchecked Sendable {
         _ configuration: MemberConfiguration, _ opened: OpenedMember, _ disk: GradualRemoval, _ tls: MemberTLS,
         _ tokens: TokenProviders,
         _ observation: Observation, audit: AuditTrail?, logger: Logger, group shared: MultiThreadedEventLoopGroup?,
-        end: MemberEnd, run: MemberRun, repairs: RepairMetrics, removed: @escaping @Sendable () -> Void
+        end: MemberEnd, run: MemberRun, repairs: RepairMetrics, compression: ChunkCompression?,
+        removed: @escaping @Sendable () -> Void
     ) {
         self.run = run
         self.configuration = configuration
@@ -211,7 +214,7 @@ final class RunningMember: @unchecked Sendable {
                 advertisedPeerURLs: configuration.initialAdvertisePeerURLs,
                 electionMilliseconds: Int64(configuration.electionMilliseconds), snapshots: opened.snapshots,
                 logger: logger, dialler: tls.dialler, metrics: metrics
-            ).following(configuration),
+            ).following(configuration, compression: compression),
             events: PeerEvents(
                 received: { member.visit(with: .received($0)) }, unreachable: { member.send(.loop(.unreachable($0))) },
                 gone: { member.send(.loop(.gone($0))) },

@@ -2,6 +2,7 @@ import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdPeerTransport
 import EtcdRPC
+import EtcdSnapshotTransfer
 import EtcdSockets
 import NIOCore
 
@@ -37,8 +38,9 @@ extension Server.Configuration {
 
 extension PeerTransport.Settings {
     /// These settings with the peer connection flags applied.
-    func following(_ configuration: MemberConfiguration) -> Self {
+    func following(_ configuration: MemberConfiguration, compression: ChunkCompression? = nil) -> Self {
         var settings = self
+        settings.compression = compression
         settings.checkDatabase = { [disk = snapshots.disk] in try SentDatabase.check($0, index: $1, on: disk) }
         settings.connectionLimit = DescriptorBudget.ofProcess.peers
         settings.readTimeout = configuration.peerTimeouts.readMilliseconds
