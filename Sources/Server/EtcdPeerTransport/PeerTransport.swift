@@ -138,8 +138,9 @@ package final class PeerTransport: Sendable {
                 onlyCommits = false
             }
         }
-        // The turn that commits also responds to clients, and those responses are written first.
-        if onlyCommits { core.loop.execute { [core] in core.flush() } } else { core.flush() }
+        guard onlyCommits else { return core.flush() }
+        // The turn that commits also responds to clients. Those responses go first: one task makes them, and a second writes them.
+        core.loop.execute { [core] in core.loop.execute { core.flush() } }
     }
 
     /// Serves the peer protocol on the listening socket `descriptor`, which it closes in the end; over TLS when `tls` is
