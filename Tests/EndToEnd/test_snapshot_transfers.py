@@ -67,12 +67,16 @@ def test_a_database_arrives_although_its_connection_is_cut_again_and_again(direc
         for one in cluster.members:
             one.initial_cluster = one.initial_cluster.replace(member.peer_url, relayed)
         cluster.start().move_leader(leader)
-        member.stop()
+        if need == "behind":
+            member.stop()
         # Hexadecimal digits compress to a half.
         for number in range(VALUES):
             leader.put(f"k{number}", random.Random(number).randbytes(VALUE_BYTES // 2).hex())
-        wait_until(lambda: "saved snapshot" in leader.log(), "the leader to drop its log")
+        # Until then, the log would do in place of a database.
+        wait_until(lambda: all("saved snapshot" in one.log() for one in cluster.running()), "the members to drop their logs")
         if need == "damaged":
+            cluster.wait_applied(cluster.revision())
+            member.stop()
             database(member).unlink()
         member.start()
         cluster.wait_applied(cluster.revision())

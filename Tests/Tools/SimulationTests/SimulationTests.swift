@@ -66,6 +66,7 @@ import Testing
         var missing: Set = [
             "stoppedInOrder", "stoppedInCompaction", "startedFromSavedIndex", "startedFromSavedFreeList",
             "defragmentedOffline", "storeChecked", "compactionHashesCompared", "backupRestored", "newClusterForced",
+            "transferResumed",
         ]
         for seed in 1...20 as ClosedRange<UInt64> where !missing.isEmpty {
             let report = try Simulation(seed: seed).run()
