@@ -34,6 +34,8 @@ MEGABYTES, VALUE = 800, 10_000
 # What a record takes in the file besides its value, roughly.
 OVERHEAD = 250
 CHUNK = 1 << 20
+# A put is sent in one frame of HTTP/2.
+LARGEST_VALUE = 16_000
 
 
 @dataclass(frozen=True)
@@ -250,7 +252,10 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--value", type=int, default=VALUE, help="bytes of each value")
     parser.add_argument("--ports", default="23900-23999", help="where to look for free ports")
     parser.add_argument("--directory", help="where data directories go (default: a temporary folder)")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if options.value > LARGEST_VALUE:
+        parser.error(f"--value is at most {LARGEST_VALUE}; Benchmarks/large has larger values")
+    return options
 
 
 def main() -> None:
