@@ -5,6 +5,7 @@ import random
 import socket
 import socketserver
 import threading
+from pathlib import Path
 
 import pytest
 
@@ -27,10 +28,13 @@ class Cutter(socketserver.ThreadingTCPServer):
 
     daemon_threads = allow_reuse_address = True
 
-    def __init__(self, target: int):
+    def __init__(self, target: int, snapshots: Path):
         super().__init__(("127.0.0.1", free_port()), Connection)
-        self.target, self.posts, self.carried = target, 0, 0
+        self.target, self.snapshots, self.posts, self.carried = target, snapshots, 0, 0
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+
+    def written(self) -> int:
+        return sum(path.stat().st_size for path in self.snapshots.glob("*.snap.db.tmp"))
 
 
 class Connection(socketserver.BaseRequestHandler):
@@ -45,6 +49,8 @@ class Connection(socketserver.BaseRequestHandler):
                 carried += len(data)
                 cutter.carried += len(data) if self.post else 0
                 if 0 < self.post <= CUTS and carried > CUT_AFTER:
+                    # A receiver that has written nothing yet, on a busy disk, would get a new snapshot instead.
+                    wait_until(lambda: cutter.written() > self.post * CUT_AFTER * 2 // 3, "the receiver to write")
                     break
             far.shutdown(socket.SHUT_RDWR)
 
@@ -59,7 +65,7 @@ class Connection(socketserver.BaseRequestHandler):
 def test_a_database_arrives_although_its_connection_is_cut_again_and_again(directory, need):
     cluster = Cluster(directory, [OURS] * 3, **SNAPSHOTS)
     leader, _, member = cluster.members
-    with Cutter(member.peer_port) as cutter, contextlib.ExitStack() as stack:
+    with Cutter(member.peer_port, database(member).parent) as cutter, contextlib.ExitStack() as stack:
         stack.callback(cutter.shutdown)
         stack.callback(cluster.close)
         relayed = f"http://127.0.0.1:{cutter.server_address[1]}"
