@@ -47,6 +47,7 @@ final class SimulatedTransfers {
         limits.chunkBytes = random.pick([1_000, 4_096, 10_000, limits.chunkBytes])
         limits.retryPause = random.pick([5, 30, limits.retryPause])
         limits.resumeTimeout = random.pick([50, 1_000, limits.resumeTimeout])
+        limits.refusalTimeout = limits.resumeTimeout * limits.refusalTimeout / TransferLimits().resumeTimeout
         limits.partialLifetime = random.pick([100, 2_000, limits.partialLifetime])
     }
 
@@ -57,7 +58,12 @@ final class SimulatedTransfers {
         let transfer = Transfer(message, database, from: sender, to: target, id: random.next(), limits: limits)
         let isOlder = random.one(in: 4) || world.settings.mistake == .trustsSnapshotFile
         let step = transfer.outgoing.take(isOlder ? .unsupported : answer(about: transfer), now: sender.machine.clock)
-        guard step != .sendWhole else { return false }
+        guard step != .sendWhole else {
+            if let incoming = incoming(for: transfer) {
+                target.withoutFaults { incoming.makeRoom(forTerm: message.term) }
+            }
+            return false
+        }
         later(transfer, after: 1_000) { [self] in carryOut(step, transfer) }
         return true
     }
@@ -89,7 +95,10 @@ final class SimulatedTransfers {
     }
 
     private func answer(about transfer: Transfer) -> OutgoingTransfer.Answer {
-        incoming(for: transfer).map { .has(bytes: $0.progress.offset(of: transfer.description.id)) } ?? .unanswered
+        if let incoming = incoming(for: transfer) {
+            return .has(bytes: incoming.progress.offset(of: transfer.description.id))
+        }
+        return link(of: transfer).isBlocked || transfer.target.process != nil ? .unanswered : .refused
     }
 
     private func carryOut(_ step: OutgoingTransfer.Step, _ transfer: Transfer) {

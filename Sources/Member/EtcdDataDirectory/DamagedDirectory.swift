@@ -139,7 +139,7 @@ package struct DamagedDirectory {
     }
 
     /// The bytes that a store may take.
-    package var room: Int { max(0, ((try? snapshots.disk.freeBytes(paths.snapshots)) ?? .max) - reserve) }
+    package var room: Int { max(0, ((try? snapshots.roomForDatabase()) ?? .max) - reserve) }
 
     /// Makes the database that came with `snapshot` this member's, and returns where the damaged one is now, if there was one.
     ///

@@ -10,8 +10,8 @@ package struct MemberThresholds: Sendable {
     /// Raft's bytes of entries in one message, bytes handed out to be applied, and messages in flight; nil for its
     /// defaults.
     package var raft: (messageBytes: UInt64, committedBytes: UInt64, inflightMessages: Int)?
-    /// The bytes of entries in flight to one follower. With the last message this fits the 50 MiB that the transport queues, so a
-    /// far or slow follower is waited for, and no append is dropped and sent again.
+    /// The bytes of entries in flight to one follower. With a last message of up to 10 MiB this fits the 50 MiB that the transport
+    /// queues, so a far or slow follower is waited for, and no append is dropped and sent again.
     package var inflightBytes: UInt64 = 40 << 20
 
     package init() {}

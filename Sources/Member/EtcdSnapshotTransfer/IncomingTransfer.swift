@@ -93,6 +93,12 @@ package final class IncomingTransfer {
         return true
     }
 
+    /// A database in etcd's form begins to arrive from a sender of `term`. It replaces the partial file as another transfer does,
+    /// so that the disk need not hold both.
+    package func makeRoom(forTerm term: UInt64) {
+        if case .partial(let current, _) = state, current.term <= term { discard() }
+    }
+
     /// Removes the partial file, if there is one.
     package func discard() {
         if case .partial(_, let file) = state { file.abandon() }

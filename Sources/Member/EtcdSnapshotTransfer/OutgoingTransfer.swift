@@ -9,6 +9,8 @@ package struct OutgoingTransfer {
         /// It takes only etcd's form.
         case unsupported
         case unanswered
+        /// Nothing listens at any of its addresses.
+        case refused
     }
 
     package enum Step: Equatable, Sendable {
@@ -40,6 +42,7 @@ package struct OutgoingTransfer {
         }
         switch answer {
         case .unanswered: return now - brokenAt < limits.resumeTimeout ? .ask(after: limits.retryPause) : .giveUp
+        case .refused: return now - brokenAt < limits.refusalTimeout ? .ask(after: limits.retryPause) : .giveUp
         case .has(let bytes) where bytes > 0 && bytes <= size:
             if bytes > progress.bytes {
                 self.progress = (bytes, now)

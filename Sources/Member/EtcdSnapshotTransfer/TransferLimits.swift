@@ -12,6 +12,9 @@ package struct TransferLimits: Sendable {
     package var retryPause: Int64 = 200
     /// How long the sender retries without progress. Meanwhile it pins pages of its database, and keeps its log in memory.
     package var resumeTimeout: Int64 = 60_000
+    /// The same while the receiver's addresses refuse connections. Its process has ended, and the partial file is of no more use,
+    /// unless it is only a proxy that restarts.
+    package var refusalTimeout: Int64 = 5_000
     /// How long the receiver keeps a partial file after its last chunk: longer than a sender takes to notice a dead connection
     /// (30 s) and to give up.
     package var partialLifetime: Int64 = 120_000

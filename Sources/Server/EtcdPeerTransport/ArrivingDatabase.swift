@@ -36,6 +36,8 @@ struct DatabaseHash {
 /// A database in etcd's form: the file's bytes, from its start.
 final class WholeDatabase: ArrivingDatabase, @unchecked Sendable {
     private let settings: PeerTransport.Settings
+    private let partial: PartialDatabase
+    private let term: UInt64
     private let index: UInt64
     private let serial: UInt64
     /// Whether the sender has announced that the database's hash follows it.
@@ -44,8 +46,13 @@ final class WholeDatabase: ArrivingDatabase, @unchecked Sendable {
     private var hash = DatabaseHash()
     private(set) var size = 0
 
-    init(_ settings: PeerTransport.Settings, index: UInt64, serial: UInt64, announcesHash: Bool) {
+    init(
+        _ settings: PeerTransport.Settings, replacing partial: PartialDatabase, term: UInt64, index: UInt64,
+        serial: UInt64, announcesHash: Bool
+    ) {
         self.settings = settings
+        self.partial = partial
+        self.term = term
         self.index = index
         self.serial = serial
         self.announcesHash = announcesHash
@@ -62,6 +69,7 @@ final class WholeDatabase: ArrivingDatabase, @unchecked Sendable {
 
     func write(_ buffers: [ByteBuffer]) throws {
         try abandonOnFailure {
+            if file == nil { partial.use { $0.makeRoom(forTerm: term) } }
             let file = try file ?? settings.snapshots.receiveDatabase(index: index, serial: serial)
             self.file = file
             for buffer in buffers {

@@ -42,6 +42,8 @@ final class RequestConnection: @unchecked Sendable {
     /// Distinguishes the current connection from abandoned ones.
     private var attempt = 0
     private(set) var idleSince = NIODeadline.now()
+    /// Whether the last request failed because nothing listens at its URL.
+    private(set) var wasRefused = false
 
     init(dialer: Dialer) {
         self.dialer = dialer
@@ -52,6 +54,7 @@ final class RequestConnection: @unchecked Sendable {
     /// Sends `question` to `url`, on the connection that there is or on a new one.
     func ask(_ question: Question, at url: ServiceURL, completion: @escaping Completion) {
         invariant(pending == nil, "a connection carries one request at a time")
+        wasRefused = false
         let timer = dialer.loop.scheduleTask(in: question.timeout) { self.fail(TransportError.timedOut) }
         pending = Pending(question: question, completion: completion, timer: timer)
         if let channel, channel.isActive, self.url == url { return write(to: channel) }
@@ -69,6 +72,7 @@ final class RequestConnection: @unchecked Sendable {
                 self.channel = channel
                 self.write(to: channel)
             case .failure(let error):
+                self.wasRefused = Dialer.isRefusal(error)
                 self.fail(TransportError(dialling: url, error))
             }
         }

@@ -83,7 +83,9 @@ final class SnapshotReceiver: @unchecked Sendable {
         core.settings.metrics.snapshotsBeingReceived[sender].add(1)
         switch form {
         case .whole(let announcesHash):
-            keeper = WholeDatabase(core.settings, index: index, serial: core.nextSerial(), announcesHash: announcesHash)
+            keeper = WholeDatabase(
+                core.settings, replacing: core.partialDatabase, term: message.term, index: index,
+                serial: core.nextSerial(), announcesHash: announcesHash)
         case .chunks(let id, let size):
             let transfer = IncomingTransfer.Description(id: id, term: message.term, index: index, size: size)
             keeper = ChunkedDatabase(transfer, into: core.partialDatabase, core.settings)

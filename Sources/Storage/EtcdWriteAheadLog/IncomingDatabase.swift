@@ -68,6 +68,18 @@ extension SnapshotDirectory {
         try IncomingDatabase(self, index: index, serial: serial)
     }
 
+    /// The bytes that the next Bolt file may take: those that are free, and those of incomplete files, which it replaces.
+    package func roomForDatabase() throws(DiskError) -> Int {
+        var room = try disk.freeBytes(path)
+        for name in try disk.list(path) where name.hasSuffix(IncomingDatabase.suffix) {
+            // It may be complete or removed by now.
+            guard let file = try? disk.open("\(path)/\(name)", .read) else { continue }
+            defer { file.close() }
+            room += min(try file.size(), .max - room)
+        }
+        return room
+    }
+
     /// Removes the incomplete files of a process that ended while a Bolt file was arriving, and returns their paths.
     @discardableResult
     public func removeUnfinishedDatabases() throws(SnapshotError) -> [String] {

@@ -134,6 +134,20 @@ private struct Receiver {
         #expect(try !receiver.incoming.expire(now: 120_009) && receiver.files == 1)
         #expect(try receiver.incoming.expire(now: 120_010) && receiver.files == 0)
     }
+
+    @Test("The partial file counts as room for the next database, and gives way to one in etcd's form")
+    func room() throws {
+        let receiver = try Receiver()
+        let directory = SnapshotDirectory(disk: receiver.disk, path: "/snap")
+        receiver.disk.faults.spaceLimit = 4_000
+        try receiver.take(chunks(Array(receiver.database[..<3_000])))
+        #expect(try receiver.disk.freeBytes("/snap") == 1_000 && directory.roomForDatabase() == 4_000)
+        try receiver.take(chunks(receiver.database, id: 2), id: 2)
+        receiver.incoming.makeRoom(forTerm: 4)
+        #expect(try receiver.files == 1)
+        receiver.incoming.makeRoom(forTerm: 5)
+        #expect(try receiver.files == 0 && receiver.incoming.progress.offset(of: 2) == 0)
+    }
 }
 
 @Suite struct OutgoingTransferTests {
@@ -150,6 +164,9 @@ private struct Receiver {
         [begins, (1, nil, asks), (2, .has(bytes: 101), .giveUp)],
         // The timeout counts from the break.
         [begins, (500, nil, asks), (559, .unanswered, asks), (560, .unanswered, .giveUp)],
+        // A proxy restarts within seconds. A port that refuses for longer has no process.
+        [begins, (1, nil, asks), (5, .refused, asks), (6, .has(bytes: 10), .sendChunks(from: 10))],
+        [begins, (1, nil, asks), (5, .refused, asks), (6, .refused, .giveUp)],
         // Progress starts it anew; connections that bring nothing do not.
         [
             begins, (500, nil, asks), (501, .has(bytes: 10), .sendChunks(from: 10)), (900, nil, asks),

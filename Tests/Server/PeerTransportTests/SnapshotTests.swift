@@ -105,6 +105,27 @@ private func snapshotMessage(from: UInt64 = 1, to: UInt64 = 2, index: UInt64 = 7
         close(silent)
     }
 
+    @Test("A snapshot whose receiver's process ends is given up long before one whose receiver is silent")
+    func receiverEnds() async throws {
+        let one = try await Node(1)
+        let (listener, port) = try Node.listen(0)
+        let backend = try makeBackend(in: one.directory, megabytes: 1)
+        one.transport.setPeer(2, urls: ["http://127.0.0.1:\(port)"])
+        one.transport.sendSnapshot(snapshotMessage(), try backend.snapshot())
+        // Streams and probes come there, too.
+        let question = Array("GET \(SnapshotBody.chunksPath)".utf8)
+        let asker = try #require(
+            AnyIterator { RawClient(accepting: listener) }.prefix(1_000).first { client in
+                client.read { $0.count >= question.count }?.starts(with: question) == true
+            })
+        shutdown(listener, Int32(SHUT_RDWR))
+        asker.write("HTTP/1.1 200 OK\r\nX-Snapshot-Offset: 0\r\nContent-Length: 0\r\n\r\n")
+        try await one.log.wait("failure is reported", seconds: 50) { $0.snapshots.contains { !$0.succeeded } }
+        close(listener)
+        backend.close()
+        try await one.stop()
+    }
+
     /// What a post of `body` to `/raft/snapshot` is answered with.
     private func post(
         _ body: [UInt8], to node: Node, trailer: String? = nil, announces: Bool = false, cutAt: Int? = nil
