@@ -2,12 +2,14 @@
 """Times hashes, `snapshot status`, `snapshot restore` and defragmentation in genuine etcd and in swift-etcd, beside their floors.
 
 Both work on the same snapshot, which is in the system's cache. A compaction drops a quarter of it before the running
-member is hashed and defragmented. Python's standard library only.
+member is hashed and defragmented. Their hashes must agree. Python's standard library only.
 """
 
 import argparse
+import ctypes
 import hashlib
 import json
+import mmap
 import os
 import shutil
 import statistics
@@ -17,12 +19,12 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+import calls
 import genuine
-import http2
 import load
 import page
 from steady import Puts, quantile
@@ -64,6 +66,9 @@ class Times:
     gigabytes: float
     quiet: list[float]
     beside: list[float]
+    refused: int
+    # Of `snapshot status`, and of the restored and compacted store.
+    hashes: tuple[str, int]
 
 
 def run(*command: str | Path) -> str:
@@ -113,18 +118,16 @@ def ask(server: load.Server, path: str, **body: object) -> dict:
     return answer
 
 
-def call(server: load.Server, method: bytes) -> None:
-    """An empty request to the Maintenance service, by gRPC: `Hash` has no JSON route."""
-    connection = http2.Connection(server.port)
-    headers = http2.request_headers(server.port, b"/etcdserverpb.Maintenance/" + method)
-    connection.sent[1] = time.monotonic()
-    connection.socket.sendall(
-        http2.frame(http2.HEADERS, http2.END_HEADERS, 1, headers)
-        + http2.frame(http2.DATA, http2.END_STREAM, 1, load.grpc_message(b"")))
-    while not connection.receive(1):
-        if not connection.sent:
-            sys.exit(f"{server.name}: {method.decode()} failed")
-    connection.close()
+def hash_of(server: load.Server, method: str, request: bytes = b"") -> int:
+    """By gRPC, since etcd's releases differ in their JSON routes."""
+    found = []
+
+    def caller() -> calls.Caller:
+        found.append(calls.integer((yield f"/etcdserverpb.Maintenance/{method}", request), 2))
+
+    with closing(calls.Client(server.port)) as client:
+        client.run(caller())
+    return found[0]
 
 
 def make_snapshot(ours: str, snapshot: Path, ports: str, megabytes: int, value: int) -> None:
@@ -136,12 +139,14 @@ def make_snapshot(ours: str, snapshot: Path, ports: str, megabytes: int, value: 
         puts = Puts(server.port, 1e9, os.urandom(value))
         puts.run(lambda number, _: number >= records, lambda number: b"/registry/fill/%08d" % (number * 7919 % keys))
         puts.close()
+        if puts.refused:
+            sys.exit(f"{ours} refused {puts.refused} puts of the fill")
         run(etcdctl, "--endpoints", server.url, "snapshot", "save", snapshot)
     remove(folder)
 
 
-def defragment(server: load.Server) -> tuple[float, list[float], list[float]]:
-    """How long it took, and the times of puts without it and beside it."""
+def defragment(server: load.Server) -> tuple[float, list[float], list[float], int]:
+    """How long it took, the times of puts without it and beside it, and how many failed."""
     puts = Puts(server.port, RATE, b"v" * 256)
     puts.run(lambda _, passed: passed > 1)
     quiet = puts.run(lambda _, passed: passed > QUIET_SECONDS)
@@ -158,7 +163,7 @@ def defragment(server: load.Server) -> tuple[float, list[float], list[float]]:
     puts.close()
     if not took:
         sys.exit(f"{server.name}: the defragmentation failed")
-    return took[0], quiet, beside
+    return took[0], quiet, beside, puts.refused
 
 
 def times(binary: str, snapshot: Path, ports: str) -> Times:
@@ -167,23 +172,39 @@ def times(binary: str, snapshot: Path, ports: str) -> Times:
     folder = snapshot.with_name("member")
     status = seconds(lambda: run(tool, "snapshot", "status", snapshot))
     has_hash = tool.name == "etcdutl" and "hashkv" in run(tool, "--help")
-    offline_hash = seconds(lambda: run(tool, "hashkv", snapshot)) if has_hash else None
+    offline_hash = None
+    if has_hash:
+        # etcd's opens the file for writing.
+        folder.mkdir()
+        spare = shutil.copyfile(snapshot, folder / "spare.db")
+        os.sync()
+        offline_hash = seconds(lambda: run(tool, "hashkv", spare))
     restore = seconds(lambda: run(tool, "snapshot", "restore", snapshot, "--data-dir", folder / "data"), lambda: remove(folder))
     with member(binary, folder, ports) as server:
         revision = int(ask(server, "maintenance/status")["header"]["revision"])
         ask(server, "kv/compaction", revision=revision, physical=True)
         # The hash of the compacted revision itself is remembered, not computed.
         ask(server, "kv/put", key="aw==")
-        hash_kv = seconds(lambda: call(server, b"HashKV"))
-        whole_hash = seconds(lambda: call(server, b"Hash"))
+        hash_kv = seconds(lambda: hash_of(server, "HashKV"))
+        whole_hash = seconds(lambda: hash_of(server, "Hash"))
+        hashes = run(tool, "snapshot", "status", snapshot).split(",")[0], hash_of(server, "HashKV")
         os.sync()
-        took, quiet, beside = defragment(server)
+        took, quiet, beside, refused = defragment(server)
+        if hash_of(server, "HashKV", load.number_field(1, revision + 1)) != hashes[1]:
+            sys.exit(f"{binary}: the defragmentation has changed the hash")
         copied = int(ask(server, "maintenance/status")["dbSizeInUse"])
     remove(folder)
-    return Times(hash_kv, whole_hash, offline_hash, status, restore, took, copied / 1e9, quiet, beside)
+    return Times(hash_kv, whole_hash, offline_hash, status, restore, took, copied / 1e9, quiet, beside, refused, hashes)
 
 
-def read(path: Path, take: Callable[[memoryview], object] = lambda _: None) -> None:
+def scan_seconds(path: Path) -> float:
+    """Of one core's pass over the mapped file. read(2) would be no floor: it copies, which takes longer than hashing."""
+    with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY) as mapped:
+        start, compare = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(mapped))), ctypes.CDLL(None).memcmp
+        return seconds(lambda: compare(start, start, ctypes.c_size_t(len(mapped))))
+
+
+def read(path: Path, take: Callable[[memoryview], object]) -> None:
     buffer = memoryview(bytearray(CHUNK))
     with open(path, "rb", buffering=0) as file:
         while count := file.readinto(buffer):
@@ -207,25 +228,30 @@ def measure(etcd: str, ours: str, ports: str, directory: Path, megabytes: int, v
     """`etcd` and `ours` are servers with their tools beside them. `directory` needs room for four times `megabytes`."""
     snapshot, copies = directory / "snapshot.db", directory / "copies"
     make_snapshot(ours, snapshot, ports, megabytes, value)
-    reading = seconds(lambda: read(snapshot))
+    reading = scan_seconds(snapshot)
     digest = seconds(lambda: read(snapshot, hashlib.sha256().update))
     copying = seconds(lambda: copy(snapshot, copies), lambda: remove(copies))
     remove(copies)
     theirs, own = (times(binary, snapshot, ports) for binary in (etcd, ours))
-    gigabytes = snapshot.stat().st_size / 1e9
+    if theirs.hashes != own.hashes:
+        sys.exit(f"the hashes of the snapshot and of the restored store differ: etcd has {theirs.hashes}, ours {own.hashes}")
+    # The same for both, or a looser file would count as faster.
+    gigabytes, left = snapshot.stat().st_size / 1e9, min(theirs.gigabytes, own.gigabytes)
     snapshot.unlink()
-    cached, synced, quiet = "reading the bytes", "copying and syncing them", "ours without a defragmentation"
+    cached, synced, quiet = "a pass over the bytes in memory", "copying and syncing them", "ours without a defragmentation"
     return [
-        Row("HashKV", "s", theirs.hash_kv, own.hash_kv, reading * own.gigabytes / gigabytes, cached),
-        Row("Hash", "s", theirs.hash, own.hash, reading * own.gigabytes / gigabytes, cached),
+        Row("HashKV", "s", theirs.hash_kv, own.hash_kv, reading * left / gigabytes, cached),
+        Row("Hash", "s", theirs.hash, own.hash, reading * left / gigabytes, cached),
         Row("etcdutl hashkv", "s", theirs.offline_hash, own.offline_hash or 0, reading, cached),
         Row("snapshot status", "s", theirs.status, own.status, reading, cached),
         Row("snapshot restore", "s", theirs.restore, own.restore, *max((copying, synced), (digest, "their SHA-256"))),
-        Row(f"defragmentation beside {RATE:,} puts a second, for each GB", "s", theirs.defragment / theirs.gigabytes,
-            own.defragment / own.gigabytes, copying / gigabytes, synced),
+        Row(f"defragmentation beside {RATE:,} puts a second, for each GB", "s", theirs.defragment / left,
+            own.defragment / left, copying / gigabytes, synced),
+        Row("in use after it", "MB", 1e3 * theirs.gigabytes, 1e3 * own.gigabytes, None, ""),
         Row("p99 of those puts", "ms", 1e3 * quantile(theirs.beside, 0.99), 1e3 * quantile(own.beside, 0.99),
             1e3 * quantile(own.quiet, 0.99), quiet),
         Row("longest of those puts", "ms", 1e3 * max(theirs.beside), 1e3 * max(own.beside), 1e3 * max(own.quiet), quiet),
+        Row("failed puts", "", theirs.refused, own.refused, None, ""),
     ]
 
 
@@ -235,12 +261,12 @@ def report(options: argparse.Namespace, value: int = VALUE) -> str:
     etcd, ours = os.path.abspath(options.etcd), os.path.abspath(options.ours)
     with tempfile.TemporaryDirectory(prefix="chores-", dir=options.directory) as folder:
         rows = measure(etcd, ours, options.ports, Path(folder).resolve(), megabytes, value)
-    lines = [[f"{megabytes:,} MB of {value / 1000:g} kB values", "etcd", "swift-etcd", "Ratio", "Floor", "The floor is"]]
+    lines = [[f"{megabytes:,} MB of {value / 1000:g} kB values", "etcd", "ours", "ratio", "floor", "the floor is"]]
     for row in rows:
         theirs, own, floor = (
             "" if number is None else f"{number:.3g} {row.unit}" if number < 100 else f"{number:,.0f} {row.unit}"
             for number in (row.etcd, row.ours, row.floor))
-        lines.append([row.name, theirs, own, f"{row.ours / row.etcd:.2g}" if row.etcd else "", floor, row.floor_name])
+        lines.append([row.name, theirs.strip(), own.strip(), f"{row.ours / row.etcd:.2g}" if row.etcd else "", floor, row.floor_name])
     return page.table(lines)
 
 

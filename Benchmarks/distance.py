@@ -80,7 +80,7 @@ def report(options: argparse.Namespace) -> str:
         found = rows(options.etcd, options.ours, Path(options.directory or tempfile.gettempdir()), options.scale)
     except Unavailable as reason:
         return f"Not measured: this needs a network namespace with a TUN device ({reason})."
-    return page.table([["puts", "round trip", "etcd", "swift-etcd", "floor"]] + [
+    return page.table([["puts", "round trip", "etcd", "ours", "floor"]] + [
         [row.case, f"{row.milliseconds} ms",
          *(f"{figure:.1f} ms" if row.unit == "ms" else f"{figure:,.0f}/s" for figure in (row.etcd, row.ours, row.floor))]
         for row in found
@@ -238,7 +238,9 @@ def measure_all(etcd: str, ours: str, seconds: float, directory: Path) -> Iterat
             for binary in (etcd, ours):
                 with cluster(binary, directory) as leader:
                     columns.append([measure(case, leader, seconds, directory) for case in CASES])
-            columns.append([floor(case, seconds, directory) for case in CASES])
+            # The better of two, so that a disturbed floor does not flatter the members.
+            columns.append([
+                (min if case.callers == 1 else max)(floor(case, seconds, directory) for _ in range(2)) for case in CASES])
         for case, *figures in zip(CASES, *columns):
             yield Row(milliseconds, case.name, "ms" if case.callers == 1 else "puts/s", *figures)
 

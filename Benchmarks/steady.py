@@ -27,6 +27,8 @@ class Puts:
         self.rate, self.value = rate, value
         # When each put of the last run was answered, in the order of its times.
         self.ends: list[float] = []
+        # How many puts of all runs were answered with an error.
+        self.refused = 0
         self.connections = [Connection(port) for _ in range(CONNECTIONS)]
         self.selector = selectors.DefaultSelector()
         for connection in self.connections:
@@ -58,7 +60,8 @@ class Puts:
                 connection = event.data
                 index = self.connections.index(connection)
                 before = set(connection.sent)
-                connection.receive(0)
+                succeeded = len(connection.receive(0))
+                self.refused += len(before) - len(connection.sent) - succeeded
                 now = time.monotonic()
                 for stream in before - set(connection.sent):
                     times.append(now - due.pop((index, stream)))
