@@ -4,6 +4,7 @@ import json
 import os
 import random
 import shutil
+import struct
 import subprocess
 from pathlib import Path
 
@@ -79,6 +80,32 @@ def test_status_counts_keys_that_come_and_go(member_with):
         live = live.union(keys[:70]).difference(keys[70:])
     assert ctl.quiet("snapshot", "save", "backup.db").ok
     assert json.loads(ours("snapshot", "status", backup(member), "-w", "json"))["totalKey"] == len(live) > 400
+
+
+def test_status_refuses_buckets_that_share_their_pages(tmp_path):
+    """Reading each of them would mean 2 TB."""
+    def padded(page: bytes) -> bytes:
+        return page + bytes(-len(page) % 4096)
+
+    def leaf(number: int, flags: int, pairs: list[tuple[bytes, bytes]]) -> bytes:
+        table, position = [], 16 * len(pairs)
+        for key, value in pairs:
+            table.append(struct.pack("<4I", flags, position, len(key), len(value)))
+            position += len(key) + len(value) - 16
+        body = b"".join(table) + b"".join(key + value for key, value in pairs)
+        return padded(struct.pack("<QHHI", number, 2, len(pairs), (len(body) + 15) // 4096) + body)
+
+    shared = leaf(2, 0, [(b"key", bytes(32 << 20))])
+    root = 2 + len(shared) // 4096
+    top = leaf(root, 1, [(b"%05d" % number, struct.pack("<QQ", 2, 0)) for number in range(60_000)])
+    meta = struct.pack("<4IQQqQQ", 0xED0CDAED, 2, 4096, 0, root, 0, -1, root + len(top) // 4096, 1)
+    fnv = 0xCBF29CE484222325
+    for byte in meta:
+        fnv = (fnv ^ byte) * 0x100000001B3 % 2**64
+    metas = [padded(struct.pack("<QHHI", number, 4, 0, 0) + meta + struct.pack("<Q", fnv)) for number in (0, 1)]
+    (tmp_path / "db").write_bytes(b"".join([*metas, shared, top]))
+    done = run(settings.ETCDUTL_UNDER_TEST, "snapshot", "status", tmp_path / "db")
+    assert done.returncode == 1 and "integrity check failed" in done.stderr and "page 2: " in done.stderr, done.stderr
 
 
 @pytest.mark.parametrize("server", SERVERS)

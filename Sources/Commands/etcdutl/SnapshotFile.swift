@@ -103,6 +103,8 @@ package enum SnapshotFile {
                         live.note(try KeyValueView(value).key, exists: !place.isTombstone)
                     }
                     read += key.count + (value?.count ?? 0)
+                    // Buckets that share their pages could otherwise keep this busy for hours.
+                    guard read <= size else { throw CommandFailure(.error, "the snapshot holds more than its size") }
                     progress.update(read, of: size)
                     next = try cursor.next()
                 }
