@@ -266,7 +266,8 @@ def report(options: argparse.Namespace, value: int = VALUE) -> str:
         theirs, own, floor = (
             "" if number is None else f"{number:.3g} {row.unit}" if number < 100 else f"{number:,.0f} {row.unit}"
             for number in (row.etcd, row.ours, row.floor))
-        lines.append([row.name, theirs.strip(), own.strip(), f"{row.ours / row.etcd:.2g}" if row.etcd else "", floor, row.floor_name])
+        ratio = f"{row.ours / row.etcd:.2g}" if row.etcd else ""
+        lines.append([row.name, theirs.strip(), own.strip(), ratio, floor, row.floor_name])
     return page.table(lines)
 
 

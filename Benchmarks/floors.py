@@ -129,23 +129,23 @@ def follow(folder: Path, size: int, count: int) -> None:
             leader.sendall(synced.to_bytes(8))
 
 
-def bandwidth(folder: Path, size: int) -> float:
-    """Bytes a second that two threads write to new files, as the WAL and the backend do, with a sync after every 4 MiB."""
-    batch = random.randbytes(4 << 20)
-    count = max(1, size // len(batch) // 2)
+def bandwidth(folder: Path, size: int, members: int = 1) -> float:
+    """Bytes a second that go to new files, with a sync after every 4 MiB. A member writes with two threads: WAL and backend."""
+    batch, writers = random.randbytes(4 << 20), 2 * members
+    count = max(1, size // len(batch) // writers)
 
     def write(log: Log) -> None:
         for _ in range(count):
             log.append(batch)
 
-    with ExitStack() as stack, ThreadPoolExecutor(2) as pool:
-        logs = [stack.enter_context(closing(Log(folder, len(batch), count))) for _ in range(2)]
+    with ExitStack() as stack, ThreadPoolExecutor(writers) as pool:
+        logs = [stack.enter_context(closing(Log(folder, len(batch), count))) for _ in range(writers)]
         start = time.perf_counter()
         list(pool.map(write, logs))
         took = time.perf_counter() - start
     # The disk gets the blocks back now, and not during the next measurement.
     os.sync()
-    return 2 * count * len(batch) / took
+    return writers * count * len(batch) / took
 
 
 if __name__ == "__main__":

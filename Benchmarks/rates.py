@@ -180,7 +180,7 @@ def measure_floor(case: Case, bare: load.Server, count: int, body: Path) -> dict
     lone = loaded if shape == LONE else load.run_h2load(bare, "/response", body, LONE, few, folder, grpc=False)
     found |= {"round trip": lone.p50 / 1e3, "commit": floors.commit(folder, size, case.members, few).median * 1e3}
     if size > len(PUT.message) and shape != LONE:
-        found["bandwidth"] = floors.bandwidth(folder, min(2 * case.members * size * count, MOST_BYTES // 2))
+        found["bandwidth"] = floors.bandwidth(folder, min(2 * case.members * size * count, MOST_BYTES // 2), case.members)
     return found
 
 

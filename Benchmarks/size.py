@@ -65,7 +65,9 @@ class Store:
         deadline = time.monotonic() + LONGEST_FILL
 
         def batches() -> Iterator[int]:
-            while (first := len(self.revisions)) * len(VALUE) < gigabytes * 1e9 and time.monotonic() < deadline and self.has_room():
+            while (first := len(self.revisions)) * len(VALUE) < gigabytes * 1e9:
+                if time.monotonic() > deadline or not self.has_room():
+                    return
                 self.revisions += [0] * NAMESPACE
                 yield from range(first, first + NAMESPACE, BATCH)
 
