@@ -83,12 +83,17 @@ final class WatchThread: Sendable {
             return false
         }
         let waiting = backlog.add(bytes, ordering: .relaxed).newValue
-        guard waiting <= Self.bytesPerVisit, wasBrief.load(ordering: .relaxed) else {
+        guard suitsVisitor(waiting) else {
             mailbox.send(.commits(commits, view, bytes: bytes))
             return false
         }
         mailbox.leaveForVisitor(.commits(commits, view, bytes: bytes))
         return true
+    }
+
+    /// Whether an event loop may match commits of so many bytes against the watchers.
+    private func suitsVisitor(_ bytes: Int) -> Bool {
+        bytes == 0 || bytes <= Self.bytesPerVisit && wasBrief.load(ordering: .relaxed)
     }
 
     /// Does what was left for a visitor, unless the thread is awake and does it. On an event loop.
@@ -97,6 +102,9 @@ final class WatchThread: Sendable {
         guard mailbox.visit(taking: &events) else { return }
         guard let run else { invariantFailure("the watchers' thread waits before it runs") }
         guard run.take(events) else { invariantFailure("a visitor took the order to stop") }
+        // Commits that were held while the event loops were behind can be many.
+        guard suitsVisitor(run.heldBytes) else { return mailbox.leave(dueAt: 0) }
+        run.takeHeldIfDue()
         guard run.isTurnBrief else { return mailbox.leave(dueAt: 0) }
         run.turn()
         mailbox.leave(dueAt: run.deadline)
@@ -165,23 +173,26 @@ final class WatchThread: Sendable {
             while true {
                 thread.mailbox.receive(into: &events, until: loop.deadline)
                 guard take(events) else { return }
+                takeHeldIfDue()
                 turn()
             }
         }
 
         var deadline: Int64 { loop.deadline }
         var isTurnBrief: Bool { loop.isTurnBrief }
+        var heldBytes: Int { held?.bytes ?? 0 }
 
-        /// Hands `events` to the loop. False if the thread is to end.
+        /// Hands `events` to the loop, but holds commits that nothing follows. False if the thread is to end.
         func take(_ events: [Event]) -> Bool {
             loop.wake(at: Clock.milliseconds, term: thread.status.term.load(ordering: .relaxed))
             if thread.missed.exchange(false, ordering: .sequentiallyConsistent) {
                 loop.take(.missed(thread.publisher.latest()))
             }
             for event in events where !handle(event) { return false }
-            if mayTakeHeld { takeHeld() }
             return true
         }
+
+        func takeHeldIfDue() { if mayTakeHeld { takeHeld() } }
 
         func turn() { carryOut(loop.turn { thread.publisher.latest() }) }
 
