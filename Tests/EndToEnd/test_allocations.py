@@ -37,7 +37,7 @@ WRITE_BUDGETS = {
     ("update", 2_000): (58, 7),
     ("update", 20_000): (58, 4.9),
     ("put", 100_000): (55, 4.9),
-    ("put", 1_000_000): (90, 3.9),
+    ("put", 1_000_000): (90, 5.5),
 }
 
 # System calls for such requests.

@@ -26,21 +26,11 @@ package struct MessageReader: Sendable {
     private var prefixCount = 0
     private var body: [UInt8] = []
     private var length = 0
-    private var hasReservedAll = false
 
     /// Whether the bytes so far end between two messages.
     package var isBetweenMessages: Bool { prefixCount == 0 }
-    /// How many bytes of an unfinished message are kept, or reserved by ``reserveAll()``.
-    package var bufferedBytes: Int { hasReservedAll ? length : body.count }
-    /// The length of the unfinished message; 0 before its prefix has arrived.
-    package var announcedBytes: Int { prefixCount == Self.prefixLength ? length : 0 }
-
-    /// Makes room for all of the unfinished message, so that its bytes are not moved again.
-    package mutating func reserveAll() {
-        guard announcedBytes > 0 else { return }
-        body.reserveCapacity(length)
-        hasReservedAll = true
-    }
+    /// How many bytes of an unfinished message are kept.
+    package var bufferedBytes: Int { body.count }
 
     /// A reader before its first message.
     package init() {}
@@ -75,12 +65,10 @@ package struct MessageReader: Sendable {
         if body.isEmpty {
             body = Array(rest)
         } else {
-            body.reserveCapacity(length)
             body.append(contentsOf: rest)
         }
         let message = Message(isCompressed: prefix >> 32 == 1, bytes: body)
         body = []
-        hasReservedAll = false
         prefix = 0
         prefixCount = 0
         return message

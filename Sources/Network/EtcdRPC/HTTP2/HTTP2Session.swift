@@ -272,12 +272,6 @@ final class HTTP2Session: @unchecked Sendable {
         nghttp2_session_consume_stream(raw, stream.id, count)
     }
 
-    /// Widens the window of `stream` to `size` bytes.
-    func widen(_ stream: HTTP2Stream, to size: Int) {
-        guard let raw, stream.session != nil else { return }
-        nghttp2_session_set_local_window_size(raw, Self.noFlags, stream.id, Int32(clamping: size))
-    }
-
     /// Keeps count of what the streams have queued.
     func queued(_ count: Int) { pendingBytes += count }
 

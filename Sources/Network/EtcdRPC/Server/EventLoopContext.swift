@@ -8,7 +8,6 @@ final class EventLoopContext: @unchecked Sendable {
     let eventLoop: any EventLoop
     /// Every flush fills this buffer; it is used again as soon as the socket has taken the bytes.
     var scratch: ByteBuffer
-    let largeRequests: LargeRequests
     private let readBatchEnded: (@Sendable (any EventLoop) -> Void)?
     private var dirty: [HTTP2Connection] = []
     private var isTurnScheduled = false
@@ -20,7 +19,6 @@ final class EventLoopContext: @unchecked Sendable {
     init(eventLoop: any EventLoop, readBatchEnded: (@Sendable (any EventLoop) -> Void)?) {
         self.eventLoop = eventLoop
         self.readBatchEnded = readBatchEnded
-        largeRequests = LargeRequests(eventLoop: eventLoop)
         scratch = ByteBufferAllocator().buffer(capacity: Self.writeSize)
     }
 

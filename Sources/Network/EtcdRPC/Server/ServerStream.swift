@@ -10,11 +10,6 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         case undecided, unary, streaming, http
     }
 
-    /// Where a request stands with ``LargeRequests``.
-    private enum Admission {
-        case unasked, waiting, admitted
-    }
-
     /// Ten years: far beyond any call, and far from the end of the clock's range.
     private static let longestTimeout: Int64 = 10 * 365 * 86_400 * 1_000_000_000
 
@@ -46,11 +41,9 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     private var hasDispatched = false
     /// Bytes buffered for a paused handler.
     private var held: [UInt8] = []
-    /// How many bytes have arrived without opening the window again: of a paused plain HTTP request, or of a large
-    /// request that waits for admission.
+    /// How many bytes of a paused plain HTTP request have arrived without opening the window again.
     private var heldBytes = 0
     private var isPaused = false
-    private var admission = Admission.unasked
     private var httpRequest: HTTPRequest?
     /// Receives a streamed plain HTTP request.
     private var httpHandler: (any HTTPStreamHandler)?
@@ -162,10 +155,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     private func read(_ bytes: UnsafeRawBufferPointer) {
         var rest = bytes
         var kept = 0
-        if admission == .admitted, !hasDispatched { reader.reserveAll() }
-        defer {
-            if admission == .waiting { heldBytes += bytes.count } else { session?.consume(self, bytes.count - kept) }
-        }
+        defer { session?.consume(self, bytes.count - kept) }
         do {
             while !isFinished {
                 if isPaused {
@@ -177,7 +167,6 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
                 try deliver(message)
             }
             if let refusal = noteHeld() { throw refusal }
-            if reader.announcedBytes > 0 { askForAdmission() }
         } catch let failure as MessageReader.Failure {
             switch failure {
             case .tooLarge(let length, let maximum):
@@ -191,34 +180,6 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         } catch {
             refuseCall(Status(.internal, "\(error)"))
         }
-    }
-
-    private func askForAdmission() {
-        let length = reader.announcedBytes
-        guard admission == .unasked, kind == .unary, !hasDispatched, !isFinished, length > configuration.streamWindow,
-            reader.bufferedBytes >= length / LargeRequests.shareBeforeAsking
-        else { return }
-        admission = .waiting
-        connection.loop.largeRequests.add(self, bytes: length)
-    }
-
-    /// Lets the client send the rest of its large request.
-    func admit() {
-        admission = .admitted
-        guard let session, !hasDispatched else { return }
-        session.widen(self, to: MessageReader.prefixLength + reader.announcedBytes)
-        session.consume(self, heldBytes)
-        heldBytes = 0
-        connection.setDirty()
-    }
-
-    /// The call has ended, and makes room for another large request.
-    private func leave() {
-        guard admission != .unasked else { return }
-        admission = .unasked
-        session?.consume(self, heldBytes)
-        heldBytes = 0
-        connection.loop.largeRequests.remove(self)
     }
 
     /// Updates how many bytes the connection counts for this request. Returns the refusal if that is too much.
@@ -562,7 +523,6 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     }
 
     private func report(_ code: Status.Code) {
-        leave()
         let onEnd = onEnd
         self.onEnd = nil
         onEnd?(code)
