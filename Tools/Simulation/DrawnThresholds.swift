@@ -27,6 +27,7 @@ struct DrawnThresholds {
         // Far more often than the server, so that a short run removes files.
         pace.purge = random.pick([500, 3_000])
         pace.autoCompactionCheck = random.pick([300, 2_000])
+        draw(&pace.steadyBatches, [0, 1])
         draw(&pace.comparisonPause, [300, 800])
         pace.autopilot = AutopilotPace(&random)
         pace.failoverGrace = random.pick([0, 100, pace.failoverGrace])

@@ -37,6 +37,7 @@ struct WatchWork {
         options.maximumScans = 2
         loop = WatchLoop(options, currentRevision: revision, now: 0, progressInterval: 700)
         loop.historyBytes = 400
+        loop.briefResponses = 2
     }
 }
 

@@ -26,6 +26,8 @@ struct CommitDeferral {
     }
 
     var isOnlyVoter = false
+    /// The batches that make a steady stream.
+    var leastBatches = Self.steadyStream.batches
     private var ordered = HardState()
     private var acknowledged: Acknowledgement?
     private var entriesAt = Int64.min
@@ -55,7 +57,7 @@ struct CommitDeferral {
         for response in order.responses { acknowledged = Acknowledgement(response) ?? acknowledged }
         if !order.entries.isEmpty {
             steadyBatches = now <= entriesAt + Self.steadyStream.gap ? steadyBatches + 1 : 0
-            isBusy = isOnlyVoter ? steadyBatches >= Self.steadyStream.batches : now < entriesAt + Self.maximumDelay
+            isBusy = isOnlyVoter ? steadyBatches >= leastBatches : now < entriesAt + Self.maximumDelay
             entriesAt = now
         }
         return order

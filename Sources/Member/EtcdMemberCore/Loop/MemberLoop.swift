@@ -64,6 +64,8 @@ package final class MemberLoop {
         /// The bytes that the backend may have to commit before requests for the log wait for it. A quarter of
         /// them makes a commit due, which is enough for its syncs to count for little.
         package var uncommittedBytes = 32 << 20
+        /// After this many batches in close succession, the only voter writes a commit index with the next entries.
+        package var steadyBatches = CommitDeferral.steadyStream.batches
         /// The pause between two comparisons of hashes, in milliseconds.
         package var comparisonPause = HashComparisons.usualPause
         /// How long a request that was with the last leader may still take once the next one commits, in milliseconds. A leader that
@@ -251,6 +253,7 @@ package final class MemberLoop {
 
     private func appends(for orders: [Message]) -> [Message] {
         deferral.isOnlyVoter = core.confState.voters.count == 1
+        deferral.leastBatches = pace.steadyBatches
         var appends = orders.compactMap { deferral.pass($0, now: now) }
         // A snapshot's record takes effect only in a log that knows its index to be committed.
         if now >= deferral.deadline || !snapshotsToRecord.isEmpty, let kept = deferral.take() { appends.append(kept) }

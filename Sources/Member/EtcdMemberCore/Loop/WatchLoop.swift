@@ -52,13 +52,12 @@ package final class WatchLoop {
     /// The approximate default interval.
     private static let standardProgressInterval: Int64 = 600_000
 
-    /// More than the API servers of a Kubernetes cluster, which each watch a key once, and too few to hold up another call.
-    private static let briefResponses = 16
-
     /// Identifies the owner of a stream that began while auth was disabled; nil if it has not logged in.
     package var identify: (WatchStreamID) throws(EtcdError) -> (any WatchHolder)? = { _ in nil }
     /// About how many bytes of history one turn reads for watchers that lag.
     package var historyBytes = 1 << 20
+    /// More than the API servers of a Kubernetes cluster, which each watch a key once, and too few to hold up another call.
+    package var briefResponses = 16
 
     private let hub: WatchHub
     private let countRead: @Sendable () -> Void
@@ -97,7 +96,7 @@ package final class WatchLoop {
     package var deadline: Int64 { hub.needsCatchUp ? 0 : nextProgress }
 
     /// Whether the next turn has only a few responses to hand out, and neither reads the history nor reports progress to all.
-    package var isTurnBrief: Bool { now < deadline && hub.outputCount <= Self.briefResponses }
+    package var isTurnBrief: Bool { now < deadline && hub.outputCount <= briefResponses }
 
     /// A turn begins at `now`, in milliseconds. Responses carry Raft's `term`.
     package func wake(at now: Int64, term: UInt64) {
