@@ -122,9 +122,9 @@ def test_the_heap_profile_shows_who_holds_memory(member_with, directory, jemallo
 
     before, _ = held()
     calls = Calls(member)
-    # Raft's log keeps these in memory until the next snapshot.
+    # The key index keeps these in memory.
     for number in range(32):
-        calls.put(f"k{number}", "v" * (1 << 20))
+        calls.put(f"k{number}".ljust(1 << 20), "v")
     calls.close()
     after, top = held()
     assert 12 < after - before < 300, top
