@@ -34,3 +34,23 @@ def test_only_much_work_wakes_the_thread_for_watchers(member_with, watchers, siz
     stream.close()
     client.close()
     assert woken > WRITES / 2 if wakes else woken < WRITES / 4
+
+
+@pytest.mark.parametrize("method, is_range", [("KV.Put", False), ("KV.DeleteRange", False), ("KV.DeleteRange", True)])
+def test_large_previous_values_are_read_by_the_thread_for_watchers(member_with, method, is_range):
+    """An event loop that read them would keep its other clients and the member's peers waiting."""
+    member = member_with().start()
+    client = Client(member.endpoint)
+    keys, value = [b"pod%02d" % number for number in range(40)], b"v" * 100_000
+    for key in keys:
+        client.call("KV.Put", key=key, value=value)
+    stream = client.watch()
+    assert stream.created(key=b"pod", range_end=b"poe", prev_kv=True).created
+    before = sleeps(member, "etcd-watch")
+    for key in keys:
+        client.call(method, key=key, **({"range_end": key + b"z"} if is_range else {}))
+        assert stream.events(1)[0].prev_kv.value == value
+    woken = sleeps(member, "etcd-watch") - before
+    stream.close()
+    client.close()
+    assert woken > len(keys) / 2

@@ -8,6 +8,8 @@ public struct Commit: Sendable {
     public var changes: [Change]
     /// The bytes of the changes' key-values.
     public var byteCount: Int
+    /// The bytes of the key-values that they replaced or deleted, which watchers may ask for.
+    package var replacedByteCount: Int
 }
 
 /// One change of one key, with all that a watcher's event and the lease book-keeping need.

@@ -39,6 +39,7 @@ public final class Store {
     private var restoredLeases: [(key: [UInt8], lease: Int64)]
     private var changes: [Change] = []
     private var changedBytes = 0
+    private var replacedBytes = 0
     /// Whether a write transaction is open.
     private(set) var isWriting = false
     /// The index from before the open long transaction, for views.
@@ -126,6 +127,7 @@ public final class Store {
         let previousLease = storedLease(outcome.previous)
         backend.appendKeyValue(RevisionKey(main: main, sub: sub), bytes)
         changedBytes += bytes.count
+        replacedBytes += outcome.previous?.storedCount ?? 0
         changes.append(
             Change(
                 isDelete: false, encodedKeyValue: bytes, revision: Revision(main: main, sub: sub),
@@ -157,7 +159,7 @@ public final class Store {
                 let main = currentRevision + 1
                 let next = index.tombstones(
                     from: start, to: range.bound, main: main, sub: Int64(before), limit: limit
-                ) { key, previous in note(deletionOf: key.bytes, main: main, previousLease: storedLease(previous)) }
+                ) { key, previous in note(deletionOf: key.bytes, previous, main: main) }
                 return next.map { [UInt8]($0.bytes) }
             }
         }
@@ -176,15 +178,17 @@ public final class Store {
         guard index.reader.state(of: key, at: .max) != nil,
             let previous = index.tombstone(key, main: main, sub: Int64(changes.count))
         else { return }
-        note(deletionOf: key, main: main, previousLease: lease ?? storedLease(previous))
+        note(deletionOf: key, previous, main: main, lease: lease)
     }
 
-    private func note(deletionOf key: UnsafeRawBufferPointer, main: Int64, previousLease: Int64) {
+    private func note(deletionOf key: UnsafeRawBufferPointer, _ previous: KeyState, main: Int64, lease: Int64? = nil) {
+        let previousLease = lease ?? storedLease(previous)
         let sub = Int64(changes.count)
         backend.appendKeyValue(
             RevisionKey(main: main, sub: sub, isTombstone: true), StoredKeyValue.encodeTombstone(key: key))
         let event = StoredKeyValue.encodeDeletion(key: key, modRevision: main)
         changedBytes += event.count
+        replacedBytes += previous.storedCount
         changes.append(
             Change(
                 isDelete: true, encodedKeyValue: event,
@@ -204,8 +208,10 @@ public final class Store {
         defer {
             changes = []
             changedBytes = 0
+            replacedBytes = 0
         }
-        return Commit(revision: currentRevision, changes: changes, byteCount: changedBytes)
+        return Commit(
+            revision: currentRevision, changes: changes, byteCount: changedBytes, replacedByteCount: replacedBytes)
     }
 
     // MARK: Reading by the owner

@@ -102,8 +102,9 @@ final class WatchThread: Sendable {
         guard mailbox.visit(taking: &events) else { return }
         guard let run else { invariantFailure("the watchers' thread waits before it runs") }
         guard run.take(events) else { invariantFailure("a visitor took the order to stop") }
-        // Commits that were held while the event loops were behind can be many.
-        guard suitsVisitor(run.heldBytes) else { return mailbox.leave(dueAt: 0) }
+        // Commits that were held while the event loops were behind can be many. And a small deletion can remove large values,
+        // which are read for watchers that want the previous ones.
+        guard suitsVisitor(run.heldBytes), suitsVisitor(run.replacedBytes) else { return mailbox.leave(dueAt: 0) }
         run.takeHeldIfDue()
         guard run.isTurnBrief else { return mailbox.leave(dueAt: 0) }
         run.turn()
@@ -181,6 +182,7 @@ final class WatchThread: Sendable {
         var deadline: Int64 { loop.deadline }
         var isTurnBrief: Bool { loop.isTurnBrief }
         var heldBytes: Int { held?.bytes ?? 0 }
+        var replacedBytes: Int { held?.commits.reduce(0) { $0 + $1.replacedByteCount } ?? 0 }
 
         /// Hands `events` to the loop, but holds commits that nothing follows. False if the thread is to end.
         func take(_ events: [Event]) -> Bool {
