@@ -37,6 +37,12 @@ class Member:
         self.peer = load.free_port(self.port + 1, last)
         self.server: load.Server | None = None
 
+    @property
+    def started(self) -> load.Server:
+        if self.server is None:
+            sys.exit(f"{self.name} was not started")
+        return self.server
+
     def start(self, initial_cluster: str, flags: list[str]) -> None:
         client, peer = f"{self.scheme}://127.0.0.1:{self.port}", f"{self.scheme}://127.0.0.1:{self.peer}"
         if self.certificate:

@@ -18,10 +18,10 @@ import floors
 import genuine
 import load
 import page
+from audience import WATCHERS, Audience
 from cluster import BASE, KEY, OURS, VALUE
 from load import bytes_field
 from meter import Meter
-from watching import WATCHERS, Audience
 
 # The most bytes that the members of one kind are sent in a run: etcd keeps them all in memory.
 MOST_BYTES = 400_000_000

@@ -14,11 +14,11 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+import audience
 import calls
 import cluster
 import floors
 import page
-import watching
 from load import bytes_field, number_field
 from meter import Meter
 from steady import quantile
@@ -131,7 +131,7 @@ class Store:
             sys.exit(f"the disk of {self.folder} is nearly full: ask for fewer --gigabytes")
         self.times, self.updates = {}, 0
         with closing(calls.Client(self.port, CONNECTIONS)) as client:
-            watch = watching.Stream(client.connections[0], [watching.request(PREFIX, previous=True)])
+            watch = audience.Stream(client.connections[0], [audience.request(PREFIX, previous=True)])
             client.run_until(lambda: not watch.uncreated)
             began = time.monotonic()
             self.end = began + seconds
