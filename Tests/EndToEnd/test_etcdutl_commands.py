@@ -82,6 +82,24 @@ def test_status_counts_keys_that_come_and_go(member_with):
     assert json.loads(ours("snapshot", "status", backup(member), "-w", "json"))["totalKey"] == len(live) > 400
 
 
+def test_a_restore_does_without_a_thread_that_it_cannot_get(member_with, tmp_path):
+    """It starts one for each 4 MiB. The first few threads are the runtime's."""
+    member = member_with(settings.UNDER_TEST).start()
+    member.etcdctl = settings.ETCDCTL_UNDER_TEST
+    ctl = Session(member)
+    for number in range(16):
+        assert ctl.quiet("put", f"key/{number}", stdin="v" * 1_400_000).ok
+    assert ctl.quiet("snapshot", "save", "backup.db").ok
+    trace, restored = tmp_path / "trace", tmp_path / "restored"
+    done = run(
+        "strace", "-f", "-o", trace, "-e", "trace=clone,clone3", "-e", "inject=clone,clone3:error=EAGAIN:when=4",
+        settings.ETCDUTL_UNDER_TEST, "snapshot", "restore", "--data-dir", restored, backup(member))
+    if "ptrace" in done.stderr.lower():
+        pytest.skip(f"strace cannot trace here: {done.stderr}")
+    assert done.returncode == 0 and "INJECTED" in trace.read_text(), done.stderr
+    assert ours("hashkv", backup(member)) == ours("hashkv", restored / "member/snap/db")
+
+
 def test_status_refuses_buckets_that_share_their_pages(tmp_path):
     """Reading each of them would mean 2 TB."""
     def padded(page: bytes) -> bytes:

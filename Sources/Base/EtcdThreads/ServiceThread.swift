@@ -21,6 +21,11 @@ package final class ServiceThread: @unchecked Sendable {
         invariant(result == 0, "cannot create the thread \(name): \(String(cString: strerror(result)))")
     }
 
+    /// The same, or nil if the thread cannot be created.
+    init?(ifPossible name: String, _ body: @escaping @Sendable () -> Void) {
+        guard Self.create(&handle, name, body) == 0 else { return nil }
+    }
+
     /// Runs `body` on a new thread that nobody waits for; false if it cannot be created. Without a name it
     /// inherits its creator's.
     package static func detach(_ name: String?, _ body: @escaping @Sendable () -> Void) -> Bool {
