@@ -48,6 +48,9 @@ final class MemoryFileNode {
         pending.removeAll(keepingCapacity: true)
     }
 
+    /// The pending writes can still be read, but no sync will store them.
+    func loseWrites() { pending.removeAll { if case .write = $0 { true } else { false } } }
+
     private func apply(_ change: Change) {
         switch change {
         case .write(let offset, let bytes):
@@ -194,6 +197,16 @@ final class MemoryFile: DiskFile, @unchecked Sendable {
 
     func synchronize() throws(DiskError) {
         try perform("fdatasync") { node, _ in node.synchronize() }
+    }
+
+    /// As on Linux, pages that failed to be written count as clean afterwards.
+    func writeBack() throws(DiskError) {
+        do {
+            try perform("sync_file_range") { _, _ in }
+        } catch {
+            disk.withWorld { world in if world.epoch == epoch { node.loseWrites() } }
+            throw error
+        }
     }
 
     func truncate(to length: Int) throws(DiskError) {
