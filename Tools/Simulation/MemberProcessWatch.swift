@@ -19,6 +19,8 @@ struct WatchWork {
 
     let loop: WatchLoop
     var mailbox: [WatchLoop.Event] = []
+    /// With a limit that a few commits exceed.
+    var held = HeldCommits(bytesPerVisit: 300)
     /// When the next turn is due, in microseconds of the simulator.
     var wakesAt: Int64?
     /// Commits were not posted: the watchers read them from the store.
@@ -53,6 +55,8 @@ private final class PermissionRelay: AuthObserver, @unchecked Sendable {
 extension MemberProcess {
     /// Once in this many turns the commits are not posted, as when the watchers' thread cannot keep up.
     private static let missedOneIn = 60
+    /// Once in this many turns the event loops are behind, so that commits stay held.
+    private static let behindOneIn = 30
 
     func beginWatching() {
         let relay = PermissionRelay()
@@ -143,17 +147,23 @@ extension MemberProcess {
         let loop = watch.loop
         let publisher = core.applier.store.publisher
         loop.wake(at: now, term: core.term)
-        if watch.hasMissed { loop.take(.missed(publisher.latest())) }
+        if watch.hasMissed { watch.held.pass(.missed(publisher.latest()), to: loop) }
         watch.hasMissed = false
         let events = watch.mailbox
         watch.mailbox = []
-        for event in events { loop.take(event) }
+        var held = watch.held
+        for event in events { held.pass(event, to: loop) }
+        defer { watch.held = held }
         // As a visitor of the server's thread does, which leaves a long turn to the thread. More may arrive before that wakes.
-        if !loop.isTurnBrief, random.one(in: 4) { return sendToWatch(nil) }
+        let isVisit = random.one(in: 4)
+        if isVisit, !held.suitVisitor { return sendToWatch(nil) }
+        if !random.one(in: Self.behindOneIn) { held.release(to: loop) }
+        if isVisit, !loop.isTurnBrief { return sendToWatch(nil) }
         carryOut(loop.turn(publisher.latest))
         let next = loop.deadline
         let time = next == 0 ? world.simulator.now + 200 : (next - machine.clockOffset) * 1_000
         wakeWatch(at: max(world.simulator.now + 1, time))
+        if !held.isEmpty { wakeWatch(at: world.simulator.now + random.delay(around: 10_000)) }
     }
 
     private func carryOut(_ orders: WatchLoop.Orders) {
@@ -185,6 +195,7 @@ extension MemberProcess {
         let streams = watch.streams.sorted { $0.key.rawValue < $1.key.rawValue }
         watch.streams = [:]
         watch.mailbox = []
+        watch.held = HeldCommits()
         for (_, stream) in streams { stream.deliver(nil) }
     }
 }

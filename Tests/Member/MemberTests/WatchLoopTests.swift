@@ -72,6 +72,21 @@ import Testing
         #expect(try scene.turn(scene.put("a")).orders == ["changed: a"])
     }
 
+    @Test func heldCommitsGoTogetherAndBeforeAnyRequest() throws {
+        let scene = try Scene()
+        _ = try scene.turn(scene.watch("a"))
+        var held = HeldCommits(bytesPerVisit: 100)
+        held.pass(try scene.put("a"), to: scene.loop)
+        #expect(held.suitVisitor)
+        held.pass(try scene.put("a"), to: scene.loop)
+        #expect(!held.suitVisitor)
+        held.pass(.written([]), to: scene.loop)
+        #expect(try scene.turn().orders == [])
+        held.pass(scene.progress(), to: scene.loop)
+        #expect(try scene.turn().orders == ["taken: 1", "changed: a a", "progress to 3"])
+        #expect(held.isEmpty && held.bytes == 0)
+    }
+
     /// Or one that never reads could have any number of answers made.
     @Test func aClientThatDoesNotReadMayNotAskForMore() throws {
         let scene = try Scene(limit: 30)

@@ -16,7 +16,6 @@ final class WatchThread: Sendable {
     enum Event: Sendable {
         case loop(WatchLoop.Event)
         case open(WatchStreamID, WatchStreamHandler)
-        case commits([Commit], StoreView, bytes: Int)
         /// Free these unwatched commits here, since that is slow for many changes.
         case release([Commit])
         /// Look for commits that were not posted.
@@ -32,8 +31,6 @@ final class WatchThread: Sendable {
     private static let handOversAhead = 8
     /// Larger commits are not freed on the member's thread.
     private static let heavyBytes = 1 << 20
-    /// A visitor takes commits of at most this many bytes: about as long a job as the largest range that an event loop serves.
-    private static let bytesPerVisit = 64 << 10
 
     private let mailbox = Mailbox<Event>()
     private let publisher: StorePublisher
@@ -43,7 +40,7 @@ final class WatchThread: Sendable {
     private let underWay = Atomic<Int>(0)
     /// Whether commits are held until those finish.
     private let isHolding = Atomic<Bool>(false)
-    /// Whether the last commits concerned few watchers. If not, the next ones are not left for a visitor to match.
+    /// ``HeldCommits/wereBrief``, for the member's thread.
     private let wasBrief = Atomic<Bool>(true)
     /// The streams that are open on the event loops.
     let openStreams = Atomic<Int>(0)
@@ -67,7 +64,7 @@ final class WatchThread: Sendable {
     /// Tells the watchers of commits. Called by the member's thread, in order; `view` holds them.
     /// - Returns: whether they wait for a ``visit()``, which the caller then has an event loop make.
     func post(_ commits: consuming [Commit], view: StoreView) -> Bool {
-        let bytes = commits.reduce(0) { $0 + 64 + $1.byteCount }
+        let bytes = HeldCommits.bytes(of: commits)
         // A stream counts before it asks for the revision to start from, so one that starts below these commits is seen
         // here. Without streams only the revision matters, and the view has it.
         guard openStreams.load(ordering: .sequentiallyConsistent) > 0 else {
@@ -83,17 +80,13 @@ final class WatchThread: Sendable {
             return false
         }
         let waiting = backlog.add(bytes, ordering: .relaxed).newValue
-        guard suitsVisitor(waiting) else {
-            mailbox.send(.commits(commits, view, bytes: bytes))
+        // A visitor would only find that they are too much for it.
+        guard waiting <= HeldCommits.bytesPerVisit, wasBrief.load(ordering: .relaxed) else {
+            mailbox.send(.loop(.commits(commits, view)))
             return false
         }
-        mailbox.leaveForVisitor(.commits(commits, view, bytes: bytes))
+        mailbox.leaveForVisitor(.loop(.commits(commits, view)))
         return true
-    }
-
-    /// Whether an event loop may match commits of so many bytes against the watchers.
-    private func suitsVisitor(_ bytes: Int) -> Bool {
-        bytes == 0 || bytes <= Self.bytesPerVisit && wasBrief.load(ordering: .relaxed)
     }
 
     /// Does what was left for a visitor, unless the thread is awake and does it. On an event loop.
@@ -102,9 +95,7 @@ final class WatchThread: Sendable {
         guard mailbox.visit(taking: &events) else { return }
         guard let run else { invariantFailure("the watchers' thread waits before it runs") }
         guard run.take(events) else { invariantFailure("a visitor took the order to stop") }
-        // Commits that were held while the event loops were behind can be many. And a small deletion can remove large values,
-        // which are read for watchers that want the previous ones.
-        guard suitsVisitor(run.heldBytes), suitsVisitor(run.replacedBytes) else { return mailbox.leave(dueAt: 0) }
+        guard run.held.suitVisitor else { return mailbox.leave(dueAt: 0) }
         run.takeHeldIfDue()
         guard run.isTurnBrief else { return mailbox.leave(dueAt: 0) }
         run.turn()
@@ -159,9 +150,7 @@ final class WatchThread: Sendable {
         private let loop: WatchLoop
         private let thread: WatchThread
         private var streams: [WatchStreamID: WatchStreamHandler] = [:]
-        /// Commits that come while the event loops are behind. The watchers get them together: a client pays for each response more
-        /// than for each event.
-        private var held: (commits: [Commit], view: StoreView, bytes: Int)?
+        private(set) var held = HeldCommits()
 
         init(_ loop: WatchLoop, _ thread: WatchThread) {
             self.loop = loop
@@ -181,20 +170,23 @@ final class WatchThread: Sendable {
 
         var deadline: Int64 { loop.deadline }
         var isTurnBrief: Bool { loop.isTurnBrief }
-        var heldBytes: Int { held?.bytes ?? 0 }
-        var replacedBytes: Int { held?.commits.reduce(0) { $0 + $1.replacedByteCount } ?? 0 }
 
         /// Hands `events` to the loop, but holds commits that nothing follows. False if the thread is to end.
         func take(_ events: [Event]) -> Bool {
             loop.wake(at: Clock.milliseconds, term: thread.status.term.load(ordering: .relaxed))
             if thread.missed.exchange(false, ordering: .sequentiallyConsistent) {
-                loop.take(.missed(thread.publisher.latest()))
+                pass(.missed(thread.publisher.latest()))
             }
             for event in events where !handle(event) { return false }
             return true
         }
 
-        func takeHeldIfDue() { if mayTakeHeld { takeHeld() } }
+        func takeHeldIfDue() {
+            guard mayTakeHeld else { return }
+            let bytes = held.bytes
+            held.release(to: loop)
+            noteReleased(bytes)
+        }
 
         func turn() { carryOut(loop.turn { thread.publisher.latest() }) }
 
@@ -202,34 +194,27 @@ final class WatchThread: Sendable {
             thread.mailbox.assertHeld()
             switch event {
             case .loop(let event):
-                switch event {
-                case .written: break
-                case .close(let id):
-                    takeHeld()
-                    streams[id] = nil
-                // What clients are told depends on what was committed before they asked.
-                default: takeHeld()
-                }
-                loop.take(event)
+                pass(event)
+                if case .close(let id) = event { streams[id] = nil }
             case .open(let id, let handler):
                 streams[id] = handler
-                loop.take(.open(id))
-            case .commits(let commits, let view, let bytes):
-                hold(commits, view, bytes)
+                pass(.open(id))
             case .wake, .release: break
             case .stop: return false
             }
             return true
         }
 
-        private func hold(_ commits: [Commit], _ view: StoreView, _ bytes: Int) {
-            guard var held else {
-                self.held = (commits, view, bytes)
-                return
-            }
-            self.held = nil
-            held.commits += commits
-            self.held = (held.commits, view, held.bytes + bytes)
+        private func pass(_ event: WatchLoop.Event) {
+            let bytes = held.bytes
+            held.pass(event, to: loop)
+            if held.isEmpty { noteReleased(bytes) }
+        }
+
+        private func noteReleased(_ bytes: Int) {
+            guard bytes > 0 else { return }
+            thread.backlog.subtract(bytes, ordering: .relaxed)
+            thread.wasBrief.store(held.wereBrief, ordering: .relaxed)
         }
 
         /// Whether the event loops keep up. If not, they wake this thread when they do again.
@@ -237,16 +222,9 @@ final class WatchThread: Sendable {
             func keepUp() -> Bool {
                 thread.underWay.load(ordering: .sequentiallyConsistent) < WatchThread.handOversAhead
             }
-            if held == nil || keepUp() { return true }
+            if held.isEmpty || keepUp() { return true }
             thread.isHolding.store(true, ordering: .sequentiallyConsistent)
             return keepUp()
-        }
-
-        private func takeHeld() {
-            guard let (commits, view, bytes) = held.take() else { return }
-            thread.backlog.subtract(bytes, ordering: .relaxed)
-            loop.take(.commits(commits, view))
-            thread.wasBrief.store(loop.isTurnBrief, ordering: .relaxed)
         }
 
         private func carryOut(_ orders: WatchLoop.Orders) {
