@@ -24,6 +24,7 @@ struct DrawnThresholds {
             member.raft = (random.pick([300, 4_000]), random.pick([1, 500, 10_000]), random.pick([4, 32]))
         }
         if random.one(in: 4) { pace.uncommittedBytes = random.pick([2_000, 20_000]) }
+        draw(&pace.longestHold, [5, 100])
         // Far more often than the server, so that a short run removes files.
         pace.purge = random.pick([500, 3_000])
         pace.autoCompactionCheck = random.pick([300, 2_000])

@@ -81,6 +81,21 @@ import Testing
             """)
     }
 
+    /// A burst of five times the limit, which at a quarter of the limit for each sync would take 14 s.
+    @Test(arguments: [["wait 700", "log", "backend"], ["wait 700", "log"]])
+    func theLimitsCauseNoTimeoutsOnASlowDisk(round: [String]) throws {
+        let transcript = try LoopTranscript(members: 1)
+        transcript.loop.pace.uncommittedBytes = 20_000
+        let value = String(repeating: "v", count: 1_000)
+        let puts = (0..<100).map { "put k\($0) \(value)" }
+        var answers = try transcript.play(puts)
+        for _ in 0..<6 { for step in round { answers += try transcript.play([step]) } }
+        // By now the limit is exceeded if the backend is stalled.
+        answers += try transcript.play(["put late 1"])
+        for _ in 0..<3 { for step in round { answers += try transcript.play([step]) } }
+        #expect(answers == (puts + ["put late 1"]).map { "answer \($0)" })
+    }
+
     /// The commit that completes a snapshot's data goes with it. The log gets its record when the file is on disk.
     @Test func aSnapshotWaitsForTheRunningCommit() throws {
         try LoopTranscript(members: 1, arguments: ["--snapshot-count", "2"]).check(

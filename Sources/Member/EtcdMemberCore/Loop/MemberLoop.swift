@@ -64,6 +64,9 @@ package final class MemberLoop {
         /// The bytes that the backend may have to commit before requests for the log wait for it. A quarter of
         /// them makes a commit due, which is enough for its syncs to count for little.
         package var uncommittedBytes = 32 << 20
+        /// How long those limits may hold a request back, in milliseconds. A sound disk takes what its clients can send in less; a
+        /// slow one needs larger batches to meet their timeouts.
+        package var longestHold: Int64 = 1_000
         /// After this many batches in close succession, the only voter writes a commit index with the next entries.
         package var steadyBatches = CommitDeferral.steadyStream.batches
         /// The pause between two comparisons of hashes, in milliseconds.
@@ -229,7 +232,7 @@ package final class MemberLoop {
         }
         noteTerm()
         requests.propose(
-            to: core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, uncommittedLimit: pace.uncommittedBytes,
+            to: core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, pace: pace,
             &pending.answers)
         var output = core.process(now: now)
         if !hasBegun && pace.actsUnasked { begin() }

@@ -109,6 +109,10 @@ struct RequestQueue {
     /// This many requests or bytes are worth a message to the followers, even while the leader's disk is busy.
     private static let fullBatch = (requests: 128, bytes: 128 << 10)
 
+    /// So many times more may be uncommitted once a request has waited for ``MemberLoop/Pace/longestHold``: a stalled commit then
+    /// costs memory before it costs timeouts.
+    private static let slowDiskFactor = 8
+
     /// Whether requests wait for more. While a leader's log is being written, they could not be written anyway; proposed together,
     /// they are one append and one message for each follower. They also wait while more than `largestBatch` bytes are on their way.
     private func gathers(_ core: MemberCore, largestBatch: Int) -> Bool {
@@ -130,19 +134,22 @@ struct RequestQueue {
     mutating func add(_ batch: MemberLoop.Proposals) { backlog.append(batch) }
 
     /// Proposes or refuses the queued requests. `elsewhere` counts requests that wait outside this queue. Nothing is
-    /// proposed while the backend has `uncommittedLimit` bytes or more to commit; the timeouts of the waiting requests
-    /// keep running.
+    /// proposed while the backend has too much to commit; the timeouts of the waiting requests keep running.
     mutating func propose(
-        to core: MemberCore, now: Int64, stamp: Int64, elsewhere: Int, uncommittedLimit: Int,
+        to core: MemberCore, now: Int64, stamp: Int64, elsewhere: Int, pace: MemberLoop.Pace,
         _ answers: inout MemberLoop.Answers
     ) {
         let held = entries.count
         if !backlog.isEmpty { admit(core, now: now, stamp: stamp, elsewhere: elsewhere, &answers) }
+        guard let oldest = entries.first else { return }
+        let admitted = (proposed[oldest.id]?.deadline ?? now) - core.settings.requestTimeout
+        let isOverdue = now - admitted >= pace.longestHold
+        let uncommittedLimit = pace.uncommittedBytes * (isOverdue ? Self.slowDiskFactor : 1)
         // What is proposed together is applied together, so it has to fit within that limit, however many callers there are.
-        let largestBatch = uncommittedLimit / 4
-        guard !entries.isEmpty, core.applier.backend.pendingBytes < uncommittedLimit,
-            !gathers(core, largestBatch: largestBatch)
-        else { return }
+        let largestBatch = isOverdue ? .max : uncommittedLimit / 4
+        guard core.applier.backend.pendingBytes < uncommittedLimit, !gathers(core, largestBatch: largestBatch) else {
+            return
+        }
         var count = waitingBytes < allowance ? entries.count : allowedEntries
         // The rest follows when the leader's log has written these.
         if core.isLeader, waitingBytes > largestBatch { count = min(count, self.count(upTo: largestBatch)) }
