@@ -51,8 +51,8 @@ extension MemberCore {
         if !diskHasFailed { output.diskNotices.append(.stalled(milliseconds: silence)) }
     }
 
-    /// Transfers leadership to the follower with the longest log; the leader has sent it even the entries that it could
-    /// not write itself. If no follower was heard from since Raft's last quorum check, the next turn tries again.
+    /// Transfers leadership to the follower with the longest log; within Raft's window it has even the entries that
+    /// the leader could not write. If no follower was heard from since Raft's last quorum check, the next turn tries again.
     private func handOver() {
         guard isLeader, !isAlone, !hasHandedOver, let best = bestFollower else { return }
         hasHandedOver = true
