@@ -41,7 +41,8 @@ ERRORS = re.compile(r"^(?:Error: (?!conflicting)|watch was|Invalid|Failed|.* is 
 
 
 def members_by_name(text: str) -> str:
-    """A JSON answer with its members in the order of their names. Their ids, which follow from the second, give another."""
+    """An answer with its members in the order of their names. Their ids, which follow from the second, give another."""
+    text = re.sub(r'(?<=ETCD_INITIAL_CLUSTER=")[^"]*', lambda found: ",".join(sorted(found.group().split(","))), text)
     try:
         answer = json.loads(text)
     except ValueError:
