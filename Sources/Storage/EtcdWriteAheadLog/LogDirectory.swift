@@ -25,7 +25,25 @@ struct LogDirectory {
         guard let first = all.lastIndex(where: { $0.firstIndex <= index }) else {
             throw .noSegment(directory: path, index: index)
         }
-        let needed = Array(all[first...])
+        return try consecutive(Array(all[first...]))
+    }
+
+    /// Runs `read` with the segments from `start` on, and with all of them if those have no record of it. A member that ended
+    /// between the record of a leader's snapshot and its hard state may get the same entries one by one, in later segments.
+    func reading<Result>(
+        from start: WALSnapshot, _ read: ([SegmentName]) throws(WALError) -> Result
+    ) throws(WALError) -> Result {
+        let needed = try segments(from: start.index)
+        do {
+            return try read(needed)
+        } catch {
+            guard case .snapshotNotFound = error, let all = try? consecutive(segments()), all.count > needed.count
+            else { throw error }
+            return try read(all)
+        }
+    }
+
+    private func consecutive(_ needed: [SegmentName]) throws(WALError) -> [SegmentName] {
         for (earlier, later) in zip(needed, needed.dropFirst()) where later.sequence &- earlier.sequence != 1 {
             throw .missingSegment(directory: path, before: later.text)
         }

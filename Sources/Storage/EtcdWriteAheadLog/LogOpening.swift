@@ -59,9 +59,19 @@ extension WriteAheadLog {
         commitsAreDurable: (LogContents) -> Bool
     ) throws(WALError) -> (log: WriteAheadLog, contents: LogContents) {
         let directory = LogDirectory(disk: disk, path: path)
+        return try directory.reading(from: start) { names throws(WALError) in
+            try open(names, in: directory, at: start, options: options, commitsAreDurable: commitsAreDurable)
+        }
+    }
+
+    private static func open(
+        _ names: [SegmentName], in directory: LogDirectory, at start: WALSnapshot, options: Options,
+        commitsAreDurable: (LogContents) -> Bool
+    ) throws(WALError) -> (log: WriteAheadLog, contents: LogContents) {
+        let path = directory.path
         var segments: [Segment] = []
         var windows: [SegmentWindow] = []
-        for name in try directory.segments(from: start.index) {
+        for name in names {
             let file = try directory.open(name, locking: true)
             segments.append(Segment(name: name, path: directory.path(of: name), file: file))
             windows.append(try SegmentWindow(file: file, path: directory.path(of: name)))
@@ -134,16 +144,20 @@ extension WriteAheadLog {
         disk: any Disk, directory path: String, at start: WALSnapshot, commitsAreDurable: (LogContents) -> Bool
     ) throws(WALError) -> LogContents {
         let directory = LogDirectory(disk: disk, path: path)
-        let reader = try directory.reader(try directory.segments(from: start.index))
-        var collector = LogCollector(start: start)
-        do {
-            while let record = try reader.next() { try collector.take(record, path: reader.path) }
-        } catch {
-            try collector.tolerateTornTail(error)
+        return try directory.reading(from: start) { names throws(WALError) in
+            let reader = try directory.reader(names)
+            var collector = LogCollector(start: start)
+            do throws(WALError) {
+                while let record = try reader.next() { try collector.take(record, path: reader.path) }
+            } catch {
+                try collector.tolerateTornTail(error)
+            }
+            if commitsAreDurable(collector.contents) {
+                try reader.refuseHole(above: max(collector.lastIndex, start.index))
+            }
+            guard collector.metStart else { throw .snapshotNotFound(directory: path, start) }
+            return collector.contents
         }
-        if commitsAreDurable(collector.contents) { try reader.refuseHole(above: max(collector.lastIndex, start.index)) }
-        guard collector.metStart else { throw .snapshotNotFound(directory: path, start) }
-        return collector.contents
     }
 
     /// The snapshots in the log's records up to its last commit index, in the order of the records. A member may start
@@ -155,8 +169,8 @@ extension WriteAheadLog {
             disk: disk, directory: path, among: try LogDirectory(disk: disk, path: path).segments())
     }
 
-    /// Those that the segments from the one with the entry at `index` on have records of. A snapshot at `index` or above has none
-    /// before.
+    /// Those that the segments from the one with the entry at `index` on have records of. A snapshot at `index` or above
+    /// rarely has one before.
     package static func validSnapshotEntries(
         disk: any Disk, directory path: String, from index: UInt64
     ) throws(WALError) -> [WALSnapshot] {

@@ -45,6 +45,31 @@ import Testing
         #expect(SegmentName(text) == nil)
     }
 
+    /// A member ends after the record of a leader's snapshot, and then catches up by entries, which commit that record.
+    @Test(arguments: 2...12 as ClosedRange<UInt64>)
+    func aRecordThatCameBeforeItsEntriesIsFoundInWhicheverSegment(index: UInt64) throws {
+        let start = WALSnapshot(index: index, term: 2)
+        var log = try WriteAheadLog.create(disk: disk, directory: "wal", metadata: [], options: small)
+        try fill(log, 1...1)
+        try log.saveSnapshot(start)
+        try log.close()
+        log = try WriteAheadLog.open(disk: disk, directory: "wal", options: small).log
+        try fill(log, 2...14)
+        try log.close()
+        #expect(try WriteAheadLog.validSnapshotEntries(disk: disk, directory: "wal").last == start)
+        let after = Array(index + 1...14)
+        #expect(try WriteAheadLog.read(disk: disk, directory: "wal", at: start).entries.map(\.index) == after)
+        let opened = try WriteAheadLog.open(disk: disk, directory: "wal", at: start, options: small)
+        #expect(opened.contents.entries.map(\.index) == after)
+        try fill(opened.log, 15...20)
+        try opened.log.close()
+        #expect(try WriteAheadLog.read(disk: disk, directory: "wal", at: start).entries.last?.index == 20)
+        let unknown = WALSnapshot(index: index + 1, term: 2)
+        #expect(throws: WALError.snapshotNotFound(directory: "wal", unknown)) {
+            try WriteAheadLog.read(disk: disk, directory: "wal", at: unknown)
+        }
+    }
+
     @Test func aSegmentBeginsWithTheChecksumTheMetadataAndTheState() throws {
         let log = try WriteAheadLog.create(disk: disk, directory: "wal", metadata: [7, 8], options: small)
         try fill(log, 1...4)
