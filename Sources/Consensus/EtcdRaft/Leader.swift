@@ -124,6 +124,16 @@ extension Replica {
         tracker.update(message.from) { $0.appendsPaused = true }
     }
 
+    func probe(_ member: UInt64, after index: UInt64) {
+        guard role == .leader, index <= log.lastIndex, let progress = tracker[member], progress.state != .snapshot,
+            progress.match < index
+        else { return }
+        tracker.update(member) {
+            if $0.state == .replicate { $0.becomeProbe() }
+            $0.next = max($0.next, index + 1)
+        }
+    }
+
     private func handleUnreachable(_ message: Message) {
         let progress = tracker.update(message.from) {
             // Messages in flight are probably lost.

@@ -108,6 +108,10 @@ public final class RawNode {
         stepLocal(Message(type: .snapshotStatus, from: member, reject: !succeeded))
     }
 
+    /// `member` may have the entries up to `index` without the leader's knowledge. The next append asks it, which can save a
+    /// snapshot; if it has not, it rejects that like any probe.
+    package func probe(_ member: UInt64, after index: UInt64) { replica.probe(member, after: index) }
+
     private func stepLocal(_ message: Message) {
         do throws(StepError) {
             try replica.step(message)

@@ -44,11 +44,19 @@ extension MemberCore {
     /// The snapshot that was handed out for `member` has arrived, or was lost. Call this for every one: Raft sends
     /// nothing to that member until then.
     package func reportSnapshot(to member: UInt64, succeeded: Bool) {
-        if let transfer = transfers.underWay[member], transfer.stage == .sending {
-            transfers.underWay[member] = nil
-            if succeeded { transfers.arrived[member] = (transfer.base, nil) }
-        }
         raft.reportSnapshot(member, succeeded: succeeded)
+        guard let transfer = transfers.underWay[member], transfer.stage == .sending else { return }
+        transfers.underWay[member] = nil
+        guard succeeded else { return }
+        transfers.arrived[member] = (transfer.base, nil)
+        // Raft knows nothing of a store for a repair, and would send another once the log is compacted up to it.
+        if !transfer.message.context.isEmpty { raft.probe(member, after: transfer.base) }
+    }
+
+    /// The snapshot for `member` must not be sent now. It may not need one: Raft knows only what it has acknowledged.
+    func withholdSnapshot(from member: UInt64) {
+        reportSnapshot(to: member, succeeded: false)
+        raft.probe(member, after: log.firstIndex - 1)
     }
 
     /// A message to `member` was not delivered.

@@ -31,6 +31,32 @@ struct ClusterTests {
         for id in 1...3 { #expect(cluster[UInt64(id)].applied == [[1], [2], [3]]) }
     }
 
+    @Test("A probe saves the snapshot if the member has the entries, and only then", arguments: [true, false])
+    func probe(hasEntries: Bool) throws {
+        let cluster = try TestCluster(3)
+        try cluster.tick(12)
+        cluster.cutOff = [3]
+        try cluster[1].node.propose([[1], [2], [3]])
+        try cluster.settle()
+        let index = cluster[1].storage.lastIndex
+        let snapshot = try cluster[1].storage.createSnapshot(
+            at: index, confState: ConfState(voters: [1, 2, 3]), data: [])
+        try cluster[1].storage.compact(to: index)
+        if hasEntries {
+            try cluster[3].storage.applySnapshot(snapshot)
+            cluster[3].storage.setHardState(HardState(term: snapshot.metadata.term, vote: 1, commit: index))
+            var configuration = Configuration(id: 3) { _ in 0 }
+            configuration.applied = index
+            cluster[3].node = try RawNode(configuration, storage: cluster[3].storage)
+        }
+        cluster[1].node.probe(3, after: index)
+        cluster.cutOff = []
+        try cluster[1].node.propose([[4]])
+        try cluster.tick(3)
+        #expect(cluster[3].applied == [[4]])
+        #expect(cluster.snapshots == (hasEntries ? 0 : 1))
+    }
+
     @Test("A leader without quorum steps down, the others elect another, and its lone entries are replaced")
     func partition() throws {
         let cluster = try TestCluster(3)

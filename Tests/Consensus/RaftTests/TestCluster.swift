@@ -53,6 +53,8 @@ final class TestMember {
 final class TestCluster {
     var members: [UInt64: TestMember] = [:]
     var cutOff: Set<UInt64> = []
+    /// How many were delivered.
+    private(set) var snapshots = 0
 
     init(_ count: UInt64, change: (inout Configuration) -> Void = { _ in }) throws {
         let ids = Array(1...count)
@@ -74,6 +76,7 @@ final class TestCluster {
                     isBusy = true
                     guard let receiver = members[message.to] else { continue }
                     if cutOff.contains(message.from) || cutOff.contains(message.to) { continue }
+                    if message.type == .snapshot { snapshots += 1 }
                     try? receiver.node.step(message)
                 }
             }

@@ -436,7 +436,7 @@ package final class MemberLoop {
         var found: [(Message, BackendSnapshot)] = []
         for message in messages {
             guard !core.isDamaged, !isDisputed, !awaitsComparison(before: message) else {
-                core.reportSnapshot(to: message.to, succeeded: false)
+                core.withholdSnapshot(from: message.to)
                 continue
             }
             do {
