@@ -46,6 +46,8 @@ LOG_FILES = ("wal", "snap")
 REPAIRING = "repairing this member from its cluster"
 # How long a member beside genuine ones may try to repair itself before it is replaced.
 MIXED_SECONDS = 2.0
+# A stop during a compaction saves no index, so the member is started and stopped again.
+INDEX_ATTEMPTS = 5
 
 
 class Violation(Exception):
@@ -148,6 +150,12 @@ class Run:
         elif state == "killed":
             member.kill()
         else:
+            member.stop()
+        for _ in range(INDEX_ATTEMPTS):
+            if self.options.file != "index" or "index" in files(member):
+                break
+            member.launch()
+            self.wait(lambda: self.is_well(member), f"{member} to start again", member)
             member.stop()
         present = files(member)
         kinds = [kind for kind in present if self.options.file in ("", kind)]
