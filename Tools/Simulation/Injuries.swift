@@ -42,6 +42,16 @@ final class Injuries {
 
     var areHealed: Bool { open.isEmpty && world.machines.allSatisfy { $0.repair == nil } }
 
+    /// Whether removals have left an injured member without the majority that its repair needs: in a cluster of two, or where
+    /// one that has not heard of a removal still waits for the removed member's vote.
+    var lackMajority: Bool {
+        guard !areHealed, world.machines.contains(where: { $0.retired != nil }) else { return false }
+        let running = Set(world.machines.filter(\.isRunning).map(\.memberID))
+        return world.machines.compactMap(\.process?.core.confState.voters).contains { voters in
+            voters.count == 2 || !voters.isEmpty && 2 * voters.count(where: running.contains) <= voters.count
+        }
+    }
+
     // MARK: Injuries
 
     /// Whether `machine` is injured now. A repair needs a healthy majority, and a member that knows its cluster.

@@ -23,7 +23,8 @@ final class Recorder {
         case transferResumed, transferExpired
         case clientLog, lockTaken
         case backupLineBegun, backupDutyTaken, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed
-        case backupReplayed, backupVerified, standbyCompared, backupClusterRestored
+        case backupReplayed, backupVerified, standbyCompared, backupClusterRestored, backupBaseWasLate
+        case majorityLost
     }
 
     /// One happening; the numbers mean what the kind says.

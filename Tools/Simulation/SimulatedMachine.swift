@@ -129,7 +129,12 @@ final class SimulatedMachine {
     private func checkChecksums(of process: MemberProcess) {
         let database = process.core.applier.backend.database
         world.recorder.check(mayLackChecksums || !database.hasNewChecksums, "m\(number) has lost its checksums")
-        mayLackChecksums = disk.faults.spaceLimit != nil || !database.storesChecksums || database.mayBeFreshCopy
+        // New checksums may be for a commit whose sync has failed, which a power loss takes back. And a leader's database
+        // that was never installed counts from the moment that the entries up to it are committed.
+        let waiting = withoutFaults { try? disk.list(process.paths.snapshots) }?.contains { $0.hasSuffix(".snap.db") }
+        mayLackChecksums =
+            disk.faults.spaceLimit != nil || !database.storesChecksums || database.mayBeFreshCopy
+            || database.hasNewChecksums && diskIsFaulty || waiting == true
     }
 
     /// Whether the database is damaged or may be.

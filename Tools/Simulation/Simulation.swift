@@ -3,6 +3,9 @@ import EtcdMVCC
 
 /// One run of a cluster from a seed: trouble for a while, then peace, and a look at what is left.
 package struct Simulation {
+    /// Between two looks at a condition, in microseconds.
+    private static let step: Int64 = 10_000
+
     private let seed: UInt64
     private let world: World
     private let faults: Faults
@@ -37,9 +40,9 @@ package struct Simulation {
         faults.begin()
         world.simulator.run(until: world.settings.duration)
         let election = heal()
-        settle()
-        if world.recorder.violation == nil { world.backup?.finish() }
-        if world.recorder.violation == nil { compareMembers() }
+        if !hasLostMajority { settle() }
+        if world.recorder.violation == nil, !hasLostMajority { world.backup?.finish() }
+        if world.recorder.violation == nil, !hasLostMajority { compareMembers() }
         world.injuries.checkDamagedFiles()
         let needsLog =
             world.recorder.violation == nil
@@ -62,9 +65,17 @@ package struct Simulation {
         while world.recorder.violation == nil {
             if condition() { return true }
             if world.simulator.now >= end { return false }
-            world.simulator.run(until: world.simulator.now + 10_000)
+            world.simulator.run(until: world.simulator.now + Self.step)
         }
         return true
+    }
+
+    private var hasLostMajority: Bool { world.recorder.count(.majorityLost) > 0 }
+
+    /// Progress is owed only while there is a majority. What the clients have seen is checked in any case.
+    private func requireProgress(_ isMade: Bool, _ text: @autoclosure () -> String) {
+        if isMade { return }
+        if world.injuries.lackMajority { world.recorder.note(.majorityLost, 0) } else { world.recorder.violate(text()) }
     }
 
     /// Ends all trouble; returns how long it took until there was a leader.
@@ -75,8 +86,7 @@ package struct Simulation {
         let elects = { runUntil(SimulationSettings.longestElection) { world.leader != nil } }
         // The operator may have had to stop the leader meanwhile.
         let isLed = elects() || world.injuries.hasIntervened && elects()
-        world.recorder.check(
-            isLed, "no leader \(SimulationSettings.longestElection / 1_000) ms after everything healed")
+        requireProgress(isLed, "no leader \(SimulationSettings.longestElection / 1_000) ms after everything healed")
         return world.simulator.now - healed
     }
 
@@ -91,7 +101,11 @@ package struct Simulation {
             write.begin(through: machine)
             return write
         }
-        let isQuiet = runUntil(SimulationSettings.longestSettling) {
+        var compacting: Int64 = 0
+        func isAtRest() -> Bool {
+            if world.members.contains(where: { $0.process?.core.applier.store.compactionPending == true }) {
+                compacting += Self.step
+            }
             guard last.allSatisfy({ $0.isDone || $0.machine.retired != nil }) else { return false }
             guard membersAgree, world.members.allSatisfy({ $0.process?.stopStage == .running }) else { return false }
             guard clients.allSatisfy(\.isAtRest), world.injuries.areHealed else { return false }
@@ -101,7 +115,9 @@ package struct Simulation {
             guard clients.allSatisfy({ ($0 as? WatchClient)?.hasSeen(revision) ?? true }) else { return false }
             return world.observer.model.leases.isEmpty && world.observer.model.alarms.isEmpty
         }
-        world.recorder.check(isQuiet, "the cluster does not come to rest: \(restlessness(last))")
+        // At the slowest drawn pace, one compaction can take most of the time.
+        let isQuiet = runUntil(SimulationSettings.longestSettling, isAtRest) || runUntil(compacting, isAtRest)
+        requireProgress(isQuiet, "the cluster does not come to rest: \(restlessness(last))")
     }
 
     /// Whether those run that are in the cluster, and no others.

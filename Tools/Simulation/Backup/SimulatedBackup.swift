@@ -166,7 +166,17 @@ final class SimulatedBackup {
         (store.isAway, store.failsOneIn, isNested) = (false, 0, !amongOthers)
         defer { (store.isAway, store.failsOneIn, isNested) = (before.0, before.1, false) }
         var check = RestoreCheck(world: world, archive: archive, random: random.fork())
-        do { try body(&check) } catch { world.recorder.violate("the backup fails: \(error)") }
+        do {
+            do {
+                try body(&check)
+            } catch  where retention > 0 && "\(error)".contains("is missing") {
+                // A base that took longer than the retention may have expired before it was published.
+                try store.withoutOvertakenBases { try body(&check) }
+                world.recorder.note(.backupBaseWasLate, 0)
+            }
+        } catch {
+            world.recorder.violate("the backup fails: \(error)")
+        }
     }
 
     private func restoreNowAndThen() {
