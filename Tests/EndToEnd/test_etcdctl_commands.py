@@ -34,7 +34,7 @@ CHANGED = [
 ]
 
 # The ids of new members follow from the second in which they are added, and so does their place in a list.
-MEMBER = re.compile(r"\b(?!8e9e05c52164694d|cdf818194e3a8c32)[0-9a-f]{15,16}\b|\b(?!10276657743932975437|1484163906)\d{17,20}\b")
+MEMBER = re.compile(r"\b(?!8e9e05c52164694d|cdf818194e3a8c32)[0-9a-f]{10,16}\b|\b(?!10276657743932975437|1484163906)\d{12,20}\b")
 
 # Errors are compared, but not logs, which say that variables conflict, and not help, which has other words here.
 ERRORS = re.compile(r"^(?:Error: (?!conflicting)|watch was|Invalid|Failed|.* is unhealthy).*", re.M)
@@ -64,7 +64,9 @@ def comparable(blocks: tuple[str, ...]) -> list[str]:
             text = pattern.sub(replacement, text)
         if command.startswith("$ etcdctl member"):
             text = members_by_name(text)
-            command, text = MEMBER.sub("ID", command), "\n".join(sorted(MEMBER.sub("ID", text).replace(" ID ", "ID").split("\n")))
+            # Short ids are padded.
+            text = re.sub(r" *\bID\b *", "ID", MEMBER.sub("ID", text))
+            command, text = MEMBER.sub("ID", command), "\n".join(sorted(text.split("\n")))
         result.append("\n".join([command, code] if is_short else [command, code, text, *dict.fromkeys(ERRORS.findall(errors))]))
     return result
 
