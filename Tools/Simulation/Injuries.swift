@@ -46,9 +46,12 @@ final class Injuries {
     /// one that has not heard of a removal still waits for the removed member's vote.
     var lackMajority: Bool {
         guard !areHealed, world.machines.contains(where: { $0.retired != nil }) else { return false }
-        let running = Set(world.machines.filter(\.isRunning).map(\.memberID))
-        return world.machines.compactMap(\.process?.core.confState.voters).contains { voters in
-            voters.count == 2 || !voters.isEmpty && 2 * voters.count(where: running.contains) <= voters.count
+        // A member that is down for another reason is no excuse, and neither is a follower's old view while there is a leader.
+        let lost = Set(world.machines.filter { $0.retired != nil || $0.isInjured }.map(\.memberID))
+        let cores = world.machines.compactMap(\.process?.core)
+        let leaders = cores.filter(\.isLeader)
+        return (leaders.isEmpty ? cores : leaders).map(\.confState.voters).contains { voters in
+            !voters.isEmpty && 2 * voters.count(where: lost.contains) >= voters.count
         }
     }
 

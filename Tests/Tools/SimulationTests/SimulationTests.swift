@@ -11,6 +11,8 @@ import Testing
         #expect(report.violation == nil, "seed \(seed): \(report.last.joined(separator: "\n"))")
         #expect(report.operations > 100)
         #expect(report.entries > 20)
+        // These excuse a run, and must stay rare.
+        #expect(report.happenings["majorityLost"] == nil && report.happenings["backupBaseWasLate"] == nil)
     }
 
     @Test func fiveMembers() throws {

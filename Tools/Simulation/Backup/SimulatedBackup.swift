@@ -165,12 +165,14 @@ final class SimulatedBackup {
         let before = (store.isAway, store.failsOneIn)
         (store.isAway, store.failsOneIn, isNested) = (false, 0, !amongOthers)
         defer { (store.isAway, store.failsOneIn, isNested) = (before.0, before.1, false) }
-        var check = RestoreCheck(world: world, archive: archive, random: random.fork())
+        let fresh = RestoreCheck(world: world, archive: archive, random: random.fork())
+        var check = fresh
         do {
             do {
                 try body(&check)
-            } catch  where retention > 0 && "\(error)".contains("is missing") {
+            } catch  where retention > 0 && store.hasOvertakenBase && "\(error)".contains("is missing") {
                 // A base that took longer than the retention may have expired before it was published.
+                check = fresh
                 try store.withoutOvertakenBases { try body(&check) }
                 world.recorder.note(.backupBaseWasLate, 0)
             }

@@ -50,7 +50,10 @@ final class SimulatedStore: ObjectStore, @unchecked Sendable {
         return .created
     }
 
-    /// Runs `body` as if the bases that were published after a later one were not there.
+    /// Whether there is a base that was published after a later one.
+    var hasOvertakenBase: Bool { overtaken.contains { objects[$0] != nil } }
+
+    /// Runs `body` as if those were not there.
     func withoutOvertakenBases(_ body: () throws -> Void) rethrows {
         let hidden = objects.filter { overtaken.contains($0.key) }
         for name in hidden.keys { objects[name] = nil }
