@@ -1,0 +1,108 @@
+"""A leader whose `db` is not in the page cache, on a disk that reads slowly: the call is slow, and the leader stays."""
+
+import contextlib
+import random
+
+import pytest
+from harness import slow_reads
+from harness.cluster import OURS, Cluster
+from harness.waiting import wait_until
+
+# In the worker of the other tests with loop devices.
+pytestmark = [
+    pytest.mark.ours_only, pytest.mark.xdist_group("frozen disks"),
+    pytest.mark.skipif(not slow_reads.is_available(), reason="it needs root, FUSE and loop devices")]
+
+# Seconds. One read outlasts any election timeout, so a single page fault in Raft's way shows.
+FIRST_READ, LATER_READS = 2.5, 0.002
+LEASE = 1
+KEYS = {"page": 300, "leased": 400, "replaced": 1, "moved": 1, "compared": 1, "revoked": 100, "other": 2000}
+VALUE = bytes(1500)
+
+
+def prefix(name):
+    return {"key": f"{name}/".encode(), "range_end": f"{name}0".encode()}
+
+
+def page(leader):
+    assert len(leader.ask("KV.Range", **prefix("page"), limit=240).kvs) == 240
+
+
+def delete_of_leased_keys(leader):
+    assert leader.ask("KV.DeleteRange", **prefix("leased")).deleted == KEYS["leased"]
+
+
+def put_with_prev_kv(leader):
+    assert leader.put("replaced/0", "new", prev_kv=True).prev_kv.value == VALUE
+
+
+def put_that_keeps_the_value(leader):
+    leader.put("moved/0", lease=LEASE, ignore_value=True)
+    assert leader.get("moved/0") == VALUE.decode()
+
+
+def comparison_of_a_value(leader):
+    compare = {"key": b"compared/0", "target": "VALUE", "value": VALUE}
+    assert leader.ask("KV.Txn", compare=[compare], success=[{"request_put": {"key": b"compared/0"}}]).succeeded
+
+
+def revocation(leader):
+    leader.ask("Lease.LeaseRevoke", ID=LEASE + 1)
+    assert leader.ask("KV.Range", **prefix("revoked"), count_only=True).count == 0
+
+
+def compaction(leader):
+    leader.ask("KV.Compact", revision=leader.ask("Maintenance.Status").header.revision, physical=True)
+
+
+def fill(member):
+    """In scattered order, so that neighbouring keys share no page. The others are written twice, for the compaction."""
+    leases = {"leased": LEASE, "revoked": LEASE + 1}
+    for lease in leases.values():
+        member.ask("Lease.LeaseGrant", ID=lease, TTL=3600)
+    puts = [
+        {"request_put": {"key": f"{name}/{number}".encode(), "value": VALUE, "lease": leases.get(name, 0)}}
+        for name, count in KEYS.items() for number in range(count)]
+    again = puts[-500:]
+    random.Random(1).shuffle(puts)
+    for batch in (puts, again):
+        for first in range(0, len(batch), 100):
+            member.ask("KV.Txn", success=batch[first:first + 100])
+
+
+@pytest.fixture(scope="module")
+def cold(tmp_path_factory):
+    """A cluster, and the disk of its first member's store."""
+    directory = tmp_path_factory.mktemp("cold")
+    with slow_reads.mounted(directory / "disk") as disk, contextlib.closing(Cluster(directory, [OURS] * 3)) as cluster:
+        first = cluster.members[0]
+        first.data_dir = directory / "disk/data"
+        first.options["wal-dir"] = str(directory / "wal")
+        # So that clients and peers meet on one, if they can.
+        first.event_loops = 1
+        fill(cluster.start().leader())
+        cluster.wait_applied(cluster.revision())
+        # Now it has nothing but the file.
+        first.stop()
+        first.start()
+        yield cluster, disk
+
+
+@pytest.mark.parametrize("call", [
+    page, delete_of_leased_keys, put_with_prev_kv, put_that_keeps_the_value, comparison_of_a_value, revocation, compaction])
+def test_a_slow_read_of_the_store_causes_no_election(cold, call):
+    cluster, disk = cold
+    leader = cluster.members[0]
+    disk.slow_down(0, 0)
+    cluster.move_leader(leader)
+    leader.put("settled")
+    term = leader.ask("Maintenance.Status").raftTerm
+    slow_reads.uncache(leader.process.pid, leader.data_dir / "member/snap/db")
+    disk.slow_down(FIRST_READ, LATER_READS)
+
+    call(leader)
+
+    # A call that needs no old record leaves the first read to the commit of its writes.
+    wait_until(lambda: disk.reads, "a read of the disk")
+    leader.put("settled")
+    assert [member.ask("Maintenance.Status").raftTerm for member in cluster.members] == [term] * 3
