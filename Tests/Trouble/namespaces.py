@@ -48,7 +48,7 @@ def enter(file: int) -> None:
     _check(_libc.setns(file, CLONE_NEWNET), "setns")
 
 
-def make(count: int) -> list[Namespace]:
+def make(count: int, mtu: int = 1500) -> list[Namespace]:
     """Moves this process into a namespace of its own and makes one for each member. No thread may run yet."""
     ours = _new()
     members = []
@@ -59,7 +59,8 @@ def make(count: int) -> list[Namespace]:
         member = Namespace(file, tun, f"10.77.0.{number}", f"10.78.{number}.2")
         _ip("link set lo up")
         _ip(f"addr add {member.peer_address}/24 dev peers")
-        _ip("link set peers up")
+        # The queue is long enough to lose nothing while the switch waits for a core.
+        _ip(f"link set peers mtu {mtu} txqueuelen 20000 up")
         _ip(f"link add clients type veth peer name member{number} netns /proc/{os.getpid()}/fd/{ours}")
         _ip(f"addr add {member.client_address}/24 dev clients")
         _ip("link set clients up")

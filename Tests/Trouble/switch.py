@@ -128,14 +128,12 @@ class Switch:
 def main() -> None:
     seed, control, *tuns = (int(argument) for argument in sys.argv[1:])
     switch = Switch(tuns, random.Random(seed))
-    poll = select.epoll()
-    for file in [control, *tuns]:
-        poll.register(file, select.EPOLLIN)
     sources = {file: number for number, file in enumerate(tuns)}
     text = b""
     while True:
         wait = switch.deliver_due()
-        for file, _ in poll.poll(-1 if wait is None else wait):
+        # Unlike epoll, select waits for less than a millisecond.
+        for file in select.select([control, *tuns], [], [], wait)[0]:
             if file != control:
                 switch.take(sources[file])
                 continue

@@ -1,0 +1,32 @@
+"""When ours is worse than etcd.
+
+Ours is worse in a figure if its best run exceeds etcd's worst by more than the noise. The noise is the difference between etcd's
+runs, but at least half of etcd's figure, and for a gap at least an election timeout.
+"""
+
+from days.day import Day
+from days.result import Result
+
+ELECTION_TIMEOUT = 1.0
+
+
+def figures(day: Day, result: Result) -> dict[str, float]:
+    found: dict[str, float] = {
+        # To replace a leader whose disk alone is slow takes one election.
+        "elections": max(0, result.elections - (day.slow_disk == "leader")),
+        "lost leases": result.lost_leases, "kept leases": result.kept_leases}
+    for kind, calls in result.calls.items():
+        found |= {f"failed {kind}": calls.failed, f"gap of {kind}": calls.longest_gap}
+    return found
+
+
+def worse(day: Day, ours: list[Result], etcd: list[Result], judges_gaps: bool = True) -> list[str]:
+    """The figures in which ours is worse, each with what the runs of both had."""
+    found = []
+    for name in figures(day, ours[0]):
+        own, others = ([figures(day, result).get(name, 0) for result in results] for results in (ours, etcd))
+        is_gap = name.startswith("gap")
+        noise = max(max(others) - min(others), max(others) / 2, ELECTION_TIMEOUT if is_gap else 0)
+        if min(own) > max(others) + noise and (judges_gaps or not is_gap):
+            found.append(f"{name}: {' and '.join(map(str, own))}, etcd {' and '.join(map(str, others))}")
+    return found
