@@ -128,7 +128,7 @@ extension MemberProcess {
         else { return }
         if reply == .failure(.timeoutDueToLeaderFailure) { world.recorder.note(.failedOver, machine.number, id) }
         world.recorder.check(
-            ticks * Int64(machine.configuration.heartbeatMilliseconds) <= 1_000,
+            ticks <= max(1, 1_000 / Int64(machine.configuration.heartbeatMilliseconds)),
             "m\(machine.number) has let request \(id) wait for \(ticks) ticks after a failover")
     }
 }

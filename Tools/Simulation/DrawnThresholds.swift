@@ -8,6 +8,11 @@ struct DrawnThresholds {
     /// Small in any case, so that a short run moves through several.
     var segmentSize: Int
 
+    /// All others as they ship.
+    init(segmentSize: Int) {
+        self.segmentSize = segmentSize
+    }
+
     init(_ random: inout SimulationRandom) {
         func draw<Value>(_ value: inout Value, _ small: [Value]) {
             if !random.one(in: 4) { value = random.pick(small) }

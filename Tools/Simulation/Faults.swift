@@ -283,7 +283,7 @@ final class Faults {
         forEachLink { from, to in world.network[from, to].isBlocked = false }
         setNetwork(latency: usualLatency, lossOneIn: 0)
         for machine in world.machines {
-            machine.diskSpeed.stalledUntil = 0
+            (machine.diskSpeed.stalledUntil, machine.diskSpeed.isStopped) = (0, false)
             machine.diskSpeed.synchronization = min(machine.diskSpeed.synchronization, 8_000)
             machine.disk.faults.failing = nil
             machine.disk.faults.spaceLimit = nil

@@ -93,6 +93,7 @@ final class LeaseObserver {
     private var keptUntil: [Int64: Int64] = [:]
     private var revokedAt: [Int64: Int64] = [:]
     private var letGo: Set<Int64> = []
+    private var held: Set<Int64> = []
 
     init(simulator: Simulator) {
         self.simulator = simulator
@@ -107,8 +108,14 @@ final class LeaseObserver {
     /// The client revokes the lease itself.
     func letGo(_ lease: Int64) { letGo.insert(lease) }
 
+    /// A client renews the lease in time from now on, under conditions in which that must keep it.
+    func hold(_ lease: Int64) { held.insert(lease) }
+
+    func abandon(_ lease: Int64) { held.remove(lease) }
+
     /// The cluster revoked the lease.
     func revoked(_ lease: Int64) {
+        simulator.recorder.check(!held.contains(lease), "lease \(lease) was revoked, though it was renewed in time")
         revokedAt[lease] = simulator.now
         check(lease)
     }

@@ -34,6 +34,8 @@ final class MemberProcess {
     /// In microseconds of the simulator.
     let startedAt: Int64
     private(set) var pausedUntil: Int64 = 0
+    /// For how many microseconds the next turn that applies an entry waits for the store.
+    var nextReadTakes: Int64?
     private var mailbox: [Event] = []
     private var wakesAt: Int64?
     private var requestIDs: RequestIDs
@@ -72,7 +74,7 @@ final class MemberProcess {
         var surroundings = MemberSurroundings(
             disk: machine.disk, randomNumber: { raftRandom.below($0) }, unixMilliseconds: unixMilliseconds,
             waitingForLock: { _ in }, raftLog: nil)
-        let thresholds = DrawnThresholds(&self.random)
+        let thresholds = world.lasting?.thresholds ?? DrawnThresholds(&self.random)
         surroundings.logOptions.segmentSize = thresholds.segmentSize
         surroundings.thresholds = thresholds.member
         opened = try OpenedMember.open(machine.configuration, surroundings, joining: world.joining(machine))
@@ -155,7 +157,8 @@ final class MemberProcess {
     /// Returns the request's id.
     @discardableResult
     func propose(
-        _ kind: RaftRequestView.Kind, _ request: [UInt8], as login: Login = .root, reply: @escaping (Reply) -> Void
+        _ kind: RaftRequestView.Kind, _ request: [UInt8], as login: Login = .root, connection: Int = 0,
+        reply: @escaping (Reply) -> Void
     ) -> UInt64 {
         let id = requestIDs.next()
         let cost: Int
@@ -169,7 +172,7 @@ final class MemberProcess {
         let ticket = nextTicket()
         calls[ticket] = WaitingCall(id: id, reply: reply)
         let proposal = MemberLoop.Proposal(
-            id: id, kind: kind, entry: entry, cost: cost, ticket: ticket)
+            id: id, kind: kind, entry: entry, cost: cost, ticket: ticket, sender: .init(connection: UInt64(connection)))
         send(.loop(.proposals(.init(origin: 0, proposals: [proposal], arrival: 0))))
         return id
     }
@@ -253,7 +256,8 @@ final class MemberProcess {
         mailbox = []
         guard stopStage == .running || stopStage == .handingOver else { return awaitCommit(events) }
         loop.wake(at: now)
-        loop.pace.compactionStep = 1 + random.below(20)
+        if world.lasting == nil { loop.pace.compactionStep = 1 + random.below(20) }
+        let applied = core.appliedIndex
         for event in events {
             switch event {
             case .loop(let event):
@@ -268,6 +272,10 @@ final class MemberProcess {
         guard isAlive else { return }
         if let commit = nextCommit() { order(.commit(commit.job, commit.plan)) }
         if loop.compactIfDue() { loop.compactionStepped(until: now) }
+        if core.appliedIndex > applied, let duration = nextReadTakes.take() {
+            world.progress?.holdUp(for: duration)
+            pause(for: duration)
+        }
         let next = loop.deadline
         if next == 0 { return wake(at: simulator.now + random.delay(around: 20)) }
         wake(at: max(simulator.now + 1, (next - machine.clockOffset) * 1_000))

@@ -6,6 +6,9 @@ import EtcdWriteAheadLog
 
 /// What the log's thread has to do.
 struct LogWork {
+    /// Of the old segment, of the new one, and of their directory.
+    static let syncsOfNewSegment = 3
+
     var orders: [LogBatch.Order] = []
     var isBusy = false
     var segment = ""
@@ -64,9 +67,23 @@ extension MemberProcess {
             let tellsEarly = makes(.acknowledgesBeforeSynchronizing)
             if tellsEarly { acknowledge(appended) }
             world.recorder.note(.logWritten, machine.number, UInt64(appended.count), opened.log.lastIndex)
-            later(batch.mustSynchronize ? machine.synchronizationTime() : 0) { [self] in
-                finish(batch, tellsEarly ? [] : appended)
-            }
+            let time = newSegmentTime() + (batch.mustSynchronize ? machine.synchronizationTime() : 0)
+            afterDisk(time) { [self] in finish(batch, tellsEarly ? [] : appended) }
+        }
+    }
+
+    /// What it adds under lasting conditions if the log has just begun a segment.
+    private func newSegmentTime() -> Int64 {
+        guard let sync = machine.diskSpeed.lasting, opened.log.tailPath != logWork.segment else { return 0 }
+        let time = Int64(LogWork.syncsOfNewSegment) * sync
+        world.progress?.holdUp(for: time)
+        return time
+    }
+
+    /// Runs `body` after `time` microseconds, or as much later as the disk has stopped.
+    private func afterDisk(_ time: Int64, _ body: @escaping () -> Void) {
+        later(time) { [self] in
+            if time > 0 && machine.diskSpeed.isStopped { afterDisk(100_000, body) } else { body() }
         }
     }
 
@@ -118,7 +135,7 @@ extension MemberProcess {
         let order = backendWork.orders.removeFirst()
         var time = random.delay(around: 20)
         if case .commit = order { time += 2 * machine.synchronizationTime() }
-        later(time) { [self] in
+        afterDisk(time) { [self] in
             if case .defragment = order {
                 for begins in backendWork.beforeDefragmentation { begins() }
                 backendWork.beforeDefragmentation = []

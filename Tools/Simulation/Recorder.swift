@@ -25,6 +25,7 @@ final class Recorder {
         case backupLineBegun, backupDutyTaken, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed
         case backupReplayed, backupVerified, standbyCompared, backupClusterRestored, backupBaseWasLate
         case majorityLost
+        case disturbed, leaderStalled
     }
 
     /// One happening; the numbers mean what the kind says.

@@ -12,6 +12,10 @@ final class SimulatedMachine {
         var synchronization: Int64
         /// No synchronisation ends before this time.
         var stalledUntil: Int64 = 0
+        /// The longest time of a synchronisation while conditions last.
+        var lasting: Int64?
+        /// No synchronisation ends while this is set.
+        var isStopped = false
     }
 
     let number: Int
@@ -259,7 +263,8 @@ final class SimulatedMachine {
 
     /// How long a synchronisation that begins now takes, in microseconds.
     func synchronizationTime() -> Int64 {
-        let usual = random.delay(around: diskSpeed.synchronization)
+        let usual =
+            diskSpeed.lasting.map { random.within($0 * 3 / 4...$0) } ?? random.delay(around: diskSpeed.synchronization)
         return max(usual, diskSpeed.stalledUntil - world.simulator.now)
     }
 }

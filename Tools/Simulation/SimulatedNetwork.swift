@@ -37,6 +37,8 @@ final class SimulatedNetwork {
     private var conditions: [Condition] = []
     private var streams: [Stream] = []
     private let capacity: Int
+    /// What carries all messages while conditions last.
+    var lasting: LastingLinks?
     /// Takes a message that arrived; returns whether there is anyone to take it.
     var deliver: (_ to: Int, _ message: Message) -> Bool = { _, _ in false }
     /// Told when a message to `to` was lost and the sender knows.
@@ -66,6 +68,9 @@ final class SimulatedNetwork {
     // MARK: Messages
 
     func send(_ message: Message, from: Int, to: Int) {
+        if let arrival = lasting?.arrival(of: message, link: link(from, to), now: simulator.now, &random) {
+            return simulator.at(arrival) { [self] in hand(message, from, to) }
+        }
         let bytes = message.entries.reduce(0) { $0 + $1.data.count }
         if bytes > Self.pipelineBytes || (message.type == .append && random.one(in: 10)) {
             post(message, from: from, to: to)

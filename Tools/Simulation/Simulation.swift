@@ -23,12 +23,13 @@ package struct Simulation {
         func add(_ count: Int, _ make: (Int) -> SimulatedClient) {
             for _ in 0..<count { clients.append(make(clients.count + 1)) }
         }
-        let isSparse = world.workloads.contains(.sparse)
-        add(isSparse ? 0 : settings.registerClients) { RegisterClient(number: $0, world: world) }
-        add(isSparse ? 0 : settings.leaseClients) { LeaseClient(number: $0, world: world) }
+        // Lasting conditions bring their own crowds.
+        let hasWriters = world.lasting == nil && !world.workloads.contains(.sparse)
+        add(hasWriters ? settings.registerClients : 0) { RegisterClient(number: $0, world: world) }
+        add(hasWriters ? settings.leaseClients : 0) { LeaseClient(number: $0, world: world) }
         add(settings.watchClients) { WatchClient(number: $0, world: world) }
         add(1) { CompactionClient(number: $0, world: world) }
-        add(isSparse ? 0 : settings.bulkClients) { BulkClient(number: $0, world: world) }
+        add(hasWriters ? settings.bulkClients : 0) { BulkClient(number: $0, world: world) }
         world.makeClients(add)
         self.clients = clients
     }
@@ -37,8 +38,13 @@ package struct Simulation {
     package func run() -> SimulationReport {
         for machine in world.members { machine.start() }
         for client in clients { client.begin() }
-        faults.begin()
-        world.simulator.run(until: world.settings.duration)
+        var usedShares: [String: Int] = [:]
+        if let conditions = world.lasting {
+            usedShares = endure(conditions)
+        } else {
+            faults.begin()
+            world.simulator.run(until: world.settings.duration)
+        }
         let election = heal()
         if !hasLostMajority { settle() }
         if world.recorder.violation == nil, !hasLostMajority { world.backup?.finish() }
@@ -48,6 +54,7 @@ package struct Simulation {
             world.recorder.violation == nil
             && world.history.check(by: world.observer.model, at: world.simulator.now, world.recorder)
         var report = SimulationReport(seed: seed, recorder: world.recorder)
+        (report.conditions, report.usedShares) = (world.lasting?.description, usedShares)
         report.operations = world.recorder.count(.invoked)
         report.undecidedHistories = needsLog ? 1 : 0
         report.elections = world.recorder.count(.becameLeader)
@@ -58,6 +65,29 @@ package struct Simulation {
         for machine in world.machines { machine.discard() }
         world.simulator.end()
         return report
+    }
+
+    /// Lets the conditions last from the first election until their crowds are served; returns how much of each bound was used.
+    private func endure(_ conditions: LastingConditions) -> [String: Int] {
+        let isReady = { world.leader != nil && world.members.allSatisfy { $0.process?.isReady == true } }
+        guard runUntil(10 * conditions.electionTimeout, isReady), let leader = world.leader else {
+            world.recorder.violate("the cluster does not begin to serve")
+            return [:]
+        }
+        let day = BadDay(world: world, conditions, leader: leader)
+        day.begin()
+        func last(until isOver: () -> Bool) {
+            let ends = runUntil(4 * day.duration) {
+                day.progress.checkLeader()
+                return isOver()
+            }
+            world.recorder.check(ends, "requests or leases are left long after their time")
+        }
+        last { day.hasLastedEnough }
+        day.stopCrowds()
+        last { day.isAtRest }
+        day.end()
+        return day.progress.usedShares
     }
 
     private func runUntil(_ limit: Int64, _ condition: () -> Bool) -> Bool {

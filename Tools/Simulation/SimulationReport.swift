@@ -22,6 +22,10 @@ package struct SimulationReport: Sendable {
     package var faults: [String: Int] = [:]
     /// How often each kind of thing happened.
     package var happenings: [String: Int] = [:]
+    /// The lasting conditions, in words.
+    package var conditions: String?
+    /// The most that each demand for progress has used of its bound, in percent.
+    package var usedShares: [String: Int] = [:]
 
     init(seed: UInt64, recorder: Recorder) {
         self.seed = seed

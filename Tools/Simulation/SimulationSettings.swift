@@ -32,6 +32,9 @@ package struct SimulationSettings: Sendable {
     /// Whether the runs are those of ``ClientSimulation``, which has no other settings.
     package var isOfClients = false
 
+    /// Whether conditions last in place of faults. The seed then decides the members and their clients, too.
+    package var hasLastingConditions = false
+
     package init() {}
 
     /// These settings with a mistake, and with the workload in which it shows.

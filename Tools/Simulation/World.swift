@@ -11,6 +11,10 @@ final class World {
     private static let connectedBefore: Int64 = 10_000
 
     let settings: SimulationSettings
+    /// Nil in a run with faults.
+    let lasting: LastingConditions?
+    /// Set while `lasting` is in force.
+    var progress: ProgressObserver?
     let recorder: Recorder
     let simulator: Simulator
     let network: SimulatedNetwork
@@ -39,11 +43,14 @@ final class World {
     private var random: SimulationRandom
 
     init(seed: UInt64, settings: SimulationSettings, trace: ((String) -> Void)?) throws {
+        var settings = settings
+        lasting = settings.hasLastingConditions ? LastingConditions(seed: seed) : nil
+        if let lasting { (settings.members, settings.spares, settings.workloads) = (lasting.members, 0, []) }
         self.settings = settings
         recorder = Recorder(trace: trace)
         simulator = Simulator(seed: seed, recorder: recorder)
         random = simulator.makeRandom()
-        workPerTurn = random.pick([1, 7, 40])
+        workPerTurn = lasting == nil ? random.pick([1, 7, 40]) : MemberCore.usualWorkPerTurn
         workloads = Self.drawWorkloads(settings, &random)
         var limits = Admission.Limits()
         if workloads.contains(.crowding) {
@@ -58,6 +65,7 @@ final class World {
         leases = LeaseObserver(simulator: simulator)
         answers = AnswerObserver(recorder: recorder, log: observer)
         hashes = HashObserver(recorder: recorder)
+        network.lasting = lasting.map(LastingLinks.init)
         network.deliver = { [unowned self] to, message in deliver(message, to: to) }
         network.unreachable = { [unowned self] from, to in
             machines[from].process?.send(.loop(.unreachable(machines[to].memberID)))
@@ -75,7 +83,8 @@ final class World {
         // Few, so that members that were away need a snapshot.
         let snapshotCount = random.pick([30, 100, 100_000])
         let catchUpEntries = random.pick([1, 10, 50])
-        let more = drawFlags(&random) + DrawnThresholds.flags(&random)
+        let snapshots = ["--snapshot-count", "\(snapshotCount)", "--snapshot-catchup-entries", "\(catchUpEntries)"]
+        let more = lasting?.flags ?? snapshots + drawFlags(&random) + DrawnThresholds.flags(&random)
         for number in 0..<(settings.members + settings.spares) {
             let name = "m\(number)"
             let isSpare = number >= settings.members
@@ -84,13 +93,12 @@ final class World {
                 [
                     "--name", name, "--data-dir", "data", "--initial-cluster", isSpare ? "\(name)=\(url)" : cluster,
                     "--initial-cluster-state", isSpare ? "existing" : "new",
-                    "--initial-advertise-peer-urls", url, "--snapshot-count", "\(snapshotCount)",
-                    "--snapshot-catchup-entries", "\(catchUpEntries)",
+                    "--initial-advertise-peer-urls", url,
                 ] + more + ownAutopilotFlags(&random)
             guard case .run(var configuration) = try MemberConfiguration.parse(arguments: arguments, environment: [:])
             else { throw StartError("the arguments do not start a member") }
             // Short, so that a lease has several.
-            configuration.leaseCheckpoints.interval = 1_000
+            if lasting == nil { configuration.leaseCheckpoints.interval = 1_000 }
             let members = try configuration.initialCluster().members(token: configuration.initialClusterToken)
             let id = isSpare ? 0 : members.first { $0.name == name }?.id ?? 0
             if !isSpare { numbers[id] = number }
@@ -116,7 +124,7 @@ final class World {
     ) {
         let way = network[from.number, to.number]
         if way.lossOneIn > 0 && random.one(in: way.lossOneIn) { return }
-        simulator.after(random.delay(around: way.latency)) { [unowned self] in
+        simulator.after(network.lasting?.latency(&random) ?? random.delay(around: way.latency)) { [unowned self] in
             if !network[from.number, to.number].isBlocked { arrived() }
         }
     }

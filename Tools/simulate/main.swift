@@ -5,6 +5,7 @@ import Simulation
 let usage = """
     usage: simulate [--seeds N] [--first SEED] [--jobs N] [--members N] [--seconds N] [--repeat]
            simulate --seed SEED [--trace] [--members N] [--seconds N]
+           simulate --conditions [--seeds N] [--first SEED] [--jobs N] [--repeat] [--seed SEED [--trace]]
            simulate --client [--seeds N] [--first SEED] [--jobs N] [--repeat] [--seed SEED [--trace]]
            simulate --damage [--seeds N] [--first SEED] [--jobs N] [--seed SEED [--trace]]
 
@@ -15,6 +16,7 @@ let usage = """
     --workload W  run only this workload; may be repeated
     --mistake W   inject this bug into the members; the checks should find it
     --mistakes    inject each bug for up to --seeds seeds, and print how many it takes to find it
+    --conditions  in place of faults, let slow disks, long links and crowds last, and demand progress meanwhile
     --client      run programs with the client library against a model of a cluster with faults
     --damage      damage the files of a data directory for each seed, and cut the power at every operation
     --repeat      run each seed twice and compare the digests
@@ -52,6 +54,7 @@ while let argument = arguments.popFirst() {
         guard let mistake = arguments.popFirst().flatMap(Mistake.init(rawValue:)) else { fail(usage) }
         settings.mistake = mistake
     case "--mistakes": showsMistakes = true
+    case "--conditions": settings.hasLastingConditions = true
     case "--client": settings.isOfClients = true
     case "--damage": sweepsDamage = true
     case "--workload":
@@ -66,10 +69,12 @@ while let argument = arguments.popFirst() {
 
 func show(_ report: SimulationReport, _ settings: SimulationSettings, withLast: Bool) {
     print("seed \(report.seed): digest \(String(report.digest, radix: 16))")
+    if let conditions = report.conditions { print("conditions: \(conditions)") }
     guard let violation = report.violation else { return }
     for line in withLast ? report.last : [] { print("    \(line)") }
     print("VIOLATION \(violation)")
     guard !settings.isOfClients else { return print("replay: simulate --client --seed \(report.seed) --trace") }
+    if settings.hasLastingConditions { return print("replay: simulate --conditions --seed \(report.seed) --trace") }
     let seconds = settings.duration / 1_000_000
     let workloads = (settings.workloads ?? []).map { " --workload \($0)" }.sorted().joined()
     print(
@@ -143,6 +148,7 @@ struct Totals {
     private var slowestElection: Int64 = 0
     private var faults: [String: Int] = [:]
     private var happenings: [String: Int] = [:]
+    private var usedShares: [String: Int] = [:]
     /// Of all digests, whatever the order in which the runs ended.
     private var digest: UInt64 = 0
 
@@ -159,11 +165,16 @@ struct Totals {
         undecided += report.undecidedHistories
         faults.merge(report.faults) { $0 + $1 }
         happenings.merge(report.happenings) { $0 + $1 }
+        usedShares.merge(report.usedShares, uniquingKeysWith: max)
         digest &+= report.digest &* (2 &* report.seed &+ 1)
     }
 
     func show(seconds: Double) {
-        print("faults: \(Self.list(faults))")
+        if usedShares.isEmpty {
+            print("faults: \(Self.list(faults))")
+        } else {
+            print("percent of their bounds that the slowest took: \(Self.list(usedShares))")
+        }
         print("happenings: \(Self.list(happenings))")
         if happenings["becameLeader"] != nil {
             print(

@@ -1,0 +1,155 @@
+/// The part of a run in which lasting conditions are in force: their disturbances, and the crowds that call meanwhile.
+final class BadDay {
+    /// How many requests a crowd makes, and how many a flood.
+    private static let requests = (crowd: 1_200, flood: 400)
+
+    private unowned let world: World
+    private let conditions: LastingConditions
+    let progress: ProgressObserver
+    private var random: SimulationRandom
+    private var crowds: [SimulatedClient] = []
+    /// The most that all crowds together can have waiting.
+    private var backlog = ProgressBounds.Backlog()
+    /// For how long the crowds call, in microseconds.
+    private(set) var duration: Int64 = 0
+    private var endsAt = Int64.max
+    private var stallsAt = Int64.max
+    private var isOver = false
+
+    init(world: World, _ conditions: LastingConditions, leader: MemberProcess) {
+        self.world = world
+        self.conditions = conditions
+        progress = ProgressObserver(world: world, conditions, leader: leader)
+        random = world.simulator.makeRandom()
+    }
+
+    func begin() {
+        world.progress = progress
+        world.recorder.note(.fault, 0, 0, 0, 0, "\(conditions)")
+        for machine in world.members { machine.diskSpeed.lasting = conditions.synchronization }
+        var later = (0..<random.below(3)).map { _ in [drawCrowd()] }
+        if conditions.hasFlood { later.append(drawFlood()) }
+        let leaseHolders = world.members + (random.one(in: 3) ? drawLeaseHolders() : [])
+        backlog.small += leaseHolders.count * Crowd.smallEntry
+        let ttl = progress.bounds.safeTTL(backlog)
+        duration = max(8_000_000, 2 * ttl * 1_000_000)
+        endsAt = world.simulator.now + duration
+        crowds.append(LeaseCrowd(number: nextNumber, world: world, progress, on: leaseHolders, ttl: ttl))
+        crowds.last?.begin()
+        // Whatever the crowds do, each member has a writer and a reader all the time.
+        let steady = Crowd.Loop.closed(callers: conditions.members, pause: 2 * conditions.heartbeat)
+        add(.smallWrite, steady, on: world.members, requests: .max).begin()
+        add(.read, steady, on: world.members, requests: .max).begin()
+        for group in later {
+            world.simulator.after(random.within(0...duration / 2)) { for crowd in group { crowd.begin() } }
+        }
+        if conditions.stallsLeader { stallsAt = world.simulator.now + random.within(0...duration / 2) }
+        disturb(after: 0)
+    }
+
+    /// A leader notices a stalled disk only while somebody writes, so the crowds stay until it is replaced.
+    var hasLastedEnough: Bool { world.simulator.now >= endsAt && !progress.isReplacing }
+
+    /// The crowds go home, and the conditions stay.
+    func stopCrowds() {
+        stallsAt = .max
+        for crowd in crowds { crowd.stop() }
+    }
+
+    /// Whether all requests are answered and all leases gone.
+    var isAtRest: Bool { progress.isAtRest && crowds.allSatisfy(\.isAtRest) }
+
+    func end() {
+        isOver = true
+        world.progress = nil
+        world.network.lasting = nil
+        for machine in world.members { machine.diskSpeed.lasting = nil }
+    }
+
+    // MARK: Crowds
+
+    private var nextNumber: Int { 10 + crowds.count }
+
+    private func add(
+        _ demand: ProgressObserver.Demand, _ loop: Crowd.Loop, on machines: [SimulatedMachine], requests: Int
+    ) -> Crowd {
+        let crowd = Crowd(number: nextNumber, world: world, progress, demand, loop, on: machines, requests: requests)
+        crowds.append(crowd)
+        return crowd
+    }
+
+    /// All members, the followers, or any one.
+    private func drawMachines() -> [SimulatedMachine] {
+        random.pick([
+            world.members, world.members.filter { $0 !== progress.leader.machine }, [random.pick(world.members)],
+        ])
+    }
+
+    private func drawCrowd() -> Crowd {
+        let demand = random.pick([ProgressObserver.Demand.smallWrite, .smallWrite, .read])
+        var loop = Crowd.Loop.closed(callers: random.pick([10, 100, 600]), pause: 600)
+        if random.one(in: 2) {
+            // No more than a thin link can carry.
+            let least = conditions.bandwidth.map { Int64(4 * Crowd.smallEntry * 1_000_000 / $0) } ?? 0
+            loop = .open(interval: max(least, conditions.synchronization / random.pick([1, 5, 20, 200])))
+        }
+        if demand == .smallWrite { backlog.small += Self.requests.crowd * Crowd.smallEntry }
+        return add(demand, loop, on: drawMachines(), requests: Self.requests.crowd)
+    }
+
+    /// The flood, and a writer of small values on each member beside it.
+    private func drawFlood() -> [Crowd] {
+        let callers = random.pick([16, 150])
+        backlog.large = callers * LastingConditions.largeValue
+        let beside = Crowd.Loop.closed(callers: conditions.members, pause: 600)
+        return [
+            add(.largeWrite, .closed(callers: callers, pause: 600), on: drawMachines(), requests: Self.requests.flood),
+            add(.smallWrite, beside, on: world.members, requests: 30 * conditions.members),
+        ]
+    }
+
+    private func drawLeaseHolders() -> [SimulatedMachine] {
+        let machines = drawMachines()
+        return (0..<random.pick([100, 400])).map { machines[$0 % machines.count] }
+    }
+
+    // MARK: Disturbances
+
+    /// Between two of them, any small request has the time to finish.
+    private func disturb(after delay: Int64) {
+        let bounds = progress.bounds
+        let calm = max(bounds.smallWrite(backlog) + bounds.renewal(backlog), conditions.electionTimeout)
+        world.simulator.after(delay + random.within(calm...2 * calm)) { [self] in
+            guard !isOver else { return }
+            if world.simulator.now >= stallsAt {
+                stallLeader()
+                return disturb(after: bounds.replacement(backlog))
+            }
+            guard !conditions.disturbances.isEmpty else { return disturb(after: 0) }
+            let length = random.within(conditions.longestDisturbance / 2...conditions.longestDisturbance)
+            strike(random.pick(conditions.disturbances), for: length)
+            disturb(after: length)
+        }
+    }
+
+    private func stallLeader() {
+        stallsAt = .max
+        world.recorder.note(.leaderStalled, progress.leader.machine.number)
+        progress.leader.machine.diskSpeed.isStopped = true
+        progress.leaderStalls()
+    }
+
+    private func strike(_ disturbance: LastingConditions.Disturbance, for length: Int64) {
+        world.recorder.note(.disturbed, 0, UInt64(length), 0, 0, "\(disturbance)")
+        if disturbance != .slowRead { progress.holdUp(for: length) }
+        for machine in world.members {
+            // They do not all come back in the same instant.
+            let own = length - random.within(0...20_000)
+            switch disturbance {
+            case .hiccup: machine.diskSpeed.stalledUntil = world.simulator.now + own
+            case .pause: machine.process?.pause(for: own)
+            case .slowRead: if random.one(in: 2), progress.serves(machine) { machine.process?.nextReadTakes = own }
+            }
+        }
+    }
+}

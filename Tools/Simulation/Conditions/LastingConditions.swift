@@ -1,0 +1,83 @@
+import EtcdMemberCore
+
+/// What a cluster has to live with for a whole run, all members alike. Times are in microseconds.
+struct LastingConditions {
+    /// What strikes again and again, one at a time.
+    enum Disturbance: CaseIterable {
+        /// No disk finishes a sync.
+        case hiccup
+        /// All processes stand still.
+        case pause
+        /// Some members wait for their store while they apply an entry.
+        case slowRead
+    }
+
+    /// Floods and the limits that they meet are this many times smaller than a server's.
+    static let floodScale = 128
+    /// The size of a flood's values.
+    static let largeValue = (1 << 20) / floodScale
+
+    let members: Int
+    /// The longest that a sync takes; the quickest takes three quarters of it.
+    let synchronization: Int64
+    /// The longest round trip between two members; the quickest takes nine tenths of it.
+    let roundTrip: Int64
+    /// The bytes of entries that each direction of a link carries in a second; nil for any number.
+    let bandwidth: Int?
+    let disturbances: [Disturbance]
+    let longestDisturbance: Int64
+    /// Whether the leader's disk stops for good at some time.
+    let stallsLeader: Bool
+    /// Whether large values are written as fast as the cluster takes them.
+    let hasFlood: Bool
+    let segmentSize: Int
+
+    init(seed: UInt64) {
+        var random = SimulationRandom(seed: ~seed)
+        members = random.pick([3, 3, 3, 5])
+        synchronization = random.pick([1, 5, 5, 20, 20, 200, 600, 1_200, 2_000]) * 1_000
+        roundTrip = random.pick([300, 2_000, 2_000, 60_000, 200_000, 600_000, 1_200_000])
+        bandwidth = random.one(in: 4) ? random.pick([200_000, 1_000_000]) : nil
+        disturbances = Disturbance.allCases.filter { _ in random.one(in: 4) }
+        hasFlood = random.one(in: 4)
+        segmentSize = !hasFlood && random.one(in: 3) ? 64 << 10 : 2 << 20
+        let electionTimeout = 10 * Self.heartbeat(suiting: roundTrip)
+        longestDisturbance = disturbances.isEmpty ? 0 : random.pick([1, 3, 6]) * electionTimeout / 2
+        // With Raft, nobody can be elected unless the votes come within the election timeout.
+        stallsLeader = random.one(in: 3) && 4 * synchronization + roundTrip < electionTimeout
+    }
+
+    /// The default as long as it will do, and then the round trip, as the manual advises.
+    private static func heartbeat(suiting roundTrip: Int64) -> Int64 { roundTrip <= 200_000 ? 100_000 : roundTrip }
+
+    var heartbeat: Int64 { Self.heartbeat(suiting: roundTrip) }
+    var electionTimeout: Int64 { 10 * heartbeat }
+
+    /// All other flags have their defaults.
+    var flags: [String] {
+        ["--heartbeat-interval", "\(heartbeat / 1_000)", "--election-timeout", "\(electionTimeout / 1_000)"]
+    }
+
+    /// As they ship, or to the scale of the flood.
+    var thresholds: DrawnThresholds {
+        var thresholds = DrawnThresholds(segmentSize: segmentSize)
+        guard hasFlood else { return thresholds }
+        thresholds.pace.uncommittedBytes /= Self.floodScale
+        thresholds.member.inflightBytes /= UInt64(Self.floodScale)
+        return thresholds
+    }
+}
+
+extension LastingConditions: CustomStringConvertible {
+    var description: String {
+        var parts = [
+            "\(members) members", "syncs of \(synchronization / 1_000) ms",
+            "round trips of \(Double(roundTrip) / 1_000) ms",
+        ]
+        if let bandwidth { parts.append("links of \(bandwidth / 1_000) kB/s") }
+        parts += disturbances.map { "\($0) up to \(longestDisturbance / 1_000) ms" }
+        if stallsLeader { parts.append("a leader's disk that stalls") }
+        if hasFlood { parts.append("a flood") }
+        return parts.joined(separator: ", ")
+    }
+}

@@ -1,0 +1,190 @@
+import EtcdAPI
+
+/// Demands progress while lasting conditions are in force: responses in time, and one leader as long as its disk works.
+final class ProgressObserver {
+    enum Demand: String {
+        case smallWrite = "a small write"
+        case largeWrite = "a large write"
+        case read = "a read"
+        case renewal = "a renewal"
+        case replacement = "the replacement of a leader"
+        case revocation = "the end of an abandoned lease"
+    }
+
+    /// A moment, and for how long the cluster had been held up until then.
+    struct Mark {
+        var time: Int64
+        var heldUp: Int64
+    }
+
+    private unowned let world: World
+    let bounds: ProgressBounds
+    private var small = Gauge()
+    private var large = Gauge()
+    /// Requests without a response.
+    private var waiting = 0
+    private var holdUps = 0
+    private var heldUpSince: Int64 = 0
+    private var heldUpBefore: Int64 = 0
+    private(set) var leader: MemberProcess
+    private var term: UInt64
+    /// The machine whose disk has stopped, when it did, and when another took over.
+    private(set) var stall: (machine: SimulatedMachine, since: Mark, replaced: Mark?)?
+    /// The most that each demand has used of its bound, in percent.
+    private(set) var usedShares: [String: Int] = [:]
+
+    init(world: World, _ conditions: LastingConditions, leader: MemberProcess) {
+        self.world = world
+        self.leader = leader
+        term = leader.core.term
+        bounds = ProgressBounds(conditions)
+    }
+
+    private var now: Int64 { world.simulator.now }
+
+    // MARK: Time that does not count
+
+    var mark: Mark { Mark(time: now, heldUp: heldUpBefore + (holdUps > 0 ? now - heldUpSince : 0)) }
+
+    /// The time since `start` in which nothing has held the cluster up.
+    func time(since start: Mark) -> Int64 { now - start.time - (mark.heldUp - start.heldUp) }
+
+    func beginHoldUp() {
+        if holdUps == 0 { heldUpSince = now }
+        holdUps += 1
+    }
+
+    func endHoldUp() {
+        heldUpBefore = mark.heldUp
+        if holdUps > 0 { heldUpSince = now }
+        holdUps -= 1
+    }
+
+    func holdUp(for duration: Int64) {
+        beginHoldUp()
+        world.simulator.after(duration) { [self] in endHoldUp() }
+    }
+
+    /// The largest backlog since `start`.
+    func backlog(since start: Mark) -> ProgressBounds.Backlog {
+        ProgressBounds.Backlog(small: small.peak(since: start.time), large: large.peak(since: start.time))
+    }
+
+    /// Demands that what has taken `time` is within its bound.
+    func check(_ demand: Demand, took time: Int64, of bound: Int64, _ whose: @autoclosure () -> String) {
+        let share = Int(100 * time / bound)
+        if share > usedShares[demand.rawValue] ?? 0 { usedShares[demand.rawValue] = share }
+        world.recorder.check(
+            time <= bound,
+            "\(demand.rawValue) \(whose()) has taken \(time / 1_000) ms, and may take \(bound / 1_000) ms")
+    }
+
+    // MARK: Requests
+
+    /// Whether a member owes responses.
+    func serves(_ machine: SimulatedMachine) -> Bool { machine !== stall?.machine }
+
+    var isAtRest: Bool { waiting == 0 }
+
+    /// Makes a request that adds `bytes` to the log, and judges its response.
+    func ask(
+        _ demand: Demand, bytes: Int = 0, on machine: SimulatedMachine,
+        _ request: @escaping (MemberProcess, _ reply: @escaping (MemberProcess.Reply) -> Void) -> Void,
+        completion: @escaping (MemberProcess.Reply) -> Void
+    ) {
+        guard let process = machine.process else { return world.recorder.violate("m\(machine.number) has ended") }
+        let start = mark
+        count(demand, bytes)
+        waiting += 1
+        world.recorder.note(.invoked, machine.number)
+        process.later(0) { [self] in
+            request(process) { [self] reply in
+                judge(reply, to: demand, by: process, since: start)
+                count(demand, -bytes)
+                waiting -= 1
+                completion(reply)
+            }
+        }
+    }
+
+    private func count(_ demand: Demand, _ bytes: Int) {
+        guard bytes != 0 else { return }
+        if demand == .largeWrite { large.add(bytes, at: now) } else { small.add(bytes, at: now) }
+    }
+
+    private func judge(_ reply: MemberProcess.Reply, to demand: Demand, by process: MemberProcess, since start: Mark) {
+        guard serves(process.machine) else { return }
+        let backlog = backlog(since: start)
+        let bound =
+            switch demand {
+            case .largeWrite: bounds.largeWrite(backlog)
+            case .read: bounds.read(backlog)
+            case .renewal: bounds.renewal(backlog)
+            default: bounds.smallWrite(backlog)
+            }
+        let place = { "on m\(process.machine.number) (\(process.core.isLeader ? "leader" : "follower"))" }
+        guard case .failure(let error) = reply else {
+            world.recorder.note(.completed, process.machine.number)
+            return check(demand, took: time(since: start), of: bound, place())
+        }
+        world.recorder.note(.failed, process.machine.number, 0, 0, 0, "\(error)")
+        // What was with a leader that had to go may be lost with it.
+        if let stall, start.time <= stall.replaced?.time ?? .max { return }
+        let allowed = bound + mark.heldUp - start.heldUp
+        world.recorder.check(
+            Self.timeouts.contains(error) && allowed >= process.core.settings.requestTimeout * 1_000,
+            "\(demand.rawValue) \(place()) has failed after \(now - start.time) µs, and may take \(allowed) µs: \(error)"
+        )
+    }
+
+    private static let timeouts: [EtcdError] = [.timeout, .timeoutWaitAppliedIndex]
+
+    // MARK: The leader
+
+    var isReplacing: Bool { stall != nil && stall?.replaced == nil }
+
+    func leaderStalls() {
+        stall = (leader.machine, mark, nil)
+        beginHoldUp()
+    }
+
+    /// To be called often.
+    func checkLeader() {
+        guard let stall, stall.replaced == nil else {
+            return world.recorder.check(
+                leader.core.isLeader && leader.core.term == term,
+                "m\(leader.machine.number) has lost the leadership of term \(term) without a cause")
+        }
+        check(
+            .replacement, took: now - stall.since.time, of: bounds.replacement(backlog(since: stall.since)),
+            "with a stalled disk")
+        guard let next = world.leader, next !== leader else { return }
+        let others = world.members.filter(serves).compactMap(\.process?.core)
+        guard others.allSatisfy({ $0.term == next.core.term && $0.hasAppliedInTerm }) else { return }
+        (leader, term) = (next, next.core.term)
+        endHoldUp()
+        self.stall?.replaced = mark
+    }
+}
+
+/// A quantity that goes up and down, and how high it has been.
+private struct Gauge {
+    private var value = 0
+    /// The values that no later one has reached, and until when each lasted.
+    private var peaks: [(value: Int, until: Int64)] = []
+
+    mutating func add(_ change: Int, at time: Int64) {
+        while let last = peaks.last, last.value <= value { peaks.removeLast() }
+        peaks.append((value, time))
+        value += change
+    }
+
+    func peak(since time: Int64) -> Int {
+        var (low, high) = (0, peaks.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if peaks[middle].until < time { low = middle + 1 } else { high = middle }
+        }
+        return low < peaks.count ? max(value, peaks[low].value) : value
+    }
+}
