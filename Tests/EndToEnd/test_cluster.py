@@ -2,7 +2,9 @@
 
 import os
 import random
+from pathlib import Path
 
+import pytest
 from harness.api import Failure
 from harness.cluster import GO, OURS, Cluster
 from harness.etcdctl import Session
@@ -37,6 +39,13 @@ def test_the_member_list_is_genuine_etcds(directory):
         finally:
             cluster.close()
     assert tables[1] == tables[0]
+
+
+@pytest.mark.ours_only
+def test_members_have_the_event_loops_that_they_are_given(cluster_with):
+    for member in cluster_with(*THREE).members:
+        names = [(task / "comm").read_text() for task in Path(f"/proc/{member.process.pid}/task").iterdir()]
+        assert len({name for name in names if name.startswith("NIO-ELT")}) == member.event_loops, names
 
 
 def test_status_and_health_of_all(cluster_with):

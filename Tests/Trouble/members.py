@@ -77,6 +77,8 @@ class MemberProcess:
         if self.is_genuine:
             # 3.4 keeps 5,000 entries whatever it is told, and has pre-vote off by default.
             return command + ["--logger", "zap", "--log-outputs", "stderr", "--pre-vote"]
+        # Two, three and four, however few cores there are.
+        command += ["--event-loops", str(self.number + 1)]
         # Compactions take as long as those of a store several times the size.
         return command + ["--snapshot-catchup-entries", str(CATCH_UP_ENTRIES), "--compaction-sleep-interval", "5ms"]
 

@@ -55,6 +55,8 @@ package struct MemberConfiguration: Sendable {
     package var watchProgressMilliseconds: Int64
     /// The time between two checks of a downgrade.
     package var downgradeCheckMilliseconds: Int64
+    /// The threads that serve connections; 0 lets the number of cores decide.
+    package var eventLoops: Int
     /// Whether the process's memory is kept out of swap.
     package var locksMemory: Bool
     /// Whether files are never synchronised, which loses data when the machine stops.
@@ -184,6 +186,7 @@ package struct MemberConfiguration: Sendable {
         scrubMilliseconds = settings.milliseconds("scrub-interval")
         watchProgressMilliseconds = settings.milliseconds("watch-progress-notify-interval")
         downgradeCheckMilliseconds = settings.milliseconds("downgrade-check-time")
+        eventLoops = settings.number("event-loops")
         locksMemory = settings.isOn("memory-mlock")
         unsafeNoFsync = settings.isOn("unsafe-no-fsync")
         forcesNewCluster = settings.isOn("force-new-cluster")

@@ -47,6 +47,8 @@ extension MemberConfiguration {
         .duration("scrub-interval", "24h", "Time within which the whole database is verified; 0s disables the scrub."),
         .duration("watch-progress-notify-interval", "10m", "Interval between watch progress notifications.")
             .formerly("experimental-watch-progress-notify-interval"),
+        .unsigned(
+            "event-loops", 0, upTo: 1024, "Number of threads that serve connections; 0 means one fewer than cores."),
         .toggle("memory-mlock", false, "Lock the process's memory so that it is never swapped out.")
             .formerly("experimental-memory-mlock"),
         .toggle(

@@ -17,6 +17,9 @@ BINARIES = {OURS: settings.UNDER_TEST} | settings.GENUINE_SERVERS
 # Milliseconds: etcd's defaults. Shorter ones make busy machines elect for no reason.
 TIMERS = {"heartbeat-interval": 100, "election-timeout": 1000}
 
+# Of our members, in turn. On two cores each would have one, and no call would ever cross between loops.
+EVENT_LOOPS = (3, 2, 1)
+
 
 def binary_of(kind: str) -> str:
     if kind not in BINARIES:
@@ -31,6 +34,7 @@ class ClusterMember(Member):
         super().__init__(binary_of(kind), directory, name=name)
         self._kind = kind
         self.options = dict(options)
+        self.event_loops = EVENT_LOOPS[0]
         self.initial_cluster = ""
         self.initial_state = "new"
         self.client = Client(self.endpoint)
@@ -73,6 +77,9 @@ class ClusterMember(Member):
             "listen-peer-urls": self.peer_url, "initial-advertise-peer-urls": self.peer_url,
             "initial-cluster": self.initial_cluster, "initial-cluster-state": self.initial_state,
         } | self.options
+
+    def environment(self) -> dict[str, str]:
+        return super().environment() | ({} if self.is_genuine else {"ETCD_EVENT_LOOPS": str(self.event_loops)})
 
     def command(self, *extra: str) -> list[str]:
         values = self.settings()
@@ -136,8 +143,10 @@ class Cluster:
             member.initial_cluster = self._initial_cluster()
 
     def _make(self, kind: str) -> ClusterMember:
-        name = f"infra{len(self.members) + len(self._gone) + 1}"
+        made = len(self.members) + len(self._gone)
+        name = f"infra{made + 1}"
         member = ClusterMember(kind, self.directory / name, name, self.options)
+        member.event_loops = EVENT_LOOPS[made % len(EVENT_LOOPS)]
         member.cluster = self
         self.members.append(member)
         return member

@@ -83,6 +83,9 @@ class Member:
             command += ["--logger", "zap", "--log-outputs", "stderr"]
         return command + list(self.flags) + list(extra)
 
+    def environment(self) -> dict[str, str]:
+        return clean_environment()
+
     def launch(self, *extra: str) -> "Member":
         """Starts the process without waiting until it serves."""
         assert self.process is None, f"{self.name} already runs as {self.process.pid}"
@@ -91,7 +94,7 @@ class Member:
         with open(self.log_path, "wb") as log:
             self.process = subprocess.Popen(
                 self.command(*extra), stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory,
-                env=clean_environment(),
+                env=self.environment(),
             )
         return self
 

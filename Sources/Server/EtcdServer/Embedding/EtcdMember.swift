@@ -95,10 +95,11 @@ public final class EtcdMember: Sendable {
 
     /// Creates a member; ``run()`` starts it.
     public init(_ configuration: Configuration) throws(Failure) {
-        self.configuration = try Self.settings(configuration)
+        let member = try Self.settings(configuration)
+        self.configuration = member
         isEphemeral = configuration.isEphemeral
         logger = configuration.logger
-        group = MultiThreadedEventLoopGroup(numberOfThreads: RunningMember.eventLoops)
+        group = member.makeEventLoops()
         let listener = InProcessListener()
         self.listener = listener
         let endpoint = Etcd.Endpoint(

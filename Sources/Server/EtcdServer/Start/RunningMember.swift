@@ -26,8 +26,6 @@ import NIOPosix
 final class RunningMember: @unchecked Sendable {
     /// The grace period for calls in flight when the member stops.
     private static let shutdownLimit = TimeAmount.seconds(3)
-    /// One core is left to the member's own thread, which every write passes through.
-    static let eventLoops = max(1, System.coreCount - 1)
     /// Threads for reads that would block an event loop.
     private static let readerThreads = 2
 
@@ -153,7 +151,7 @@ final class RunningMember: @unchecked Sendable {
         self.run = run
         self.configuration = configuration
         self.logger = logger
-        group = shared ?? MultiThreadedEventLoopGroup(numberOfThreads: Self.eventLoops)
+        group = shared ?? configuration.makeEventLoops()
         ownsGroup = shared == nil
         readers = NIOThreadPool(numberOfThreads: Self.readerThreads)
         readers.start()
