@@ -4,6 +4,7 @@ import contextlib
 import random
 
 import pytest
+
 from harness import slow_reads
 from harness.cluster import OURS, Cluster
 from harness.waiting import wait_until

@@ -3,8 +3,8 @@
     python Tests/Trouble/bad_days.py --seeds 100 --jobs 3 --results days.jsonl
     python Tests/Trouble/bad_days.py --seed 17 --verbose
 
-days/day.py says what a day may bring, and days/verdict.py when ours is worse. It must run as root and needs /dev/net/tun. Exits
-with 1 if ours was worse on a day or a run broke, and with 77 if namespaces cannot be had or the machine was too busy for every day.
+days/day.py says what a day may bring, and days/verdict.py when ours is worse. It must run as root and needs /dev/net/tun.
+Exits with 1 if ours was worse on a day or a run broke, and with 77 if there are no namespaces or the machine was always too busy.
 """
 
 import argparse
@@ -26,6 +26,7 @@ from days.day import draw  # noqa: E402
 from days.play import Broken, play  # noqa: E402
 from days.result import Result  # noqa: E402
 from days.verdict import worse  # noqa: E402
+
 from harness import settings  # noqa: E402
 
 SKIPPED = 77

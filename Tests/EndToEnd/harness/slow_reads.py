@@ -1,6 +1,6 @@
 """An ext4 file system whose reads a test slows down, while its writes stay fast.
 
-It lies on a loop device, whose image is a FUSE file system of one file. So a member's page cache and page faults are the real ones.
+It lies on a loop device, whose image is a FUSE file system of one file. So page cache and page faults are the real ones.
 """
 
 import contextlib

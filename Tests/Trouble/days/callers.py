@@ -78,6 +78,8 @@ class Callers:
             await channel.call("KV/Put", put("history", bytes(MEGABYTE)))
         await channel.call("KV/Put", put("history"))
         puts = [put(f"listed/{number}") for number in range(LISTED_KEYS if "list" in day.crowd_calls else 0)]
+        if "lock" in day.crowd_calls:
+            puts += [put(f"lock-{number}/holder") for number in range(day.crowd // CONTENDERS_FOR_A_LOCK)]
         leases = range(1, 1 + day.leases + day.leases // 10)
         await asyncio.gather(*(
             channel.call("Lease/LeaseGrant", field(1, RENEWED_TTL if lease <= day.leases else ABANDONED_TTL) + field(2, lease))

@@ -1,5 +1,6 @@
 """A day: what the machines and the clients of a cluster do. Times are in seconds, from the day's start."""
 
+import math
 import random
 from dataclasses import dataclass, field
 
@@ -19,9 +20,9 @@ class Day:
 
     # What each sync takes, on all disks.
     sync: float = 0.005
-    # Whose syncs take `slow_sync` instead: "leader", "follower" or nobody's.
+    # Whose syncs take longer, and by how much: "leader", "follower" or nobody's.
     slow_disk: str = ""
-    slow_sync: float = 0
+    slower_by: float = 0
     # Start and length of each time in which no disk ends a sync, and in which no member runs.
     stalls: list[tuple[float, float]] = field(default_factory=list)
     pauses: list[tuple[float, float]] = field(default_factory=list)
@@ -55,7 +56,7 @@ class Day:
 
         parts = [
             f"{self.members} members", self.tls and "TLS", self.auth and "auth", f"syncs {1000 * self.sync:g} ms",
-            self.slow_disk and f"a {self.slow_disk}'s {1000 * self.slow_sync:g} ms", lengths("stalls", self.stalls),
+            self.slow_disk and f"a {self.slow_disk}'s {self.slower_by:g} s more", lengths("stalls", self.stalls),
             lengths("pauses", self.pauses), f"round trip {1000 * self.round_trip:g} ms",
             self.bandwidth and f"{self.bandwidth / MEGABYTE:g} MB/s", f"{self.connections * self.members} connections",
             self.spares_leader and "load on followers", self.rate and f"{self.rate:g} puts/s",
@@ -68,22 +69,45 @@ class Day:
 
 
 def draw(seed: int) -> Day:
+    """A few of the conditions and a few of the loads. With all at once nobody serves, and one fault hides the next."""
     dice = random.Random(seed)
+    day = Day(
+        members=dice.choice([3, 3, 5]), tls=dice.random() < 0.3, auth=dice.random() < 0.3, sync=dice.choice([0.005, 0.02]),
+        round_trip=dice.choice([0.002, 0.01]), connections=dice.choice([1, 10, 100]), spares_leader=dice.random() < 0.5)
+    for condition in dice.sample(["disks", "distance", "bandwidth", "incident"], dice.choice([1, 2, 2, 3])):
+        match condition:
+            case "disks":
+                day.sync = dice.choice([0.05, 0.2, 0.2, 0.5, 1.2, 2])
+            case "distance":
+                day.round_trip = dice.choice([0.06, 0.2, 0.2, 0.6])
+            case "bandwidth":
+                day.bandwidth = dice.choice([1, 10, 50, 50]) * MEGABYTE
+            case "incident":
+                _draw_incident(day, dice)
+    for load in dice.sample(["steady", "crowd", "crowd", "large puts", "leases"], dice.choice([2, 2, 3])):
+        match load:
+            case "steady":
+                day.rate = dice.choice([20, 60, 120])
+            case "crowd":
+                _draw_crowd(day, dice)
+            case "large puts":
+                # No more than the links carry in two seconds.
+                carried = 2 * min(day.bandwidth or math.inf, TCP_WINDOW / day.round_trip)
+                day.large_puts = min(dice.choice([20, 90, 90]), int(carried / MEGABYTE))
+                day.large_puts_at = round(dice.uniform(2, 6), 1)
+            case "leases":
+                day.leases = dice.choice([50, 500, 500])
+    return day
 
+
+def _draw_incident(day: Day, dice: random.Random) -> None:
     def spans(count: int, shortest: float, longest: float) -> list[tuple[float, float]]:
         """Spread over the first ten seconds, so that their effects show before the end."""
         return [
             (round(1 + (10 * number + dice.uniform(0, 3)) / count, 1), round(dice.uniform(shortest, longest), 1))
             for number in range(count)]
 
-    day = Day(
-        members=dice.choice([3, 3, 5]), tls=dice.random() < 0.3, auth=dice.random() < 0.3,
-        sync=dice.choice([0.005, 0.005, 0.02, 0.02, 0.05, 0.2, 0.2, 0.5, 1.2, 2]),
-        round_trip=dice.choice([0.002, 0.002, 0.002, 0.01, 0.06, 0.06, 0.2, 0.6]),
-        bandwidth=dice.choice([0, 0, 0, 1, 10, 50]) * MEGABYTE,
-        connections=dice.choice([1, 1, 10, 100]), spares_leader=dice.random() < 0.4, rate=dice.choice([0, 20, 60, 120]),
-        leases=dice.choice([0, 0, 50, 500]))
-    match dice.choice(["", "", "", "stalls", "hiccups", "pauses", "slow disk"]):
+    match dice.choice(["stalls", "hiccups", "pauses", "slow disk"]):
         case "stalls":
             day.stalls = spans(2, 1.2, 3)
         case "hiccups":
@@ -91,18 +115,13 @@ def draw(seed: int) -> Day:
         case "pauses":
             day.pauses = spans(2, 0.8, 3)
         case "slow disk":
-            day.slow_disk, day.slow_sync = dice.choice(["leader", "follower"]), day.sync + dice.choice([0.3, 1.5, 3])
-    if dice.random() < 0.75:
-        day.crowd_calls = dice.choice([["put"], ["get"], ["list"], ["lock"], ["put", "get", "list", "lock"]])
-        day.crowd, day.crowd_at = dice.choice([200, 1000, 2000, 5000]), round(dice.uniform(2, 6), 1)
-        if day.crowd_calls in (["list"], ["lock"]):
-            # More would show how long etcd computes.
-            day.crowd = min(day.crowd, 2000)
-        if "lock" in day.crowd_calls:
-            day.history = dice.choice([0, 30])
-    if dice.random() < 0.3:
-        # What the links carry in two seconds. A load that nobody can serve tells nothing.
-        carried = 2 * min(day.bandwidth or TCP_WINDOW / day.round_trip, TCP_WINDOW / day.round_trip)
-        day.large_puts = min(dice.choice([20, 90, 90]), int(carried / MEGABYTE))
-        day.large_puts_at = round(dice.uniform(2, 6), 1)
-    return day
+            day.slow_disk, day.slower_by = dice.choice(["leader", "follower"]), dice.choice([0.3, 1.5, 3])
+
+
+def _draw_crowd(day: Day, dice: random.Random) -> None:
+    day.crowd_calls = dice.choice([["put"], ["get"], ["list"], ["lock"], ["put", "get", "list", "lock"]])
+    # More lists or locks would show only how long etcd computes.
+    sizes = {"list": [2000, 3000], "lock": [1000, 2000]}
+    day.crowd = dice.choice(sizes.get(day.crowd_calls[0], [200, 2000, 5000, 5000]))
+    day.crowd_at = round(dice.uniform(2, 6), 1)
+    day.history = 30 if day.crowd_calls == ["lock"] else 0

@@ -1,7 +1,7 @@
 """A slow disk that is the same for every server, however it is linked.
 
-A seccomp filter parks each fsync and fdatasync until a process of ours answers it, in the kernel's place: nothing is synced, so the
-machine's own disk adds no noise. It needs Linux 5.19.
+A seccomp filter parks each fsync and fdatasync until a process of ours answers it, in the kernel's place: nothing is synced,
+so the machine's own disk adds no noise. It needs Linux 5.19.
 """
 
 import contextlib

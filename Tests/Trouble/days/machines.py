@@ -5,11 +5,12 @@ import subprocess
 from pathlib import Path
 
 import namespaces
+from network import Network
+
 from days.day import Day
 from days.disk import SlowDisk
 from days.rpc import PORT
 from harness.member import clean_environment
-from network import Network
 
 # Large packets keep the switch cheap.
 MTU = 65535
@@ -68,7 +69,7 @@ class Machines:
             machine.disk.sync.value = day.sync
         if day.slow_disk:
             slow = leader if day.slow_disk == "leader" else next(machine for machine in self.all if machine is not leader)
-            slow.disk.sync.value = day.slow_sync
+            slow.disk.sync.value += day.slower_by
         self.network.apply({link: {"delay": day.round_trip / 2, "rate": day.bandwidth} for link in self.network.links()})
 
     def heal(self) -> None:

@@ -38,7 +38,8 @@ class Result:
 
     @classmethod
     def from_json(cls, values: dict[str, Any]) -> "Result":
-        return cls(**values | {"calls": {kind: Calls(**calls) for kind, calls in values["calls"].items()}})
+        calls = {kind: Calls(**one) for kind, one in values.pop("calls").items()}
+        return cls(calls, **values)
 
     @property
     def served(self) -> int:
