@@ -41,6 +41,8 @@ def result(failed=0, gap=0.0, elections=0, lost=0):
     ("failed", (150, 150), (100, 100), False),
     ("failed", (151, 151), (100, 100), True),
     ("failed", (190, 190), (10, 100), False),
+    ("failed", (0,), (), False),
+    ("failed", (1,), (), True),
     ("elections", (1, 2), (0, 0), True),
     ("elections", (2, 2), (0, 1), False),
     ("lost", (3, 500), (0, 0), True),

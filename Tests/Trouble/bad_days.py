@@ -30,6 +30,8 @@ from days.verdict import worse  # noqa: E402
 from harness import settings  # noqa: E402
 
 SKIPPED = 77
+# In place of those that a busy machine has disturbed.
+SPARE_RUNS = 1
 HOLDS, NOISE, WORSE, BROKEN, BUSY = "no worse", "worse only within noise", "WORSE", "BROKEN", "machine too busy"
 
 
@@ -53,28 +55,35 @@ class Comparison:
         return "\n    ".join(lines)
 
 
+def undisturbed(results: list[Result]) -> list[Result]:
+    return [result for result in results if not result.is_disturbed]
+
+
 def compare(seed: int, options: argparse.Namespace) -> Comparison:
-    """Both run again only while ours looks worse, since more runs can only widen the noise."""
+    """Both run again only while ours looks worse. A disturbed run can clear ours, but neither accuse it nor excuse it."""
     day, comparison, logs = draw(seed), Comparison(seed), options.directory / f"seed-{seed}"
     sides = (("etcd", options.etcd, comparison.etcd), ("ours", options.ours, comparison.ours))
-    for number in range(1, options.runs + 1):
-        for side, binary, results in sides:
-            try:
-                result = play(day, binary, logs / f"{side}-{number}")
-                results.append(play(day, binary, logs / f"{side}-{number}") if result.is_disturbed else result)
-            except Broken as error:
-                comparison.verdict, comparison.reasons = BROKEN, [str(error), f"logs: {logs}"]
-                return comparison
-            if results[-1].is_disturbed:
-                comparison.verdict, comparison.reasons = BUSY, [f"the callers ran {results[-1].lag} s late"]
-                shutil.rmtree(logs)
-                return comparison
-        if not (reasons := worse(day, comparison.ours, comparison.etcd, not options.counts_only)):
-            shutil.rmtree(logs)
+    pairs = 0
+    for number in range(1, options.runs + SPARE_RUNS + 1):
+        try:
+            for side, binary, results in sides:
+                if len(undisturbed(results)) == pairs:
+                    results.append(play(day, binary, logs / f"{side}-{number}"))
+        except Broken as error:
+            comparison.verdict, comparison.reasons = BROKEN, [str(error), f"logs: {logs}"]
             return comparison
-        comparison.verdict, comparison.reasons = NOISE, reasons
-    comparison.verdict = WORSE
-    comparison.reasons.append(f"logs: {logs}")
+        pairs = min(len(undisturbed(results)) for _, _, results in sides)
+        if not (reasons := worse(day, comparison.ours, undisturbed(comparison.etcd), not options.counts_only)):
+            break
+        if pairs == options.runs:
+            comparison.verdict, comparison.reasons = WORSE, [*reasons, f"logs: {logs}"]
+            return comparison
+        if pairs:
+            comparison.verdict, comparison.reasons = NOISE, reasons
+    else:
+        lag = max(result.lag for result in comparison.ours + comparison.etcd)
+        comparison.verdict, comparison.reasons = BUSY, [f"the callers ran up to {lag} s late"]
+    shutil.rmtree(logs)
     return comparison
 
 

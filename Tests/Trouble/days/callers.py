@@ -41,13 +41,14 @@ def lock(contender: int) -> bytes:
     return field(1, is_new) + b"".join([*(field(2, one) for one in success), *(field(3, one) for one in failure)])
 
 
+LARGE_PUT = put("large", bytes(MEGABYTE))
 # The method of each kind of call, and its request for a caller's number.
 CALLS = {
     "put": ("KV/Put", lambda caller: put(f"small/{caller % 4}", SMALL_VALUE)),
     "get": ("KV/Range", lambda caller: field(1, f"small/{caller % 4}")),
     "list": ("KV/Range", lambda caller: prefix("listed")),
     "lock": ("KV/Txn", lock),
-    "large put": ("KV/Put", lambda caller: put("large", bytes(MEGABYTE))),
+    "large put": ("KV/Put", lambda caller: LARGE_PUT),
 }
 
 
@@ -141,7 +142,8 @@ class Callers:
             caller = dice.randrange(1 << 20)
             self._spawn(self._call(kind, kind, *self._route(caller), caller))
             due += dice.expovariate(rate)
-            await asyncio.sleep(due - time.monotonic())
+            if (wait := due - time.monotonic()) > 0:
+                await asyncio.sleep(wait)
 
     async def _crowd(self) -> None:
         day = self._day

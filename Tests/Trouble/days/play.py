@@ -4,6 +4,7 @@
 """
 
 import asyncio
+import gc
 import json
 import os
 import signal
@@ -42,7 +43,7 @@ def play(day: Day, binary: str, logs: Path) -> Result:
         raise Broken(f"{logs.name} did not end in {RUN_TIMEOUT} s") from None
     if done.returncode != 0:
         (logs / "error.log").write_text(done.stderr)
-        raise Broken(f"{logs.name}: {done.stderr.strip().rpartition(chr(10))[2]}")
+        raise Broken(f"{logs.name}: {(done.stderr.splitlines() or [done.returncode])[-1]}")
     return Result.from_json(json.loads(done.stdout))
 
 
@@ -143,6 +144,8 @@ def main() -> None:
     data = logs / "data"
     data.mkdir(exist_ok=True)
     subprocess.run(["mount", "-t", "tmpfs", "data", data], check=True)
+    # A collection among thousands of calls would count as lag, and the run is short.
+    gc.disable()
     result = asyncio.run(run(day, Machines(day, binary, data, logs)))
     result.processor = processor_time()
     print(json.dumps(asdict(result)))

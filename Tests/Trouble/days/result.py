@@ -61,4 +61,5 @@ class Result:
     def __str__(self) -> str:
         return (
             f"{self.failed}/{self.failed + self.served} failed, {self.elections} elections, "
-            f"{self.lost_leases} lost, {self.kept_leases} kept, gap {self.longest_gap:.1f} s")
+            f"{self.lost_leases} lost, {self.kept_leases} kept, gap {self.longest_gap:.1f} s"
+            + (" (disturbed)" if self.is_disturbed else ""))

@@ -8,7 +8,7 @@ import asyncio
 import collections
 import ssl
 import struct
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any
 from urllib.parse import unquote
 
@@ -34,6 +34,12 @@ class Failed(Exception):
     """A call without a response; the text says why."""
 
 
+@lru_cache(maxsize=16)
+def _framed(message: bytes) -> bytes:
+    """Cached, so that the callers of one large request share its bytes."""
+    return struct.pack(">BI", 0, len(message)) + message
+
+
 class Stream:
     def __init__(self, connection: "Connection", headers: bytes, is_unary: bool) -> None:
         self.connection, self.headers, self.is_unary = connection, headers, is_unary
@@ -51,7 +57,7 @@ class Stream:
         if self.ending is not None:
             raise Failed(self.ending)
         loop = asyncio.get_running_loop()
-        self.unsent, self.response = memoryview(struct.pack(">BI", 0, len(request)) + request), loop.create_future()
+        self.unsent, self.response = memoryview(_framed(request)), loop.create_future()
         self.connection.submit(self)
         deadline = loop.call_later(TIMEOUT, self.connection.cancel, self)
         try:

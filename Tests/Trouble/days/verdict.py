@@ -1,7 +1,8 @@
 """When ours is worse than etcd.
 
 Ours is worse in a figure if its best run exceeds etcd's worst by more than the noise. The noise is the difference between etcd's
-runs, but at least half of etcd's figure, and for a gap at least an election timeout.
+runs, but at least half of etcd's figure, and for a gap at least an election timeout, two round trips and two syncs: a new
+connection or a missed batch costs that by chance.
 """
 
 from days.day import Day
@@ -21,12 +22,12 @@ def figures(day: Day, result: Result) -> dict[str, float]:
 
 
 def worse(day: Day, ours: list[Result], etcd: list[Result], judges_gaps: bool = True) -> list[str]:
-    """The figures in which ours is worse, each with what the runs of both had."""
-    found = []
+    """The figures in which ours is worse, each with what the runs of both had. Without a run, etcd counts as faultless."""
+    found, least_for_gaps = [], ELECTION_TIMEOUT + 2 * (day.round_trip + day.sync)
     for name in figures(day, ours[0]):
-        own, others = ([figures(day, result).get(name, 0) for result in results] for results in (ours, etcd))
+        own, others = ([figures(day, result).get(name, 0) for result in results] or [0] for results in (ours, etcd))
         is_gap = name.startswith("gap")
-        noise = max(max(others) - min(others), max(others) / 2, ELECTION_TIMEOUT if is_gap else 0)
+        noise = max(max(others) - min(others), max(others) / 2, least_for_gaps if is_gap else 0)
         if min(own) > max(others) + noise and (judges_gaps or not is_gap):
             found.append(f"{name}: {' and '.join(map(str, own))}, etcd {' and '.join(map(str, others))}")
     return found
