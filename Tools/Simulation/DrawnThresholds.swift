@@ -30,6 +30,7 @@ struct DrawnThresholds {
         }
         if random.one(in: 4) { pace.uncommittedBytes = random.pick([2_000, 20_000]) }
         draw(&pace.longestHold, [5, 100])
+        if random.one(in: 3) { pace.minimumWindow = random.pick([200, 4_000]) }
         // Far more often than the server, so that a short run removes files.
         pace.purge = random.pick([500, 3_000])
         pace.autoCompactionCheck = random.pick([300, 2_000])

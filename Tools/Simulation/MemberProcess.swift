@@ -243,7 +243,7 @@ final class MemberProcess {
         if makes(.outwaitsFailover) { loop.pace.failoverGrace = core.settings.requestTimeout }
         beginWatching()
         core.workPerTurn = world.workPerTurn
-        core.admissionLimits = world.admissionLimits
+        loop.pace.maximumWaiting = world.maximumWaiting
         loop.timeOfDay = { [unowned self] in timeOfDay }
         core.peerActiveSince = { [unowned self] in world.activeSince($0, on: self) }
         beginLog()
@@ -289,7 +289,7 @@ final class MemberProcess {
     private func checkWaiting() {
         let waiting = loop.waitingRequests
         world.recorder.check(
-            waiting <= world.admissionLimits.waiting, "m\(machine.number) lets \(waiting) requests wait")
+            waiting <= world.maximumWaiting, "m\(machine.number) lets \(waiting) requests wait")
         let oldest = calls.values.compactMap(\.takenAt).min() ?? now
         world.recorder.check(
             now - oldest <= core.settings.requestTimeout,

@@ -23,7 +23,7 @@ final class World {
     let answers: AnswerObserver
     let hashes: HashObserver
     let workloads: Set<Workload>
-    let admissionLimits: Admission.Limits
+    let maximumWaiting: Int
     /// What the register clients asked and were told.
     var history = ClientHistory()
     /// In milliseconds.
@@ -52,12 +52,7 @@ final class World {
         random = simulator.makeRandom()
         workPerTurn = lasting == nil ? random.pick([1, 7, 40]) : MemberCore.usualWorkPerTurn
         workloads = Self.drawWorkloads(settings, &random)
-        var limits = Admission.Limits()
-        if workloads.contains(.crowding) {
-            limits.waiting = random.pick([4, 20])
-            limits.lag = UInt64(random.pick([3, 30]))
-        }
-        admissionLimits = limits
+        maximumWaiting = workloads.contains(.crowding) ? random.pick([4, 20]) : MemberLoop.Pace().maximumWaiting
         network = SimulatedNetwork(
             simulator: simulator, capacity: settings.members + settings.spares,
             latency: random.pick([150, 400, 1_000, 4_000]))

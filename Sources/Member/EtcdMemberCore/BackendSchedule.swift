@@ -131,7 +131,7 @@ package struct BackendSchedule<Waiter> {
     }
 
     /// The commit of `job` is done. Returns its waiters. If a snapshot was made with the commit, the owner now has the
-    /// log record it, and then calls ``snapshotSaved()``. ``nextWritten()`` may have something new.
+    /// log record it, and then calls ``snapshotSaved()``. ``nextWritten(restores:)`` may have something new.
     package mutating func finishCommit(_ job: CommitJob, of core: MemberCore) -> [Waiter] {
         invariant(work == .committing, "a commit is finished that was not begun")
         work = .none
@@ -158,18 +158,22 @@ package struct BackendSchedule<Waiter> {
     }
 
     /// What to do next with what the log has written; nil if nothing can be done now. A snapshot waits for the commit
-    /// that is in progress, and so do the messages after it. Everything else in the member continues.
-    package mutating func nextWritten() -> Written? {
+    /// that is in progress, and so do the messages after it. Everything else in the member continues. It also waits unless
+    /// the caller `restores`.
+    package mutating func nextWritten(restores: Bool = true) -> Written? {
         guard work != .restoring, told < written.count else { return nil }
         if let snapshot = written[told].snapshot, !snapshot.isEmpty {
-            guard work == .none else { return nil }
+            guard work == .none, restores else { return nil }
             work = .restoring
             return .restore(snapshot)
         }
         return .tell(takeWritten())
     }
 
-    /// The snapshot that ``nextWritten()`` returned is open. Returns the message that it came in.
+    /// Whether a snapshot waits only for a caller that restores.
+    var mayRestore: Bool { work == .none && told < written.count }
+
+    /// The snapshot that ``nextWritten(restores:)`` returned is open. Returns the message that it came in.
     package mutating func finishRestoration() -> Message {
         invariant(work == .restoring, "a snapshot was opened that nobody wanted")
         work = .none

@@ -13,53 +13,51 @@ package enum DiskNotice: Equatable, Sendable {
     case answering
 }
 
-/// A member whose disk is stalled neither leads nor campaigns, since other members can do what it cannot.
+/// What a member has done about its disk.
+struct DiskSupervision {
+    fileprivate var isStalled = false
+    /// The term in which this leader began a leadership transfer, and the tick.
+    fileprivate var handover: (term: UInt64, tick: Int)?
+}
+
+/// A leader gives way if its disk has failed, or is stalled while the disks of a quorum are not. Where all are slow, another leader
+/// would be no better.
 extension MemberCore {
     /// A disk read failed, or a write, after which nothing more is durable here. The member must stop. A leader first
     /// transfers its leadership, in the next turns; the member may stop once ``isLeader`` is false.
-    package func diskFailed(now: Int64) {
-        watchdog.failed(now: now)
-    }
+    package func diskFailed() { watchdog.failed() }
 
-    /// Whether ``diskFailed(now:)`` was called.
+    /// Whether ``diskFailed()`` was called.
     package var diskHasFailed: Bool { watchdog.hasFailed }
 
-    /// Whether no write has finished for a long time.
-    var diskIsStalled: Bool { diskState != .answering }
+    /// Whether no write has finished for an election timeout.
+    var diskIsStalled: Bool { watchdog.isStalled }
 
-    func superviseDisk(now: Int64) {
-        let state = watchdog.state(now: now)
-        let wasSilent = diskIsStalled
-        diskState = state
-        switch state {
-        case .answering:
-            if wasSilent { output.diskNotices.append(.answering) }
-            hasHandedOver = false
-        case .stalled(let silence):
-            if !wasSilent { noteStall(silence) }
-            handOver()
-        case .lost(let silence):
-            if !wasSilent { noteStall(silence) }
-            guard isLeader, !isAlone else { return }
+    func superviseDisk() {
+        if diskIsStalled != diskSupervision.isStalled {
+            diskSupervision.isStalled = diskIsStalled
+            // A disk that has failed was already reported where it failed.
+            if !diskHasFailed {
+                output.diskNotices.append(
+                    diskIsStalled ? .stalled(milliseconds: settings.electionMilliseconds) : .answering)
+            }
+        }
+        guard diskHasFailed || watchdog.isOutpaced else { return diskSupervision.handover = nil }
+        guard isLeader, confState.voters != [settings.memberID] else { return }
+        giveWay()
+    }
+
+    /// Transfers leadership to the follower with the longest log; within Raft's window it has even the entries that the leader could
+    /// not write. If no follower was heard from since Raft's last quorum check, the next turn tries again. A leader that is still one
+    /// after an election timeout steps down.
+    private func giveWay() {
+        if diskSupervision.handover?.term != term { diskSupervision.handover = (term, watchdog.ticks) }
+        if let start = diskSupervision.handover?.tick, watchdog.ticks - start >= settings.electionTicks {
             raft.resign()
             output.diskNotices.append(.resigned)
+        } else if raft.basicStatus.leadTransferee == 0, let best = bestFollower {
+            output.diskNotices.append(.handingOver(to: best))
+            raft.transferLeadership(to: best)
         }
     }
-
-    /// Reports a stall. A disk that has failed was already reported where it failed.
-    private func noteStall(_ silence: Int64) {
-        if !diskHasFailed { output.diskNotices.append(.stalled(milliseconds: silence)) }
-    }
-
-    /// Transfers leadership to the follower with the longest log; within Raft's window it has even the entries that
-    /// the leader could not write. If no follower was heard from since Raft's last quorum check, the next turn tries again.
-    private func handOver() {
-        guard isLeader, !isAlone, !hasHandedOver, let best = bestFollower else { return }
-        hasHandedOver = true
-        output.diskNotices.append(.handingOver(to: best))
-        raft.transferLeadership(to: best)
-    }
-
-    /// Whether there is no other voter to hand over to.
-    private var isAlone: Bool { confState.voters == [settings.memberID] }
 }

@@ -1,63 +1,103 @@
-/// Detects a stall of the log's disk: writes are outstanding, and none has finished for a long time.
+import EtcdRaftMessages
+
+/// Times the writes of the log that need a sync, and compares them with what the other voters do in the same time.
 ///
-/// A disk that is slow but makes progress is not stalled: each finished write resets the timer.
+/// It counts ticks, of which a process that was paused has missed none: a pause is not the disk's fault.
 struct DiskWatchdog {
-    /// How severe the stall is.
-    enum State: Equatable {
-        case answering
-        /// No progress for this many milliseconds: a leader should transfer its leadership while it still has it.
-        case stalled(Int64)
-        /// No progress for an election timeout: a leader that could not transfer its leadership must step down.
-        case lost(Int64)
+    private struct Write {
+        var orderedAt: (tick: Int, milliseconds: Int64)
+        /// Of its last entry; nil for a vote.
+        var index: UInt64?
+        /// The ticks for which a quorum did not have its entries.
+        var uncommittedTicks = 0
     }
 
-    /// The fraction of an election timeout after which a disk without progress counts as stalled. An ordinary slow
-    /// write is over by then, and a fifth of the timeout is left for the leadership transfer.
-    private static let stallFraction: (part: Int64, of: Int64) = (4, 5)
+    /// Tells the writes that need a sync from those that have only a commit index.
+    private struct SyncFilter {
+        private var last = HardState()
 
-    private let electionMilliseconds: Int64
-    private var outstanding = 0
-    private var hasAnswered = false
-    private var silentSince: Int64?
-    private var failedAt: Int64?
-
-    init(electionMilliseconds: Int64) {
-        self.electionMilliseconds = electionMilliseconds
-    }
-
-    /// `count` more writes were ordered.
-    mutating func ordered(_ count: Int) { outstanding += count }
-
-    /// One of the writes is done.
-    mutating func answered() {
-        outstanding -= 1
-        hasAnswered = true
-    }
-
-    /// Whether the disk has failed permanently.
-    var hasFailed: Bool { failedAt != nil }
-
-    /// The disk failed permanently at `now`.
-    mutating func failed(now: Int64) {
-        if failedAt == nil { failedAt = now }
-    }
-
-    /// The state of the disk at `now`.
-    mutating func state(now: Int64) -> State {
-        if let failedAt {
-            let silence = now - failedAt
-            return silence < electionMilliseconds ? .stalled(silence) : .lost(silence)
+        mutating func needsSync(_ order: Message) -> Bool {
+            let state = order.term == 0 ? last : HardState(term: order.term, vote: order.vote)
+            defer { last = state }
+            return state != last || !order.entries.isEmpty || order.snapshot != nil
         }
-        if outstanding == 0 {
-            silentSince = nil
-        } else if hasAnswered || silentSince == nil {
-            silentSince = now
+    }
+
+    /// A disk is worse than the quorum's if it takes this many times as long. Equal disks differ by less: a write may wait for the
+    /// one before it, for a snapshot's record, and for the three syncs of a new segment.
+    private static let outpacedFactor = 8
+    /// An election waits for the disks of others for at most this many election timeouts; slower ones serve no request anyway.
+    private static let maximumElectionDelay = 5
+
+    private let electionTicks: Int
+    private(set) var ticks = 0
+    private var outstanding: [Write] = []
+    private var filters = (ordered: SyncFilter(), written: SyncFilter())
+    private var lastFinish: (tick: Int, milliseconds: Int64) = (0, .min)
+    private var lastWriteTicks = 0
+    private var lastWrite: (bytes: Int, milliseconds: Int64)?
+    /// The last step of an election that was waited for, and until which tick.
+    private var election = (term: UInt64(0), step: 0, until: 0)
+    private(set) var hasFailed = false
+    /// Whether the disk is stalled, and a quorum has meanwhile committed, in a fraction of that time, what it has not written.
+    private(set) var isOutpaced = false
+
+    init(electionTicks: Int) {
+        self.electionTicks = electionTicks
+    }
+
+    /// The ticks for which writes have waited while none finished.
+    private var silence: Int { outstanding.first.map { ticks - max($0.orderedAt.tick, lastFinish.tick) } ?? 0 }
+
+    /// Whether no write has finished for an election timeout. A disk that is slow but makes progress is not stalled.
+    var isStalled: Bool { silence >= electionTicks }
+
+    mutating func ordered(_ order: Message, now: Int64) {
+        guard filters.ordered.needsSync(order) else { return }
+        outstanding.append(Write(orderedAt: (ticks, now), index: order.entries.last?.index))
+    }
+
+    /// The log has written `orders` together.
+    mutating func written(_ orders: [Message], now: Int64) {
+        var (count, bytes) = (0, 0)
+        for order in orders where filters.written.needsSync(order) {
+            count += 1
+            for entry in order.entries { bytes += entry.data.count }
         }
-        hasAnswered = false
-        guard let silentSince else { return .answering }
-        let silence = now - silentSince
-        if silence >= electionMilliseconds { return .lost(silence) }
-        return silence >= electionMilliseconds * Self.stallFraction.part / Self.stallFraction.of
-            ? .stalled(silence) : .answering
+        guard count > 0, let first = outstanding.first else { return }
+        lastWriteTicks = silence
+        lastWrite = (bytes, now - max(first.orderedAt.milliseconds, lastFinish.milliseconds))
+        lastFinish = (ticks, now)
+        isOutpaced = false
+        outstanding.removeFirst(min(count, outstanding.count))
+    }
+
+    /// The size and the duration of the last write, once.
+    mutating func takeLastWrite() -> (bytes: Int, milliseconds: Int64)? { lastWrite.take() }
+
+    /// The disk has failed permanently.
+    mutating func failed() { hasFailed = true }
+
+    /// This member has asked for votes in `term`, or has granted a pre-vote for it. The others must write before it hears of them
+    /// again, which will take them about as long as it takes here. Members that campaigned meanwhile would split every vote.
+    mutating func awaitElection(term: UInt64, isCandidate: Bool) {
+        let step = isCandidate ? 2 : 1
+        // Once for each, or a member that cannot win would keep the others from trying.
+        guard (term, step) > (election.term, election.step) else { return }
+        election = (term, step, ticks + min(lastWriteTicks, Self.maximumElectionDelay * electionTicks))
+    }
+
+    /// A heartbeat interval has passed. Returns whether it went into waiting for a disk, and so does not count toward an election:
+    /// a member whose writes are not done could not write its vote either.
+    mutating func tick(committed: UInt64) -> Bool {
+        ticks += 1
+        var (quorumTicks, isAnyCommitted) = (0, false)
+        for place in outstanding.indices {
+            guard let index = outstanding[place].index else { continue }
+            if index <= committed { isAnyCommitted = true } else { outstanding[place].uncommittedTicks += 1 }
+            quorumTicks = max(quorumTicks, outstanding[place].uncommittedTicks)
+        }
+        isOutpaced = isStalled && isAnyCommitted && silence >= Self.outpacedFactor * quorumTicks
+        return hasFailed || !outstanding.isEmpty || ticks <= election.until
     }
 }

@@ -48,10 +48,8 @@ package struct DutyTimers: Sendable {
     /// The next duty that is due, which then counts as done. Call this until it returns nil. `compacts` says whether a
     /// compaction is pending.
     package mutating func next(now: Int64, compacts: Bool) -> Duty? {
-        if now >= tick {
-            defer { tick = now + intervals.heartbeat }
-            return .tick(due: tick)
-        }
+        let due = tick
+        if takeTick(now: now) { return .tick(due: due) }
         if now >= leases {
             leases = now + intervals.leases
             return .leases
@@ -65,6 +63,13 @@ package struct DutyTimers: Sendable {
             return .compaction
         }
         return nil
+    }
+
+    /// Whether a tick is due, which then counts as done.
+    mutating func takeTick(now: Int64) -> Bool {
+        guard now >= tick else { return false }
+        tick = now + intervals.heartbeat
+        return true
     }
 
     /// A step of the compaction took from `start` to `end`. The pause before the next step is at least as long, so that

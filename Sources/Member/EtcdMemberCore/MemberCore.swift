@@ -148,7 +148,14 @@ package final class MemberCore {
     var committed = CommittedEntries()
     /// About how many keys one call of ``process(now:)`` changes before it leaves the rest to the next.
     package var workPerTurn = MemberCore.usualWorkPerTurn
-    package var admissionLimits = Admission.Limits()
+    /// Told when the state machine may wait for its file, so that a stand-in can run Raft meanwhile.
+    package var storeUse: (any StoreUse)?
+    /// False during a turn whose thread must not wait for the file. Such a turn leaves that work to the next.
+    package var mayUseStore = true
+    /// Whether a stand-in has run Raft since ``followRaft()``.
+    var wasStoodIn = false
+    /// Whether the leader or the term has changed since the state machine was last told.
+    private var hasNewLeader = false
     var requestIDs: RequestIDs
     /// Snapshots that Raft has asked to be sent.
     var transfers = SnapshotTransfers()
@@ -173,9 +180,7 @@ package final class MemberCore {
     var lastEmptyIndex: UInt64 = 0
     var handovers: [LeadershipHandover] = []
     var watchdog: DiskWatchdog
-    var diskState = DiskWatchdog.State.answering
-    /// Whether this leader has started a leadership transfer since the disk stalled.
-    var hasHandedOver = false
+    var diskSupervision = DiskSupervision()
     var output = Output()
     /// The size of the longer replies in this turn, in bytes.
     private var replyBytes = 0
@@ -214,7 +219,7 @@ package final class MemberCore {
         self.requestIDs = requestIDs
         var seeds = requestIDs
         reads = ReadQueue(seed: seeds.next())
-        watchdog = DiskWatchdog(electionMilliseconds: settings.electionMilliseconds)
+        watchdog = DiskWatchdog(electionTicks: settings.electionTicks)
         prepareApplier()
     }
 
@@ -236,6 +241,9 @@ package final class MemberCore {
         held += requests.map { Held(id: $0.id, data: $0.data, deadline: deadline) }
     }
 
+    /// Whether Raft accepts proposals now.
+    var takesProposals: Bool { leader != 0 && (!isLeader || raft.basicStatus.leadTransferee == 0) }
+
     /// Proposes requests now or not at all.
     func tryPropose(_ data: [[UInt8]]) -> Bool {
         guard leader != 0 else { return false }
@@ -254,8 +262,8 @@ package final class MemberCore {
 
     /// One heartbeat interval has passed.
     package func tick() {
-        // A member that cannot write its vote does not campaign.
-        if isLeader || !diskIsStalled { raft.tick() }
+        let awaitsDisks = watchdog.tick(committed: committedIndex)
+        if isLeader || !awaitsDisks { raft.tick() }
     }
 
     /// Shortens the wait for a leader, so that at least two heartbeat intervals are left. A member that has just
@@ -272,7 +280,7 @@ package final class MemberCore {
 
     /// A message from another member arrived.
     package func step(_ message: Message) {
-        if message.type == .timeoutNow && diskIsStalled { return }
+        if message.type == .timeoutNow && (diskIsStalled || diskHasFailed) { return }
         if message.type == .propose && keepsForLater(message) { return }
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }
@@ -286,7 +294,6 @@ package final class MemberCore {
     package func appended(
         _ message: Message, restored: RestoredState? = nil
     ) throws(SnapshotInstallationError) {
-        watchdog.answered()
         if let snapshot = message.snapshot, !snapshot.isEmpty { try install(snapshot, restored) }
         if !message.entries.isEmpty { log.append(message.entries) }
         if message.term != 0 {
@@ -341,17 +348,11 @@ package final class MemberCore {
     /// has arrived since.
     package var hasMoreToApply: Bool {
         committed.first != nil && applier.obstacle == nil && !waitsForCompaction || applier.lessor.isPlanning
+            || hasSnapshotsToHandOut
     }
 
     /// Set by the autopilot; nil for no limit.
     var applyAllowance: ApplyAllowance?
-
-    /// Whether requests for the log are accepted. This depends on how far this member is behind.
-    package var admission: Admission {
-        var admission = Admission(committed: committedIndex, applied: appliedIndex)
-        admission.limits = admissionLimits
-        return admission
-    }
 
     // MARK: Output
 
@@ -364,19 +365,19 @@ package final class MemberCore {
     /// left.
     package func process(now: Int64) -> Output {
         releaseHeld(now: now)
-        superviseDisk(now: now)
+        superviseDisk()
         applier.keepsCompactedViews = settings.keepsCompactedViews
-        var budget = workPerTurn
+        var budget = mayUseStore ? workPerTurn : 0
         repeat {
             noteLeader(now: now)
             askForReads(now: now)
             proposeMembershipChange(now: now)
             takeReady(now: now)
+            tellStateMachine()
             applyCommitted(now: now, &budget)
         } while raft.hasReady
         if let damage = raft.damage { output.refusal = StartError("\(LostLog(damage))") }
         _ = applier.lessor.plan(limit: max(0, budget))
-        applier.raftTerm = term
         if applier.isOutOfSpace { quota.raised() }
         output.commits = applier.takeCommits()
         output.counts = applier.takeCounts()
@@ -396,6 +397,41 @@ package final class MemberCore {
         var result = Output()
         swap(&result, &output)
         return result
+    }
+
+    /// Raft's part of ``process(now:)``, which does not touch the state machine. The rest of the output stays for that.
+    func processRaft(now: Int64) -> (messages: [Message], appends: [Message]) {
+        wasStoodIn = true
+        superviseDisk()
+        repeat {
+            noteLeader(now: now)
+            takeReady(now: now)
+        } while raft.hasReady
+        return (exchange(&output.messages, with: []), exchange(&output.appends, with: []))
+    }
+
+    /// Runs `body`, which may wait for the database's file and touches nothing but the state machine.
+    @inline(__always) func usingStore<Result>(_ body: () throws -> Result) rethrows -> Result {
+        storeUse?.begin()
+        defer {
+            storeUse?.end()
+            if wasStoodIn { tellStateMachine() }
+        }
+        return try body()
+    }
+
+    /// Lets the state machine follow what Raft did under a stand-in.
+    func followRaft() {
+        guard wasStoodIn else { return }
+        wasStoodIn = false
+        tellStateMachine()
+    }
+
+    private func tellStateMachine() {
+        applier.raftTerm = term
+        // Others may have renewed leases meanwhile, even if this member leads again.
+        if (hasNewLeader || !isLeader) && applier.lessor.isPrimary { applier.lessor.demote() }
+        hasNewLeader = false
     }
 
     /// Shows other threads what was applied, before any answer or message that follows from it is sent.
@@ -431,17 +467,14 @@ package final class MemberCore {
         reads.noteTime(now, timeout: settings.requestTimeout)
         guard !reads.isEmpty, leader != 0 else { return }
         // A leader's Raft lets reads share rounds by itself.
-        for context in reads.contextsToAsk(now: now, oneAtATime: !isLeader) {
-            raft.readIndex((0..<8).map { UInt8(truncatingIfNeeded: context >> (56 - 8 * $0)) })
-        }
+        guard let context = reads.contextToAsk(now: now, oneAtATime: !isLeader) else { return }
+        raft.readIndex((0..<8).map { UInt8(truncatingIfNeeded: context >> (56 - 8 * $0)) })
     }
 
     private func takeReady(now: Int64) {
         guard raft.hasReady else { return }
         let ready = raft.ready()
-        applier.raftTerm = term
         if ready.softState != nil { output.leaderChanged = true }
-        if !isLeader && applier.lessor.isPrimary { applier.lessor.demote() }
         for state in ready.readStates {
             reads.confirm(state.context.reduce(0) { $0 << 8 | UInt64($1) }, index: state.index)
         }
@@ -450,7 +483,6 @@ package final class MemberCore {
         for message in ready.messages {
             switch message.to {
             case LocalThread.append:
-                watchdog.ordered(1)
                 var order = message
                 // A vote request waits until the new term is on disk. Otherwise this member could be elected, crash,
                 // forget that it led, and be elected in the same term again, with other entries in place of those that
@@ -472,12 +504,16 @@ package final class MemberCore {
         let current = (leader: leader, term: term)
         guard followed != current else { return }
         followed = current
+        hasNewLeader = true
         if isLeader { electedAt = now }
         membershipChanges.noteLeaderLost()
         for token in reads.takeAsked() { output.failedReads.append((token, .leaderChanged)) }
     }
 
     private func send(_ message: Message) {
+        if message.type == .vote || message.type == .preVoteResponse && !message.reject {
+            watchdog.awaitElection(term: message.term, isCandidate: message.type == .vote)
+        }
         if message.type == .snapshot { hold(message) } else { output.messages.append(message) }
     }
 
@@ -508,7 +544,11 @@ package final class MemberCore {
         switch entry.type {
         case .normal:
             let version = clusterVersion
-            guard case .applied(let outcome) = applier.apply(entry, now: now, budget: &budget) else { return false }
+            let applier = applier
+            let progress = usingStore { applier.apply(entry, now: now, budget: &budget) }
+            // The file is slow, and the clients of what is applied have waited long enough.
+            if wasStoodIn { budget = 0 }
+            guard case .applied(let outcome) = progress else { return false }
             if let obstacle = applier.obstacle {
                 output.refusal = StartError("the log entry at index \(entry.index) cannot be applied: \(obstacle)")
                 return false
@@ -558,8 +598,9 @@ package final class MemberCore {
     /// Replies up to this length are not counted. There are at most as many of them as waiting requests.
     private static let smallReply = 16 << 10
     /// How many bytes the longer replies of one turn may take together; a single one may take more. A request of a few
-    /// bytes can ask for megabytes, and how many is not known before it is applied.
-    private static let replyBytesPerTurn = 256 << 20
+    /// bytes can ask for megabytes. Admission reserves what the store holds at that time, which is less than this for all
+    /// requests together, so only a store that grew meanwhile gets here.
+    private static let replyBytesPerTurn = 1 << 30
 
     /// The reply, or an error if the earlier replies of this turn leave no room for it.
     private func bounded(_ reply: Applier.Reply) -> Applier.Reply {

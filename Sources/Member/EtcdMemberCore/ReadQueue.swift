@@ -1,11 +1,11 @@
 /// Linearizable reads that wait: first for the leader to confirm an index, then for the entries up to it to be applied
 /// (Raft thesis, section 6.4).
 ///
-/// All reads that arrive before a round is asked for share that round. A round without a response is asked for again
-/// under another context, so that a late response to the first attempt cannot release reads that came after it. If the
-/// leader is lost, its rounds fail at once, and their clients can try again, here or at another member.
+/// All reads that arrive before a round is asked for share that round. Each question has a higher context than the last, and its
+/// response, however late, confirms every round that was asked for up to then, and none that came after. If the leader is lost, its
+/// rounds fail at once, and their clients can try again, here or at another member.
 struct ReadQueue {
-    /// An unanswered round is repeated after this many milliseconds, as etcd does.
+    /// While rounds are unanswered, the leader is asked again after this many milliseconds, as in etcd.
     private static let retryInterval: Int64 = 500
     /// New reads wait for the response to a round that is younger than this many milliseconds. An older one may be
     /// lost.
@@ -13,10 +13,10 @@ struct ReadQueue {
 
     /// Reads that share one confirmation, by the owner's tokens.
     private struct Round {
+        /// That of the first question after they arrived.
         var context: UInt64
         var tokens: [UInt64]
         var deadline: Int64
-        var askAgainAt: Int64
     }
 
     /// Reads that are in no round yet, and their deadline. ``noteTime(_:timeout:)`` sets it, since ``add(_:)`` does not
@@ -27,7 +27,9 @@ struct ReadQueue {
     /// Confirmed reads by the index that they wait for, in ascending order.
     private var confirmed: [(index: UInt64, tokens: [UInt64], deadline: Int64)] = []
     private var lastContext: UInt64
-    /// Answers that came too late to count, and rounds that got none in time.
+    /// When the leader was last asked; nil if it may have dropped the question.
+    private var askedAt: Int64?
+    /// Responses that nothing waited for any more, and rounds that got none in time.
     private(set) var slowRounds: UInt64 = 0
     /// Rounds that failed because their leader was lost.
     private(set) var failedRounds: UInt64 = 0
@@ -48,47 +50,36 @@ struct ReadQueue {
         if !unasked.isEmpty && unaskedDeadline == nil { unaskedDeadline = now + timeout }
     }
 
-    /// The contexts to ask the leader about now: one for the reads that came since the last call, and one for each
-    /// round that was left without a response. With `oneAtATime`, reads that come during a round share the one after
-    /// it.
-    mutating func contextsToAsk(now: Int64, oneAtATime: Bool = false) -> [UInt64] {
-        var contexts: [UInt64] = []
-        for index in rounds.indices where now >= rounds[index].askAgainAt {
-            lastContext &+= 1
-            rounds[index].context = lastContext
-            rounds[index].askAgainAt = now + Self.retryInterval
-            contexts.append(lastContext)
-        }
-        let isAsking = rounds.last.map { now + Self.retryInterval - Self.sharingWindow < $0.askAgainAt } ?? false
-        if !unasked.isEmpty, !(oneAtATime && isAsking) {
-            lastContext &+= 1
-            rounds.append(
-                Round(
-                    context: lastContext, tokens: unasked, deadline: unaskedDeadline ?? .max,
-                    askAgainAt: now + Self.retryInterval))
+    /// The context to ask the leader about now, if reads came since the last question or that was left without a response. With
+    /// `oneAtATime`, reads that come during a round share the one after it.
+    mutating func contextToAsk(now: Int64, oneAtATime: Bool = false) -> UInt64? {
+        let silence = askedAt.map { now - $0 } ?? .max
+        let isNew = !unasked.isEmpty && (!oneAtATime || rounds.isEmpty || silence >= Self.sharingWindow)
+        guard isNew || !rounds.isEmpty && silence >= Self.retryInterval else { return nil }
+        lastContext &+= 1
+        askedAt = now
+        if isNew {
+            rounds.append(Round(context: lastContext, tokens: unasked, deadline: unaskedDeadline ?? .max))
             unasked.removeAll()
             unaskedDeadline = nil
-            contexts.append(lastContext)
         }
-        return contexts
+        return lastContext
     }
 
-    /// The leader confirmed `index` for the round of `context`; a response to an earlier attempt is ignored.
+    /// The leader confirmed `index` for the question with `context`.
     mutating func confirm(_ context: UInt64, index: UInt64) {
-        guard let position = rounds.firstIndex(where: { $0.context == context }) else {
-            slowRounds += 1
-            return
-        }
-        let round = rounds.remove(at: position)
+        // By their age, since contexts wrap around. One that was never asked is older than all.
+        let age = lastContext &- context
+        let answered = rounds.prefix { lastContext &- $0.context >= age }.count
+        if answered == 0 { slowRounds += 1 }
         // Indexes only grow, so a later round never waits for less than an earlier one.
-        confirmed.append((max(index, confirmed.last?.index ?? 0), round.tokens, round.deadline))
+        let index = max(index, confirmed.last?.index ?? 0)
+        for position in 0..<answered { confirmed.append((index, rounds[position].tokens, rounds[position].deadline)) }
+        rounds.removeFirst(answered)
     }
 
-    /// The leader has committed its first entry. It may have dropped what it was asked before, so all rounds are asked
-    /// for again at once.
-    mutating func leaderCommitted() {
-        for index in rounds.indices { rounds[index].askAgainAt = .min }
-    }
+    /// The leader has committed its first entry. It may have dropped what it was asked before, so it is asked again at once.
+    mutating func leaderCommitted() { askedAt = nil }
 
     /// Takes out the reads that the leader has not confirmed, because it is lost. Those that it has confirmed remain
     /// valid.

@@ -44,7 +44,9 @@ extension MemberCore {
     }
 
     /// The only member has no followers that would need old entries.
-    private var isAlone: Bool { confState.voters == [settings.memberID] && confState.learners.isEmpty }
+    package var isOnlyMember: Bool {
+        confState.voters.count == 1 && confState.voters[0] == settings.memberID && confState.learners.isEmpty
+    }
 
     /// The bytes of applied entries that the only member keeps: 4 MiB, so that one who joins a young cluster gets the log.
     private var bytesKeptAlone: Int { settings.snapshotBytes / 32 }
@@ -52,7 +54,7 @@ extension MemberCore {
     /// The only member drops applied entries from memory without waiting for a snapshot. The WAL keeps them for a restart.
     func dropUnneededEntries() {
         // Raft knows that entries are applied once none of them waits.
-        guard bytesSinceDrop > bytesKeptAlone, committed.first == nil, isAlone else { return }
+        guard bytesSinceDrop > bytesKeptAlone, committed.first == nil, isOnlyMember else { return }
         bytesSinceDrop = 0
         // Raft needs only the index of this snapshot: what a member gets is made when it is sent (`SnapshotTransfers`).
         guard (try? log.createSnapshot(at: appliedIndex, confState: confState, data: [])) != nil else { return }
@@ -72,7 +74,7 @@ extension MemberCore {
             return
         }
         let index = snapshot.metadata.index
-        let kept = isAlone ? 0 : settings.catchUpEntries
+        let kept = isOnlyMember ? 0 : settings.catchUpEntries
         // Entries that members of the cluster's version cannot read are not kept for them either.
         let old = max(index > kept ? index - kept : 0, applier.clusterForms.lastUnreadable)
         let last = min(old, index, transfers.neededFrom)

@@ -91,11 +91,17 @@ extension MemberCore {
         }
         guard transfers.underWay.values.contains(where: { $0.stage == .waiting }) else { return }
         if isStateCommitted {
+            guard mayUseStore else { return }
             mergeSnapshots()
             handOutSnapshots()
         } else {
             output.wantsCommit = true
         }
+    }
+
+    /// Whether a turn that may use the store would hand out a snapshot.
+    var hasSnapshotsToHandOut: Bool {
+        !transfers.underWay.isEmpty && transfers.underWay.values.contains { $0.stage == .waiting } && isStateCommitted
     }
 
     /// Whether the backend's file holds exactly what is applied. After a restart it holds more until the member has

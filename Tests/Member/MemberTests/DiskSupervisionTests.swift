@@ -10,7 +10,7 @@ import Testing
     private func id(_ member: SimulatedMember) -> UInt64 { member.core.settings.memberID }
 
     @Test(arguments: [1, 2, 3] as [UInt64])
-    func aLeaderWhoseDiskStallsHandsOverWithinAnElectionTimeout(seed: UInt64) throws {
+    func aLeaderWhoseDiskStallsHandsOverAfterAnElectionTimeout(seed: UInt64) throws {
         let trio = try Trio(seed: seed)
         let first = try trio.elect()
         first.diskStalls = true
@@ -20,7 +20,7 @@ import Testing
         while first.core.isLeader && first.now - start < 2_000 { try trio.tick() }
         #expect(first.now - start <= first.core.settings.electionMilliseconds)
         let second = try trio.elect()
-        #expect(first.diskNotices == [.stalled(milliseconds: 800), .handingOver(to: id(second))])
+        #expect(first.diskNotices == [.stalled(milliseconds: 1000), .handingOver(to: id(second))])
         // The others have what it could not write; it has acknowledged nothing.
         #expect(try second.contents() == ["a": "1"])
         #expect(first.takeReply(request) == nil)
@@ -39,18 +39,33 @@ import Testing
         #expect(!first.core.isLeader)
     }
 
+    /// The others are no better, or too few to elect one of them.
+    @Test(arguments: [2, 3])
+    func aLeaderStaysWhileNoQuorumDoesBetter(stalledDisks: Int) throws {
+        let trio = try Trio(seed: 7)
+        let first = try trio.elect()
+        let term = first.core.term
+        let stalled = ([first] + trio.members.filter { $0 !== first }).prefix(stalledDisks)
+        for member in stalled { member.diskStalls = true }
+        let request = first.put("a", "1")
+        for _ in 0..<50 { try trio.tick() }
+        for member in stalled { member.diskStalls = false }
+        try trio.settle()
+        #expect(first.core.isLeader && first.core.term == term)
+        #expect(first.takeReply(request) != nil)
+    }
+
     @Test func aLeaderThatNobodyReplacesStepsDown() throws {
         var trio = try Trio(seed: 7)
         let first = try trio.elect()
-        // The others are heard of until shortly before, so that the quorum check does not come first.
         first.diskStalls = true
         let request = first.put("a", "1")
-        for _ in 0..<7 { try trio.tick() }
+        try trio.settle()
+        for _ in 0..<9 { try trio.tick() }
         trio.cut = Set(trio.members.map { id($0) }).subtracting([id(first)])
-        for _ in 0..<4 { try trio.tick() }
+        for _ in 0..<11 { try trio.tick() }
         #expect(!first.core.isLeader)
         #expect(first.core.leader == 0)
-        #expect(first.diskNotices.last == .resigned)
         #expect(first.takeReply(request) == nil)
         // It does not stand for election while it cannot write its vote.
         let term = first.core.term
@@ -73,12 +88,12 @@ import Testing
             try member.settle()
         }
         #expect(member.core.isLeader)
-        #expect(member.diskNotices == [.stalled(milliseconds: 800)])
+        #expect(member.diskNotices == [.stalled(milliseconds: 1000)])
         #expect(member.takeReply(request) == nil)
         member.diskStalls = false
         try member.settle()
         #expect(member.takeReply(request) != nil)
-        #expect(member.diskNotices == [.stalled(milliseconds: 800), .answering])
+        #expect(member.diskNotices == [.stalled(milliseconds: 1000), .answering])
     }
 
     @Test(arguments: [EIO, ENOSPC])
@@ -93,7 +108,7 @@ import Testing
             try first.synchronizeLog()
         }
         first.diskStalls = true
-        first.core.diskFailed(now: first.now)
+        first.core.diskFailed()
         try trio.settle()
         #expect(!first.core.isLeader)
         #expect(first.takeReply(request) == nil)

@@ -1,58 +1,81 @@
+import EtcdRaftMessages
 import Testing
 
 @testable import EtcdMemberCore
 
-/// When a silent disk counts as stalled (from 800 ms) and as lost (from 1000 ms).
+/// When a disk counts as stalled and as worse than the quorum's, with an election timeout of ten ticks.
 @Suite struct DiskWatchdogTests {
-    private enum Event {
-        case orders(Int)
-        case answer
-        case fails(Int64)
-        case is_(Int64, DiskWatchdog.State)
+    private func append(_ index: UInt64) -> Message {
+        Message(type: .storageAppend, entries: [Entry(term: 1, index: index, data: [1])])
     }
 
-    private func check(_ events: [Event], sourceLocation: SourceLocation = #_sourceLocation) {
-        var watchdog = DiskWatchdog(electionMilliseconds: 1000)
-        for event in events {
-            switch event {
-            case .orders(let count): watchdog.ordered(count)
-            case .answer: watchdog.answered()
-            case .fails(let now): watchdog.failed(now: now)
-            case .is_(let now, let expected):
-                #expect(watchdog.state(now: now) == expected, "at \(now)", sourceLocation: sourceLocation)
+    /// An entry is proposed at every tick. The disks sync whatever has gathered, one sync after the other. Returns the first tick at
+    /// which the leader's is outpaced.
+    private func firstOutpaced(ownSync: Int, quorumSync: Int, phase: Int) -> Int? {
+        var watchdog = DiskWatchdog(electionTicks: 10)
+        var (written, writing, committed, committing): (UInt64, UInt64, UInt64, UInt64) = (0, 0, 0, 0)
+        for tick in 0..<200 {
+            let index = UInt64(tick + 1)
+            watchdog.ordered(append(index), now: 0)
+            if tick % ownSync == 0 {
+                watchdog.written((written..<writing).map { append($0 + 1) }, now: 0)
+                (written, writing) = (writing, index)
             }
+            if quorumSync == 0 {
+                committed = index
+            } else if (tick + phase) % quorumSync == 0 {
+                (committed, committing) = (committing, index)
+            }
+            _ = watchdog.tick(committed: committed)
+            if watchdog.isOutpaced { return watchdog.ticks }
+        }
+        return nil
+    }
+
+    @Test(
+        arguments: [
+            (1_000, 0, true), (15, 0, true), (1_000, 5, true), (9, 0, false), (12, 12, false), (20, 20, false),
+            (20, 5, false), (1_000, 1_000, false),
+        ] as [(Int, Int, Bool)])
+    func onlyADiskThatIsFarWorseThanTheQuorumsIsOutpaced(ownSync: Int, quorumSync: Int, isOutpaced: Bool) {
+        for phase in 0..<20 {
+            #expect((firstOutpaced(ownSync: ownSync, quorumSync: quorumSync, phase: phase) != nil) == isOutpaced)
         }
     }
 
-    @Test func aDiskWithNothingToDoIsNotStalled() {
-        check([.is_(0, .answering), .is_(5000, .answering), .orders(1), .answer, .is_(9000, .answering)])
+    @Test func aStalledDiskBesideFastOnesIsOutpacedAfterAnElectionTimeout() {
+        #expect(firstOutpaced(ownSync: 1_000, quorumSync: 0, phase: 0) == 10)
     }
 
-    @Test func silenceIsCountedFromTheFirstOrder() {
-        check([
-            .is_(0, .answering), .orders(1), .is_(100, .answering), .orders(1), .is_(500, .answering),
-            .is_(899, .answering), .is_(900, .stalled(800)), .is_(1099, .stalled(999)), .is_(1100, .lost(1000)),
-        ])
+    @Test func aPauseIsNoStall() {
+        var watchdog = DiskWatchdog(electionTicks: 10)
+        watchdog.ordered(append(1), now: 0)
+        // However long the process was stopped, it has one tick.
+        _ = watchdog.tick(committed: 1)
+        #expect(!watchdog.isStalled && !watchdog.isOutpaced)
     }
 
-    @Test func aSlowDiskThatGoesOnIsNotStalled() {
-        check([
-            .orders(3), .is_(0, .answering), .is_(700, .answering), .answer, .is_(750, .answering),
-            .is_(1500, .answering), .answer, .is_(1540, .answering), .is_(2339, .answering), .is_(2340, .stalled(800)),
-        ])
+    @Test func aCommitIndexIsNoWriteToWaitFor() {
+        var watchdog = DiskWatchdog(electionTicks: 10)
+        let vote = Message(type: .storageAppend, term: 2, commit: 1, vote: 7)
+        watchdog.ordered(vote, now: 0)
+        var waits = [watchdog.tick(committed: 0)]
+        watchdog.written([vote], now: 0)
+        watchdog.ordered(Message(type: .storageAppend, term: 2, commit: 2, vote: 7), now: 0)
+        waits.append(watchdog.tick(committed: 0))
+        #expect(waits == [true, false])
     }
 
-    @Test func aStallEndsWithAnAnswer() {
-        check([
-            .orders(2), .is_(0, .answering), .is_(1500, .lost(1500)), .answer, .is_(1600, .answering), .answer,
-            .is_(9000, .answering),
-        ])
-    }
-
-    @Test func aDiskThatFailedStaysSilent() {
-        check([
-            .orders(1), .is_(0, .answering), .fails(10), .is_(10, .stalled(0)), .fails(500), .answer,
-            .is_(1009, .stalled(999)), .is_(1010, .lost(1000)),
-        ])
+    @Test func anElectionWaitsForTheOthersDisksOnceInEachStep() {
+        var watchdog = DiskWatchdog(electionTicks: 10)
+        watchdog.ordered(append(1), now: 0)
+        for _ in 0..<3 { _ = watchdog.tick(committed: 0) }
+        watchdog.written([append(1)], now: 0)
+        let steps: [(term: UInt64, isCandidate: Bool)] = [(2, false), (2, false), (2, true), (2, true), (3, false)]
+        let waited = steps.map { step in
+            watchdog.awaitElection(term: step.term, isCandidate: step.isCandidate)
+            return (0..<10).count { _ in watchdog.tick(committed: 0) }
+        }
+        #expect(waited == [3, 0, 3, 0, 3])
     }
 }

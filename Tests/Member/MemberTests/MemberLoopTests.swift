@@ -130,7 +130,7 @@ import Testing
     @Test func requestsAreRefusedWhenTooManyWait() throws {
         try LoopTranscript().check(
             """
-            elsewhere 49999
+            elsewhere 999999
             put a 1
             put b 1
             ----

@@ -31,7 +31,8 @@ import Testing
             case "ask":
                 queue.noteTime(numbers[0], timeout: Self.timeout)
                 if words.contains("alone") { break }
-                result = "\(queue.contextsToAsk(now: numbers[0], oneAtATime: words.contains("following")))"
+                let context = queue.contextToAsk(now: numbers[0], oneAtATime: words.contains("following"))
+                result = "\(context.map { [$0] } ?? [])"
             case "confirm": queue.confirm(UInt64(numbers[0]), index: UInt64(numbers[1]))
             case "applied": result = "\(queue.takeReady(applied: UInt64(numbers[0])))"
             case "expire": result = "\(queue.takeExpired(now: numbers[0]))"
@@ -99,18 +100,39 @@ import Testing
             """)
     }
 
-    @Test func aRoundWithoutAnAnswerIsAskedForAgain() throws {
+    @Test(arguments: [1, 2, 3])
+    func theResponseToAnyAttemptCounts(attempt: Int) throws {
         try check(
             """
             add 1
             ask 0: [1]
             ask 499: []
             ask 500: [2]
-            confirm 1 at 5
+            ask 1000: [3]
+            confirm \(attempt) at 5
+            applied 5: [1]
+            empty: true
+            """)
+    }
+
+    @Test func aResponseConfirmsTheReadsBeforeItsQuestionAndNoOthers() throws {
+        try check(
+            """
+            add 1
+            ask 0: [1]
+            add 2
+            ask 100: [2]
+            ask 600: [3]
+            add 3
+            ask 700: [4]
+            confirm 5 at 5
+            confirm 0 at 5
             applied 5: []
-            confirm 2 at 6
-            confirm 2 at 3
-            applied 6: [1]
+            confirm 3 at 5
+            confirm 2 at 5
+            applied 5: [1, 2]
+            confirm 4 at 5
+            applied 5: [3]
             """)
     }
 

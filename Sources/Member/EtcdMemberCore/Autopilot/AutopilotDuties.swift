@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdApplier
+import EtcdBackend
 import EtcdConfiguration
 import EtcdRaft
 import EtcdWireFormat
@@ -39,9 +40,13 @@ extension MemberCore {
         return voters.count { $0 == settings.memberID || peerActiveSince($0) != nil } - (voters.count / 2 + 1)
     }
 
+    /// The committed entries that a member may have left to apply before etcd calls it overloaded.
+    private static let maximumLag: UInt64 = 5_000
+
     /// Whether the autopilot may count on this member.
     fileprivate var isFitForAutopilot: Bool {
-        !isDamaged && !diskIsStalled && !diskHasFailed && leader != 0 && admission.refusal(waiting: 0) == nil
+        !isDamaged && !diskIsStalled && !diskHasFailed && leader != 0
+            && committedIndex <= appliedIndex + Self.maximumLag
             && applier.cluster.members[settings.memberID]?.isStarted == true
     }
 }
@@ -68,11 +73,25 @@ extension MemberLoop {
         if !pending.finishedCommits.isEmpty { autopilot.commits.finishCommit(now: now) }
         let wantsCommit = autopilot.commits.note(
             store, backend, isCommitting: schedule.isCommitting, now: now, patience: pace.autopilot.horizon)
-        if wantsCommit { schedule.want() }
+        if wantsCommit { commitForAutopilot() }
         autopilot.forecast.note(
             used: autopilot.commits.used,
             written: counts.putBytes + (counts.puts + counts.deletes) * AutopilotDuties.recordOverhead,
             compacted: store.compactedRevision, settled: autopilot.commits.settledRevision, now: now)
+    }
+
+    private func commitForAutopilot() {
+        let backend = core.applier.backend
+        if backend.pendingOperations == 0 {
+            guard core.mayUseStore else { return }
+            // A commit needs something to write, and this changes nothing.
+            let key = MetaKey.finishedCompactRevision
+            guard let value = try? core.usingStore({ try backend.get(.meta, key) }) else {
+                return autopilot.commits.finishCommit(now: now)
+            }
+            backend.put(.meta, key, value)
+        }
+        schedule.want()
     }
 
     private func noteFile() {

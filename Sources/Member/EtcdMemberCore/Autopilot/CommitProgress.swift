@@ -35,7 +35,7 @@ struct CommitProgress {
         settledRevision = max(settledRevision, committed.freed)
     }
 
-    /// To be called in each turn, before a commit may begin. Returns whether one is wanted. Readers are waited for until
+    /// To be called in each turn, before a commit may begin. Returns whether one is wanted, even without writes. Readers are waited for until
     /// `patience` milliseconds after the first commit.
     mutating func note(_ store: Store, _ backend: Backend, isCommitting: Bool, now: Int64, patience: Int64) -> Bool {
         used = backend.sizeInUse + backend.pendingBytes + (isCommitting ? comingBytes : 0)
@@ -45,11 +45,6 @@ struct CommitProgress {
         if !store.compactionPending { coming.dropped = store.compactedRevision }
         // The backend itself has one open.
         if coming.freed != committed.dropped && backend.openReadTransactions <= 1 { coming.freed = committed.dropped }
-        guard coming.dropped != committed.dropped || coming.freed != committed.freed else { return false }
-        // A commit needs something to write, and this changes nothing.
-        let key = MetaKey.finishedCompactRevision
-        if backend.pendingOperations == 0, let value = try? backend.get(.meta, key) { backend.put(.meta, key, value) }
-        if backend.pendingOperations == 0 { finishCommit(now: now) }
-        return backend.pendingOperations > 0
+        return coming.dropped != committed.dropped || coming.freed != committed.freed
     }
 }

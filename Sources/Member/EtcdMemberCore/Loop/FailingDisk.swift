@@ -10,7 +10,7 @@ extension MemberLoop {
     /// over.
     package func diskFailed(handedOver: @escaping () -> Void) {
         afterHandover = .call(handedOver)
-        core.diskFailed(now: now)
+        core.diskFailed()
         asksForTurn()
     }
 
@@ -19,7 +19,7 @@ extension MemberLoop {
         guard afterHandover == nil, !core.diskHasFailed else { return }
         note(.givesUp(reason))
         afterHandover = .end(reason)
-        core.diskFailed(now: now)
+        core.diskFailed()
         asksForTurn()
     }
 

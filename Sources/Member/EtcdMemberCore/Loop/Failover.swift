@@ -16,7 +16,7 @@ struct Failover {
         var deadline: Int64?
     }
 
-    fileprivate var term: UInt64 = 0
+    fileprivate(set) var term: UInt64 = 0
     /// The oldest first.
     fileprivate var stranded: [Stranded] = []
     /// What the leader is being asked, by the errands' tickets.

@@ -100,6 +100,8 @@ package enum MemberNote {
     /// Times in milliseconds.
     case lateHeartbeat(interval: Int64, exceededBy: Int64)
     case leaderEnded(UInt64)
+    /// So many proposals of other members found no room in the log until their timeouts.
+    case forwardedProposalsExpired(Int)
     case refusedMembershipChange(Cluster.Refusal)
     case movesLeader(from: UInt64, to: UInt64)
     case movedLeader(from: UInt64, to: UInt64, EtcdError?)

@@ -64,9 +64,14 @@ package final class MemberLoop {
         /// The bytes that the backend may have to commit before requests for the log wait for it. A quarter of
         /// them makes a commit due, which is enough for its syncs to count for little.
         package var uncommittedBytes = 32 << 20
-        /// How long those limits may hold a request back, in milliseconds. A sound disk takes what its clients can send in less; a
-        /// slow one needs larger batches to meet their timeouts.
+        /// After so many milliseconds at that limit the backend's disk counts as slow, and needs larger commits to keep up.
         package var longestHold: Int64 = 1_000
+        /// The limit then, and that of the bytes on their way through the log: what a usual disk writes in a few seconds.
+        var maximumUncommittedBytes: Int { 8 * uncommittedBytes }
+        /// The bytes that may always be on their way through the log: two of Raft's messages, so that one follows the other.
+        package var minimumWindow = 1 << 20
+        /// How many requests may wait for the log. etcd would need tens of gigabytes for as many.
+        package var maximumWaiting = 1_000_000
         /// After this many batches in close succession, the only voter writes a commit index with the next entries.
         package var steadyBatches = CommitDeferral.steadyStream.batches
         /// The pause between two comparisons of hashes, in milliseconds.
@@ -94,17 +99,19 @@ package final class MemberLoop {
     /// The time of the current turn, in milliseconds.
     package private(set) var now: Int64
     /// The same moment by the owner's finer clock. The loop only notes it with each request it proposes.
-    private var stamp: Int64 = 0
+    private(set) var stamp: Int64 = 0
 
     private let compaction: CompactionSettings
-    private var timers: DutyTimers
+    var timers: DutyTimers
     var schedule: BackendSchedule<CommitWaiter>
     private(set) var publication: Publication
     private var firstElection: FirstElection
     private var autoCompactor: AutoCompactor
     private var versions = VersionRounds()
     private var deferral = CommitDeferral()
-    var requests = RequestQueue()
+    /// What Raft has ordered, until the owner or a stand-in takes it.
+    private var outgoing = Dispatch()
+    var requests: RequestQueue
     var reads = ReadWaiters()
     var renewals = RenewalWaiters()
     var errands = Errands()
@@ -144,6 +151,7 @@ package final class MemberLoop {
         self.core = core
         self.now = now
         self.pace = pace
+        requests = RequestQueue(pace: pace)
         compaction = configuration.compaction
         var intervals = DutyTimers.Intervals(heartbeat: Int64(configuration.heartbeatMilliseconds))
         if let pause = configuration.compaction.sleepMilliseconds { intervals.compaction = pause }
@@ -165,6 +173,14 @@ package final class MemberLoop {
     package func wake(at now: Int64, stamp: Int64 = 0) {
         self.now = now
         self.stamp = stamp
+        core.followRaft()
+    }
+
+    /// The same for a stand-in, which leaves the state machine alone.
+    func wakeRaft(at now: Int64, stamp: Int64) {
+        self.now = now
+        self.stamp = stamp
+        wantsTurn = true
     }
 
     package func take(_ event: Event) {
@@ -173,6 +189,7 @@ package final class MemberLoop {
         case .reads(let batch): wait(for: .clients(batch))
         case .renewals(let renewals): renew(renewals)
         case .appended(let messages):
+            core.watchdog.written(messages, now: now)
             schedule.noteWritten(messages)
             takeWritten()
         case .committed(let job, let snapshot): finishCommit(job, snapshot)
@@ -188,8 +205,13 @@ package final class MemberLoop {
         case .databaseRemoved: if !defragmentations.isBusy { defragment { _ in } }
         case .messages(let messages):
             if let sender = messages.first?.from { core.heard(from: sender, now: now) }
-            for message in messages { core.step(message) }
-        case .unreachable(let peer): core.reportUnreachable(peer)
+            for message in messages {
+                if message.type == .propose, requests.add(forwarded: message, to: core, now: now) { continue }
+                core.step(message)
+            }
+        case .unreachable(let peer):
+            core.reportUnreachable(peer)
+            if peer == core.leader { requests.forgetFlights() }
         case .gone(let peer): if core.processEnded(of: peer, now: now) { note(.leaderEnded(peer)) }
         case .snapshotReported(let peer, let succeeded): core.reportSnapshot(to: peer, succeeded: succeeded)
         case .versions(let servers): versions.take(servers, core, now: now)
@@ -208,7 +230,7 @@ package final class MemberLoop {
 
     /// Why requests for the log are refused now; nil if they are accepted.
     package var refusesRequests: EtcdError? {
-        core.admission.refusal(waiting: waitingRequests + waitingOutsideQueue)
+        waitingRequests + waitingOutsideQueue < pace.maximumWaiting ? nil : .tooManyRequests
     }
 
     private var waitingOutsideQueue: Int { requestsElsewhere + logged.count + storeV2.count }
@@ -223,6 +245,7 @@ package final class MemberLoop {
     /// Runs everything that is due. The result is work for peers and for the log's disk, so it is carried out first.
     package func advance() -> Dispatch {
         wantsTurn = false
+        takeWritten()
         if pace.actsUnasked {
             runTimers()
             endDuePauses()
@@ -231,38 +254,43 @@ package final class MemberLoop {
             pending.asksVersions = versions.question(core, now: now)
         }
         noteTerm()
-        requests.propose(
-            to: core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, pace: pace,
-            &pending.answers)
+        requests.admit(core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, pace: pace, &pending.answers)
+        requests.propose(to: core, now: now, stamp: stamp)
         var output = core.process(now: now)
         if !hasBegun && pace.actsUnasked { begin() }
-        var dispatch = Dispatch()
-        dispatch.messages = output.messages
-        output.messages = []
-        dispatch.snapshots = snapshots(for: output.snapshotsToSend)
+        // Before the store is used again: a stand-in must not overtake these.
+        order(messages: exchange(&output.messages, with: []), appends: output.appends)
+        let snapshots = snapshots(for: output.snapshotsToSend)
+        var dispatch = takeOutgoing()
+        dispatch.snapshots = snapshots
         if let refusal = output.refusal { end = end ?? reason(for: refusal) }
         dispatch.end = end
-        dispatch.appends = appends(for: output.appends)
         dispatch.recorded = snapshotsToRecord
         snapshotsToRecord = []
         swap(&applied, &output)
         return dispatch
     }
 
+    func takeOutgoing() -> Dispatch { exchange(&outgoing, with: Dispatch()) }
+
     private func reason(for refusal: StartError) -> EndReason {
         if let lost = core.raft.damage { return EndReason("the member cannot follow its cluster", LostLog(lost)) }
         return core.damage.map(EndReason.init) ?? EndReason("the member cannot follow its cluster", refusal)
     }
 
-    private func appends(for orders: [Message]) -> [Message] {
+    func order(messages: consuming [Message], appends: [Message]) {
+        if outgoing.messages.isEmpty { outgoing.messages = messages } else { outgoing.messages += messages }
         deferral.isOnlyVoter = core.confState.voters.count == 1
         deferral.leastBatches = pace.steadyBatches
-        var appends = orders.compactMap { deferral.pass($0, now: now) }
+        for append in appends {
+            guard let passed = deferral.pass(append, now: now) else { continue }
+            core.watchdog.ordered(passed, now: now)
+            outgoing.appends.append(passed)
+        }
         // A snapshot's record takes effect only in a log that knows its index to be committed.
-        if now >= deferral.deadline || !snapshotsToRecord.isEmpty, let kept = deferral.take() { appends.append(kept) }
-        // The watchdog counts only the writes that reach the disk.
-        core.watchdog.ordered(appends.count - orders.count)
-        return appends
+        if now >= deferral.deadline || !snapshotsToRecord.isEmpty, let kept = deferral.take() {
+            outgoing.appends.append(kept)
+        }
     }
 
     /// The rest of the turn's orders, in the order in which they must be carried out.
@@ -272,7 +300,7 @@ package final class MemberLoop {
         if output.restored { followRestoration() }
         failStranded(&output)
         finishMembership(output)
-        requests.finish(output, &pending.answers)
+        if requests.finish(output, appliedIndex: core.appliedIndex, now: now, &pending.answers) { wantsTurn = true }
         requests.answerRefused(core, now: now, &pending.answers)
         finishReads(output)
         finishRenewals(output)
@@ -314,7 +342,7 @@ package final class MemberLoop {
 
     /// When the next turn is due if no event arrives; 0 for at once.
     package var deadline: Int64 {
-        if core.hasMoreToApply || wantsTurn { return 0 }
+        if core.hasMoreToApply || wantsTurn || end == nil && schedule.mayRestore { return 0 }
         return min(
             timers.deadline(compacts: core.applier.store.compactionPending), schedule.deadline(of: core),
             membership.stopsAt ?? .max, deferral.deadline, errands.deadline, failover.deadline)
@@ -356,7 +384,9 @@ package final class MemberLoop {
         }
         core.tick()
         advanceFirstElection()
-        pending.timedOutRequests += requests.expire(core, now: now, &pending.answers)
+        let expired = requests.expire(core, now: now, &pending.answers)
+        pending.timedOutRequests += expired.own
+        if expired.forwarded > 0 { note(.forwardedProposalsExpired(expired.forwarded)) }
         expireReads()
         expireRenewals()
         expireLogged()
@@ -416,7 +446,7 @@ package final class MemberLoop {
     /// The member stops: everything that waits is answered.
     package func finish() -> Orders {
         defer { hasFinished = true }
-        requests.end(&pending.answers)
+        requests.end(pace: pace, &pending.answers)
         // First the work that finishing an errand would trigger.
         endStoreV2()
         endUnsentRenewals()
@@ -440,7 +470,7 @@ package final class MemberLoop {
                 continue
             }
             do {
-                found.append((message, try core.applier.backend.snapshot()))
+                found.append((message, try core.usingStore { try core.applier.backend.snapshot() }))
             } catch {
                 core.reportSnapshot(to: message.to, succeeded: false)
                 endAfterHandover(
@@ -452,7 +482,7 @@ package final class MemberLoop {
 
     /// Tells the core what is on disk. A leader's snapshot is opened first, outside this loop.
     private func takeWritten() {
-        while end == nil, let written = schedule.nextWritten() {
+        while end == nil, let written = schedule.nextWritten(restores: core.mayUseStore) {
             switch written {
             case .tell(let message): tellWritten(message)
             case .restore(let snapshot):

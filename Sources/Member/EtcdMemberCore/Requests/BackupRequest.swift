@@ -22,7 +22,7 @@ extension MemberLoop {
             whenCurrent(timeout: core.settings.requestTimeout) { [unowned self] in answer(reply, $0 == nil) }
         case .base(let reply, let confirmed):
             afterNextCommit { [unowned self] in
-                let result = Result { try baseSource() }
+                let result = Result { try core.usingStore(baseSource) }
                 answer(reply, result.map(\.source))
                 guard case .success(let (source, compacted)) = result else { return }
                 confirmBase(revision: source.moment.revision, compacted: compacted) { [unowned self] in

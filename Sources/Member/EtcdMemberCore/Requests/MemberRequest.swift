@@ -159,7 +159,7 @@ extension MemberLoop {
 
     private func databaseCopy() -> DatabaseCopy {
         DatabaseCopy(
-            header: header, snapshot: Result { try core.applier.backend.snapshot() },
+            header: header, snapshot: Result { try core.usingStore { try core.applier.backend.snapshot() } },
             storageVersion: core.applier.storageVersion)
     }
 }

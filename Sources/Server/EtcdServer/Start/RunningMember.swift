@@ -32,6 +32,9 @@ final class RunningMember: @unchecked Sendable {
     private let configuration: MemberConfiguration
     private let logger: Logger
     private let group: MultiThreadedEventLoopGroup
+    /// The peers' own event loop: those of the clients read the store, and may wait for its file.
+    private let peerGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+    private var standIn: RepeatedTask?
     private let readers: NIOThreadPool
     private let hashers: NIOThreadPool
     private let hashes: HashStore
@@ -206,7 +209,7 @@ final class RunningMember: @unchecked Sendable {
         let peerService = PeerService(
             member: member, batchers: batchers, status: status, hashes: hashes, logger: logger)
         peers = PeerTransport(
-            group: group,
+            group: peerGroup,
             settings: PeerTransport.Settings(
                 memberID: opened.memberID, clusterID: opened.clusterID, serverVersion: EtcdVersion.server,
                 advertisedPeerURLs: configuration.initialAdvertisePeerURLs,
@@ -214,7 +217,8 @@ final class RunningMember: @unchecked Sendable {
                 logger: logger, dialler: tls.dialler, metrics: metrics
             ).following(configuration, compression: compression),
             events: PeerEvents(
-                received: { member.visit(with: .received($0)) }, unreachable: { member.send(.loop(.unreachable($0))) },
+                received: { member.visit(forRaft: .received($0)) },
+                unreachable: { member.send(.loop(.unreachable($0))) },
                 gone: { member.send(.loop(.gone($0))) },
                 snapshotReported: { member.send(.loop(.snapshotReported(to: $0, succeeded: $1))) },
                 removed: { member.send(.loop(.removedByPeers)) }, request: { peerService.answer($0) }))
@@ -253,6 +257,11 @@ final class RunningMember: @unchecked Sendable {
         nonisolated(unsafe) let parts = parts
         threads.start(
             configuration, opened, parts, fragmentBytes: Server.Configuration(configuration).maximumMessageSize)
+        // Twice in each heartbeat interval, so that no tick is missed by much.
+        let interval = TimeAmount.microseconds(Int64(configuration.heartbeatMilliseconds) * 500)
+        standIn = peerGroup.next().scheduleRepeatedTask(initialDelay: interval, delay: interval) {
+            [member = threads.member] _ in member.standInIfBlocked()
+        }
     }
 
     /// Transfers leadership, stops serving, finishes the calls in flight, and closes the files.
@@ -274,6 +283,7 @@ final class RunningMember: @unchecked Sendable {
         ListeningSocket.removeFiles(of: configuration)
         await backup?.stop(flushes: !isLost)
         certificates.stop()
+        standIn?.cancel()
         await peers.stop()
         hashes.stop()
         threads.stop(isLost: isLost)
@@ -286,6 +296,7 @@ final class RunningMember: @unchecked Sendable {
         await passwords.shutDown()
         await exporter?.stop()
         await parts.batchers.forgetCalls()
+        try? await peerGroup.shutdownGracefully()
         if ownsGroup { try? await group.shutdownGracefully() }
         threads.member.discardEvents()
         threads.watch.discardEvents()

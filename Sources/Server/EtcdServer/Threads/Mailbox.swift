@@ -66,6 +66,15 @@ final class Mailbox<Element: Sendable>: @unchecked Sendable {
         pthread_mutex_unlock(mutex)
     }
 
+    /// Takes the elements that are `wanted` out of the queue, for one who stands in for the owner.
+    func take(where wanted: (Element) -> Bool) -> [Element] {
+        pthread_mutex_lock(mutex)
+        defer { pthread_mutex_unlock(mutex) }
+        let taken = elements.filter(wanted)
+        if !taken.isEmpty { elements.removeAll(where: wanted) }
+        return taken
+    }
+
     /// Drops what has arrived after the owner's end. It may refer back to the owner, which would then never be freed.
     func discard() {
         var dropped: [Element] = []

@@ -47,6 +47,10 @@ extension MemberThread {
                     "expected-duration": .string("\(2 * interval)ms"), "exceeded-duration": .string("\(excess)ms"),
                 ])
         // `ConditionLog` gives it as the cause of a lost leader.
+        case .forwardedProposalsExpired(let count):
+            logger.warning(
+                "dropped forwarded proposals that found no room in the log until they timed out",
+                metadata: ["local-member-id": localID, "proposals": .stringConvertible(count)])
         case .leaderEnded: break
         case .refusedMembershipChange, .movesLeader, .movedLeader, .noSuccessor, .removed: logCluster(note)
         case .promotion(nil): running.metrics.server.learnerPromotions.add()

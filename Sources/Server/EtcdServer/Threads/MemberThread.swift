@@ -27,6 +27,14 @@ final class MemberThread: @unchecked Sendable {
         case stop
         /// Stop without finishing anything: another thread of the member cannot continue.
         case abandon
+
+        fileprivate var concernsRaftAlone: Bool {
+            switch self {
+            case .received: true
+            case .loop(let event): event.concernsRaftAlone
+            case .request, .errandDone, .stop, .abandon: false
+            }
+        }
     }
 
     /// What the thread needs to run.
@@ -57,6 +65,7 @@ final class MemberThread: @unchecked Sendable {
     private static let workPerVisit = 100
 
     private let mailbox = Mailbox<Event>()
+    private let loan = RaftLoan()
     private let ready: @Sendable () -> Void
     /// Called when this member was removed from the cluster and is to stop.
     private let removed: @Sendable () -> Void
@@ -91,17 +100,65 @@ final class MemberThread: @unchecked Sendable {
     /// turns, and on a busy machine it waits for a core.
     func visit(with event: Event) {
         guard mailbox.visit() else { return mailbox.send(event) }
-        guard isOpen else {
+        visit(with: event, isForRaft: false)
+    }
+
+    /// The same for the threads that carry Raft's messages and writes. They never wait for the database's file, unless the member has
+    /// no peers, and they stand in for a turn that does.
+    func visit(forRaft event: Event) {
+        if mailbox.visit() { return visit(with: event, isForRaft: true) }
+        mailbox.send(event)
+        standInIfBlocked()
+    }
+
+    private func visit(with event: Event, isForRaft: Bool) {
+        // What is due at once may be work for the store.
+        guard isOpen, !isForRaft || loop.deadline > 0 else {
             mailbox.send(event)
             return mailbox.leave(dueAt: 0)
         }
-        let start = Clock.nanoseconds
-        loop.wake(at: start / 1_000_000, stamp: start)
+        let start = wake()
+        let core = core
         core.workPerTurn = Self.workPerVisit
+        core.mayUseStore = !isForRaft || core.isOnlyMember
         _ = handle(event)
         turn(since: start, compacts: false)
         core.workPerTurn = MemberCore.usualWorkPerTurn
+        core.mayUseStore = true
         mailbox.leave(dueAt: isLost ? 0 : loop.deadline)
+    }
+
+    /// Begins a turn, and returns the time.
+    private func wake() -> Int64 {
+        let start = Clock.nanoseconds
+        loan.turnBegins(at: start)
+        loop.wake(at: start / 1_000_000, stamp: start)
+        return start
+    }
+
+    /// Runs Raft's part of a turn if a whole one has long been waiting for the database's file. To be called at least once in each
+    /// heartbeat interval. Any thread.
+    func standInIfBlocked() {
+        loan.borrow { now in
+            let parts = running
+            let events = mailbox.take(where: \.concernsRaftAlone).compactMap(raftEvent)
+            let dispatch = parts.loop.standIn(events, at: now / 1_000_000, stamp: now)
+            carryOut(dispatch, leader: parts.loop.core.leader)
+        }
+    }
+
+    /// Counts what peers have sent and lost, and returns it as the loop takes it.
+    private func raftEvent(_ event: Event) -> MemberLoop.Event? {
+        switch event {
+        case .loop(let event):
+            if case .unreachable(let peer) = event { storeV2?.countLost(to: peer) }
+            return event
+        case .received(let received):
+            storeV2?.countReceived(received.messages)
+            received.taken()
+            return .messages(received.messages)
+        case .request, .errandDone, .stop, .abandon: return nil
+        }
     }
 
     /// Hands `request` to the loop. Its reply is called within a turn, so it must not wait for anything.
@@ -147,6 +204,7 @@ final class MemberThread: @unchecked Sendable {
     private func run() {
         core.applyObserver = ApplyObservation(running.metrics.server, running.slow)
         core.peerActiveSince = { [peers = running.peers] in peers.activeSince($0) }
+        core.storeUse = loan
         loop.timeOfDay = { Clock.unixNanoseconds }
         connectToMembers()
         observation.noteKnownPeers(core.applier.cluster)
@@ -156,13 +214,13 @@ final class MemberThread: @unchecked Sendable {
         while goesOn {
             mailbox.receive(into: &events, until: loop.deadline)
             if isLost { break }
-            let start = Clock.nanoseconds
-            loop.wake(at: start / 1_000_000, stamp: start)
+            let start = wake()
             for event in events where !handle(event) { goesOn = false }
             if goesOn { turn(since: start) }
             if isLost { break }
         }
         isOpen = false
+        core.storeUse = nil
         running.status.readsAtOnce.store(false, ordering: .sequentiallyConsistent)
         if !isLost {
             if let message = loop.lastAppend() { running.log.send(.append(message)) }
@@ -175,13 +233,7 @@ final class MemberThread: @unchecked Sendable {
 
     private func handle(_ event: Event) -> Bool {
         switch event {
-        case .loop(let event):
-            if case .unreachable(let peer) = event { storeV2?.countLost(to: peer) }
-            loop.take(event)
-        case .received(let received):
-            storeV2?.countReceived(received.messages)
-            loop.take(.messages(received.messages))
-            received.taken()
+        case .loop, .received: if let event = raftEvent(event) { loop.take(event) }
         case .request(let request):
             // The metrics agree with the sizes that a client was told.
             if case .overview = request { noteSize() }
@@ -206,7 +258,7 @@ final class MemberThread: @unchecked Sendable {
         let dispatch = loop.advance()
         // Before any result of this turn becomes visible.
         running.status.readsAtOnce.store(dispatch.end == nil && core.readsAtOnce, ordering: .sequentiallyConsistent)
-        carryOut(dispatch)
+        carryOut(dispatch, leader: core.leader)
         if isLost { return }
         carryOut(loop.settle(), turnStart: start)
         if isLost { return }
@@ -215,9 +267,9 @@ final class MemberThread: @unchecked Sendable {
     }
 
     /// What comes later in a turn may depend on what came before it: other machines and the log's disk work from here on.
-    private func carryOut(_ dispatch: MemberLoop.Dispatch) {
+    private func carryOut(_ dispatch: MemberLoop.Dispatch, leader: UInt64) {
         if !dispatch.messages.isEmpty { running.peers.send(dispatch.messages) }
-        storeV2?.countSent(dispatch.messages, leader: core.leader)
+        storeV2?.countSent(dispatch.messages, leader: leader)
         for (message, database) in dispatch.snapshots { running.peers.sendSnapshot(message, database) }
         if let end = dispatch.end { return lose(end) }
         for message in dispatch.appends { running.log.send(.append(message)) }

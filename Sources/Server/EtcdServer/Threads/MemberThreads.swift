@@ -40,7 +40,7 @@ final class MemberThreads {
         self.member = member
         self.backend = backend
         log = LogThread(
-            snapshots: opened.snapshots, logger: logger, metrics: metrics, tell: { member.visit(with: .loop($0)) },
+            snapshots: opened.snapshots, logger: logger, metrics: metrics, tell: { member.visit(forRaft: .loop($0)) },
             segmentBegan: { backend.send(.prepareSegment($0)) },
             failed: { failure.stop("failed to write the write-ahead log", $0) })
         watch = WatchThread(publisher: opened.core.applier.store.publisher, status: status, metrics: metrics)

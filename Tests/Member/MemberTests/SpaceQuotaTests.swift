@@ -4,20 +4,8 @@ import Testing
 
 @testable import EtcdMemberCore
 
-/// When requests are turned away: by how far a member is behind, and by how full its file is.
-@Suite struct AdmissionTests {
-    @Test(
-        arguments: [
-            (0, 0, 0, true), (5_000, 0, 0, true), (5_001, 0, 0, false), (15_000, 10_000, 0, true),
-            (15_001, 10_000, 0, false),
-            // What was applied from a leader's snapshot may be ahead of what is known to be committed.
-            (0, 10_000, 0, true), (0, 0, 49_999, true), (0, 0, 50_000, false),
-        ] as [(UInt64, UInt64, Int, Bool)])
-    func aMemberThatIsBehindTakesNoMore(committed: UInt64, applied: UInt64, waiting: Int, isTaken: Bool) {
-        let refusal = Admission(committed: committed, applied: applied).refusal(waiting: waiting)
-        #expect(refusal == (isTaken ? nil : .tooManyRequests))
-    }
-
+/// When requests are turned away because the file is full.
+@Suite struct SpaceQuotaTests {
     @Test(
         arguments: [
             (1_000, 0, 999, true), (1_000, 0, 1_000, false), (1_000, 900, 99, true), (1_000, 900, 100, false),

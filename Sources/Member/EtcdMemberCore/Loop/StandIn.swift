@@ -1,0 +1,42 @@
+import EtcdInvariants
+
+/// Gets the beginning and the end of everything in a turn that may wait for the database's file.
+///
+/// In between, the turn touches only the state machine, and another thread may call ``MemberLoop/standIn(_:at:stamp:)``. ``end()``
+/// returns only when no such call is in progress.
+package protocol StoreUse: AnyObject {
+    func begin()
+    func end()
+}
+
+extension MemberLoop.Event {
+    /// Whether a stand-in takes it.
+    package var concernsRaftAlone: Bool {
+        switch self {
+        case .messages, .appended, .unreachable, .gone: true
+        case .proposals, .reads, .renewals, .committed, .restored, .snapshotSaved, .defragmented, .databaseRemoved,
+            .snapshotReported, .versions, .removedByPeers:
+            false
+        }
+    }
+}
+
+extension MemberLoop {
+    /// Raft's part of a turn, while a whole one waits for the file (``StoreUse``) or between two: heartbeats, votes, appends and
+    /// forwarded proposals go on however slow the store is. What is committed meanwhile is applied by the next whole turn.
+    package func standIn(_ events: [Event], at now: Int64, stamp: Int64 = 0) -> Dispatch {
+        wakeRaft(at: now, stamp: stamp)
+        let mayUseStore = exchange(&core.mayUseStore, with: false)
+        defer { core.mayUseStore = mayUseStore }
+        for event in events {
+            invariant(event.concernsRaftAlone, "a stand-in was given an event for the state machine")
+            take(event)
+        }
+        if timers.takeTick(now: now) { core.tick() }
+        // What goes to a new leader must be told from what went to the old one, which a whole turn does.
+        if core.term == failover.term { requests.propose(to: core, now: now, stamp: stamp) }
+        let (messages, appends) = core.processRaft(now: now)
+        order(messages: messages, appends: appends)
+        return takeOutgoing()
+    }
+}

@@ -1,0 +1,167 @@
+import EtcdAPI
+import EtcdInvariants
+
+/// The entries that wait to be given to Raft, those of this member's clients and those that other members have forwarded, and the
+/// bytes that are in flight after that.
+///
+/// Each ``Lane`` has a ``ProposalWindow``'s worth of room to itself, so a flood in one holds back nothing in another. What finds no
+/// room waits in the lane's ``FairQueue``.
+struct ProposalQueue {
+    enum Lane: Int, CaseIterable {
+        /// What stores no value: deletes, leases, compactions, logins. It is these that make room.
+        case control
+        case small
+        case large
+
+        /// Most objects of Kubernetes are below this many bytes.
+        private static let smallBytes = 16 << 10
+
+        /// The lane of an entry of `bytes`. With a `window` that is not much larger than they are, small entries are large too.
+        init(_ kind: RaftRequestView.Kind?, bytes: Int, _ window: ProposalWindow.Bounds) {
+            if bytes > min(Self.smallBytes, max(256, window.minimum / 64)) {
+                self = .large
+            } else {
+                self = kind == .put || kind == .txn ? .small : .control
+            }
+        }
+    }
+
+    struct Item {
+        /// The id of this member's request; nil for another's.
+        var id: UInt64?
+        var data: [UInt8]
+        var lane: Lane
+        var deadline: Int64
+        /// When it came, by the owner's finer clock.
+        var stamp: Int64
+    }
+
+    /// What limits proposals besides the window.
+    struct Limits {
+        /// The bytes that the backend has to commit, and how many it may have before large entries and all entries wait.
+        var uncommitted = (bytes: 0, large: Int.max, all: Int.max)
+        /// How many bytes of values may be in flight; the last entry may exceed it. The autopilot lowers it near the quota.
+        var allowance = Int.max
+    }
+
+    /// Entries of one lane that were proposed together.
+    struct Flight {
+        var lane: Lane
+        var bytes: Int
+        /// The position of the last of them in their batch, and its id.
+        var last: Int
+        var lastID: UInt64?
+        /// Set for the last flight of a batch, whose latency is measured: all bytes that were in flight with it.
+        var probe: (sentAt: Int64, bytes: Int, isAlone: Bool)?
+    }
+
+    /// A batch is cut into flights of this part of the window, so that its room comes back while the rest keeps the links busy.
+    private static let flightsPerWindow = 4
+
+    var window: ProposalWindow
+    var limits = Limits()
+    /// What has room, and goes to Raft together.
+    private(set) var batch: [Item] = []
+    private(set) var batchBytes = 0
+    /// The flights of the last batch, in order. Kept here to save an allocation for each.
+    private(set) var launched: [Flight] = []
+    private var queues = Lane.allCases.map { _ in FairQueue<Item>() }
+    /// Of all in `queues`.
+    private(set) var queuedBytes = 0
+    /// By lane, the bytes of the batch and of the flights.
+    private var taken = SIMD3<Int>()
+
+    init(_ bounds: ProposalWindow.Bounds) { window = ProposalWindow(bounds) }
+
+    /// Whether entries wait for room.
+    var isHeldBack: Bool { queuedBytes > 0 }
+
+    /// The ids of this member's requests that Raft has not got.
+    var ids: [UInt64] { (batch + queues.flatMap(\.elements)).compactMap(\.id) }
+
+    mutating func add(_ item: consuming Item, from sender: MemberLoop.Sender) {
+        invariant(!item.data.isEmpty, "an entry that waits has bytes to count")
+        if !isHeldBack || queues[item.lane.rawValue].isEmpty, fits(item) { return join(item) }
+        let bytes = item.data.count
+        queuedBytes += bytes
+        queues[item.lane.rawValue].add(item, bytes: bytes, from: sender)
+    }
+
+    /// Moves what has room now into the batch, the small entries first.
+    mutating func fill() {
+        guard isHeldBack else { return }
+        for lane in queues.indices {
+            while let item = queues[lane].first, fits(item) {
+                queues[lane].removeFirst()
+                queuedBytes -= item.data.count
+                join(item)
+            }
+        }
+    }
+
+    private func fits(_ item: borrowing Item) -> Bool {
+        let inLane = taken[item.lane.rawValue]
+        // An entry that is larger than the window goes alone.
+        guard inLane == 0 || inLane + item.data.count <= window.size else { return false }
+        let uncommitted = limits.uncommitted
+        guard uncommitted.bytes < (item.lane == .large ? uncommitted.large : uncommitted.all) else { return false }
+        return item.lane == .control || taken.wrappedSum() - taken[Lane.control.rawValue] < limits.allowance
+    }
+
+    private mutating func join(_ item: consuming Item) {
+        taken[item.lane.rawValue] += item.data.count
+        batchBytes += item.data.count
+        batch.append(item)
+    }
+
+    /// The batch goes to Raft at `now`, as the flights in ``launched``. Every one of them comes back to ``land(_:now:)``.
+    mutating func launch(now: Int64) {
+        let flightBytes = window.size / Self.flightsPerWindow
+        // By lane, the place of the flight that is being filled.
+        var open = SIMD3<Int>(repeating: -1)
+        var largest = 0
+        launched.removeAll(keepingCapacity: true)
+        // From the end, since a flight is known by its last entry.
+        for position in batch.indices.reversed() {
+            let (lane, bytes) = (batch[position].lane, batch[position].data.count)
+            if open[lane.rawValue] < 0 || launched[open[lane.rawValue]].bytes >= flightBytes {
+                open[lane.rawValue] = launched.count
+                launched.append(Flight(lane: lane, bytes: 0, last: position, lastID: batch[position].id))
+            }
+            launched[open[lane.rawValue]].bytes += bytes
+            largest = max(largest, bytes)
+        }
+        let inFlight = taken.wrappedSum()
+        // Small entries beside a large one hardly change its time.
+        launched[0].probe = (now, inFlight, inFlight - largest <= largest / 8)
+        launched.reverse()
+        batch.removeAll(keepingCapacity: batch.capacity <= 1_024)
+        batchBytes = 0
+    }
+
+    /// `flight` is over. `now` is nil if it was not applied, and so says nothing about the latency.
+    mutating func land(_ flight: Flight, now: Int64?) {
+        taken[flight.lane.rawValue] -= flight.bytes
+        invariant(taken[flight.lane.rawValue] >= 0, "a flight has landed twice")
+        guard let now, let probe = flight.probe else { return }
+        window.noteLatency(now - probe.sentAt, bytes: probe.bytes, isAlone: probe.isAlone)
+    }
+
+    /// Takes out what has timed out, and returns how many of those were other members'.
+    mutating func expire(now: Int64) -> Int {
+        var forwarded = 0
+        for item in batch where now >= item.deadline {
+            taken[item.lane.rawValue] -= item.data.count
+            batchBytes -= item.data.count
+            if item.id == nil { forwarded += 1 }
+        }
+        batch.removeAll { now >= $0.deadline }
+        for lane in queues.indices {
+            for item in queues[lane].remove(where: { now >= $0.deadline }) {
+                queuedBytes -= item.data.count
+                if item.id == nil { forwarded += 1 }
+            }
+        }
+        return forwarded
+    }
+}

@@ -1,0 +1,66 @@
+/// How many bytes of proposals may be on their way through the log.
+///
+/// The log is one line, so a small write waits for all that was proposed before it. The window keeps that short, and still large
+/// enough that neither disks nor links stand idle. No constant can do both, so it follows the latency of what is proposed, as TCP
+/// Vegas does: it grows while more bytes cost little more time, and shrinks when they queue.
+struct ProposalWindow {
+    /// The limits of the window, in bytes.
+    struct Bounds {
+        var minimum: Int
+        var maximum: Int
+    }
+
+    /// The bytes in flight may add this many milliseconds to a latency, or twice that of a light load if that is more. It is also
+    /// long enough for a batch to make its sync and its messages count for little.
+    static let tolerance: Int64 = 20
+    /// How much the window may grow by one measurement, which may have been lucky.
+    private static let maximumGrowth = 8
+    /// The bytes that disks write in a millisecond. What the slowest would need of a write's time says nothing about its sync, and
+    /// what a usual one writes in the time of a sync is worth waiting for.
+    private static let diskRate = (slowest: 10_000, usual: 100_000)
+
+    let bounds: Bounds
+    private var measured: Int
+    /// The last measurement of a light load.
+    private var base: (bytes: Int, latency: Int64) = (0, 0)
+    /// The last measurement of a heavy load, until one of a light load has followed it.
+    private var heavy: (bytes: Int, latency: Int64)?
+    /// How long a sync of this member's log takes, in milliseconds.
+    private var sync: Int64 = 0
+
+    init(_ bounds: Bounds) {
+        self.bounds = bounds
+        measured = 4 * bounds.minimum
+    }
+
+    /// Where syncs take seconds there is no time to grow step by step, so the time of a sync sets a floor.
+    var size: Int { min(bounds.maximum, max(bounds.minimum, measured, Int(sync) * Self.diskRate.usual)) }
+
+    /// This member's log took `milliseconds` to write and sync `bytes`.
+    mutating func noteWrite(bytes: Int, milliseconds: Int64) {
+        sync = max(0, min(milliseconds, max(sync, milliseconds - Int64(bytes / Self.diskRate.slowest))))
+    }
+
+    /// A proposal took `latency` milliseconds, with `bytes` in flight including its own. `isAlone` if those were all its own.
+    mutating func noteLatency(_ latency: Int64, bytes: Int, isAlone: Bool) {
+        guard bytes <= bounds.minimum || isAlone else {
+            heavy = (bytes, latency)
+            return judge(latency, bytes: bytes)
+        }
+        base = (bytes, latency)
+        // The heavy load may have been slow only because everything has become slower.
+        if let heavy = heavy.take() { judge(heavy.latency, bytes: heavy.bytes) }
+        // Only more bytes can show whether the time went into these.
+        measured = max(measured, 2 * bytes)
+    }
+
+    private mutating func judge(_ latency: Int64, bytes: Int) {
+        base.latency = min(base.latency, latency)
+        let fixed = max(base.latency, sync)
+        let (allowed, added) = (max(2 * fixed, Self.tolerance), max(1, latency - fixed))
+        let fitting = min(
+            base.bytes + max(0, bytes - base.bytes) * Int(allowed) / Int(added), bytes * Self.maximumGrowth)
+        // A load that did not fill the window and was quick says nothing against it.
+        measured = added <= allowed ? max(min(measured, bytes * Self.maximumGrowth), fitting) : fitting
+    }
+}

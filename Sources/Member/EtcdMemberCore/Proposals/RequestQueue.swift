@@ -1,0 +1,258 @@
+import EtcdAPI
+import EtcdRaftMessages
+
+/// Requests for the log, from their arrival to their response.
+struct RequestQueue {
+    /// An accepted request.
+    private struct Waiter {
+        var origin: Int
+        var ticket: UInt32
+        var kind: RaftRequestView.Kind
+        var deadline: Int64
+        var arrival: Int64
+        var proposed: Int64
+        /// On a follower, the flight that ends with this request.
+        var flight: UInt64?
+
+        func answer(_ reply: Result<[UInt8], EtcdError>, _ answers: inout MemberLoop.Answers) {
+            answers.add(
+                MemberLoop.Answer(ticket: ticket, kind: kind, reply: reply, arrival: arrival, proposed: proposed),
+                to: origin)
+        }
+    }
+
+    /// The requests that arrived since the last turn.
+    private var backlog: [MemberLoop.Proposals] = []
+    private var queue: ProposalQueue
+    /// By the requests' ids.
+    private var proposed: [UInt64: Waiter] = [:]
+    /// Requests that the quota refuses. They are answered once the cluster-wide NOSPACE alarm is raised: a client that
+    /// asks for the alarms after its refusal finds it, as it does with etcd.
+    private var refusedForSpace: [Waiter] = []
+
+    /// What Raft has got and this member has not applied, by number. A follower knows that of its own requests only.
+    private var flights: [UInt64: ProposalQueue.Flight] = [:]
+    private var lastFlight: UInt64 = 0
+    /// The index at which each flight of a leader ends, in order.
+    private var ends: [(index: UInt64, flight: UInt64)] = []
+    /// Whom the flights went to.
+    private var destination: (leader: UInt64, term: UInt64) = (0, 0)
+    /// Since when the batch has waited for more, and since when the backend has had too much to commit.
+    private var gatheringSince: Int64?
+    private var backendFullSince: Int64?
+
+    init(pace: MemberLoop.Pace) {
+        queue = ProposalQueue(
+            .init(minimum: pace.minimumWindow, maximum: max(pace.minimumWindow, pace.maximumUncommittedBytes)))
+    }
+
+    /// How many bytes may be proposed and not applied; the last entry may exceed it. The autopilot lowers it near the quota.
+    var allowance: Int {
+        get { queue.limits.allowance }
+        set { queue.limits.allowance = newValue }
+    }
+
+    /// Requests that wait for the log.
+    var count: Int { proposed.count + refusedForSpace.count }
+
+    /// Whether requests wait for room.
+    var isHeldBack: Bool { queue.isHeldBack }
+
+    /// The ids of the requests that were proposed and are not applied.
+    var unapplied: [UInt64] {
+        let held = Set(queue.ids)
+        return proposed.compactMap { $1.deadline == .max || held.contains($0) ? nil : $0 }
+    }
+
+    var waitsForAlarm: Bool { !refusedForSpace.isEmpty }
+
+    // MARK: Arrival
+
+    mutating func add(_ batch: MemberLoop.Proposals) { backlog.append(batch) }
+
+    /// Lets the proposals that another member has forwarded take turns with this leader's own. Returns false if Raft is to have
+    /// them at once: a membership change must stay next to its marker, and a follower of etcd knows no window, so there may be more
+    /// than this queue should hold.
+    mutating func add(forwarded message: Message, to core: MemberCore, now: Int64) -> Bool {
+        let bounds = queue.window.bounds
+        guard core.isLeader, queue.queuedBytes < 4 * bounds.maximum,
+            message.entries.allSatisfy({ $0.type == .normal && !$0.data.isEmpty })
+        else { return false }
+        let deadline = now + core.settings.requestTimeout
+        // Who its clients are is the business of that member's own queue.
+        let sender = MemberLoop.Sender(user: message.from)
+        for entry in message.entries {
+            let kind = entry.data.withUnsafeBytes { try? RaftRequestView($0).kind }
+            let lane = ProposalQueue.Lane(kind, bytes: entry.data.count, bounds)
+            queue.add(.init(id: nil, data: entry.data, lane: lane, deadline: deadline, stamp: 0), from: sender)
+        }
+        return true
+    }
+
+    /// Accepts or refuses the requests that have arrived. `elsewhere` counts requests that wait outside this queue.
+    mutating func admit(
+        _ core: MemberCore, now: Int64, stamp: Int64, elsewhere: Int, pace: MemberLoop.Pace,
+        _ answers: inout MemberLoop.Answers
+    ) {
+        noteBackend(core.applier.backend.pendingBytes, now: now, pace: pace)
+        guard !backlog.isEmpty else { return }
+        // Those that have waited come first.
+        queue.fill()
+        let deadline = now + core.settings.requestTimeout
+        for batch in backlog {
+            for proposal in batch.proposals {
+                let waiter = Waiter(
+                    origin: batch.origin, ticket: proposal.ticket, kind: proposal.kind, deadline: deadline,
+                    arrival: batch.arrival, proposed: stamp)
+                if count + elsewhere >= pace.maximumWaiting {
+                    waiter.answer(.failure(.tooManyRequests), &answers)
+                } else if proposal.cost > 0 && !core.hasSpace(for: proposal.cost, now: now) {
+                    refusedForSpace.append(waiter)
+                } else {
+                    proposed[proposal.id] = waiter
+                    let lane = ProposalQueue.Lane(proposal.kind, bytes: proposal.entry.count, queue.window.bounds)
+                    queue.add(
+                        .init(id: proposal.id, data: proposal.entry, lane: lane, deadline: deadline, stamp: stamp),
+                        from: proposal.sender)
+                }
+            }
+        }
+        backlog.removeAll()
+    }
+
+    /// Large entries wait while the backend has too much to commit. A slow commit costs memory before it costs timeouts, and the
+    /// other entries have room beyond what the large ones can fill.
+    private mutating func noteBackend(_ bytes: Int, now: Int64, pace: MemberLoop.Pace) {
+        backendFullSince = bytes < pace.uncommittedBytes ? nil : backendFullSince ?? now
+        let isSlow = now - (backendFullSince ?? now) >= pace.longestHold
+        let maximum = pace.maximumUncommittedBytes
+        queue.limits.uncommitted = (
+            bytes, isSlow ? maximum : pace.uncommittedBytes, 2 * maximum + pace.uncommittedBytes
+        )
+    }
+
+    // MARK: On the way
+
+    /// This many requests or bytes are worth a message to the followers, even while the leader's disk is busy.
+    private static let fullBatch = (requests: 128, bytes: 128 << 10)
+
+    /// Whether the batch waits for more. While a leader's log is being written, it could not be written anyway; proposed together,
+    /// requests are one append and one message for each follower. That saves processor time, which only a fast disk makes scarce.
+    private mutating func gathers(_ core: MemberCore, now: Int64) -> Bool {
+        let since = gatheringSince ?? now
+        let gathers =
+            core.isLeader && core.isWritingEntries && now - since < ProposalWindow.tolerance
+            && queue.batch.count < Self.fullBatch.requests && queue.batchBytes < Self.fullBatch.bytes
+        gatheringSince = gathers ? since : nil
+        return gathers
+    }
+
+    /// Gives Raft what has room. The timeouts of the others keep running. It does not touch the state machine.
+    mutating func propose(to core: MemberCore, now: Int64, stamp: Int64) {
+        if destination != (core.leader, core.term) {
+            destination = (core.leader, core.term)
+            forgetFlights()
+        }
+        if let write = core.watchdog.takeLastWrite() {
+            queue.window.noteWrite(bytes: write.bytes, milliseconds: write.milliseconds)
+        }
+        queue.fill()
+        guard !queue.batch.isEmpty, core.takesProposals, !gathers(core, now: now) else { return }
+        for item in queue.batch where item.stamp != stamp { if let id = item.id { proposed[id]?.proposed = stamp } }
+        let firstIndex = core.raft.basicStatus.lastIndex + 1
+        guard core.tryPropose(queue.batch.map(\.data)) else { return }
+        queue.launch(now: now)
+        for flight in queue.launched {
+            lastFlight += 1
+            flights[lastFlight] = flight
+            if core.isLeader {
+                ends.append((firstIndex + UInt64(flight.last), lastFlight))
+            } else if let lastID = flight.lastID {
+                proposed[lastID]?.flight = lastFlight
+            } else {
+                // A former leader passes on what was forwarded to it, and will not learn what became of that.
+                land(lastFlight, now: nil)
+            }
+        }
+    }
+
+    /// What is in flight may be lost, and must not keep others waiting until it times out.
+    mutating func forgetFlights() {
+        for flight in flights.values { queue.land(flight, now: nil) }
+        flights = [:]
+        ends = []
+    }
+
+    private mutating func land(_ number: UInt64, now: Int64?) {
+        if let flight = flights.removeValue(forKey: number) { queue.land(flight, now: now) }
+    }
+
+    // MARK: Responses
+
+    /// Answers the requests that were applied. Returns whether that has made room for others.
+    mutating func finish(
+        _ output: MemberCore.Output, appliedIndex: UInt64, now: Int64, _ answers: inout MemberLoop.Answers
+    ) -> Bool {
+        let before = flights.count
+        let applied = ends.prefix { $0.index <= appliedIndex }.count
+        for position in 0..<applied { land(ends[position].flight, now: now) }
+        ends.removeFirst(applied)
+        for outcome in output.outcomes {
+            guard let waiter = proposed.removeValue(forKey: outcome.requestID) else { continue }
+            if let flight = waiter.flight { land(flight, now: now) }
+            switch outcome.reply {
+            case .message(let message), .whenCompacted(_, let message): waiter.answer(.success(message), &answers)
+            case .failure(let error): waiter.answer(.failure(error), &answers)
+            case .storeV2: waiter.answer(.failure(.answerOfAnotherKind), &answers)
+            }
+        }
+        for id in output.requestsWithoutTimeout {
+            proposed[id]?.deadline = .max
+            if let flight = proposed[id]?.flight { land(flight, now: now) }
+        }
+        return flights.count < before && isHeldBack
+    }
+
+    /// Answers the requests refused for lack of space, once the alarm is raised or has timed out.
+    mutating func answerRefused(_ core: MemberCore, now: Int64, _ answers: inout MemberLoop.Answers) {
+        guard !refusedForSpace.isEmpty else { return }
+        let isRaised = core.applier.isOutOfSpace
+        for waiter in refusedForSpace where isRaised || now >= waiter.deadline {
+            waiter.answer(.failure(.noSpace), &answers)
+        }
+        refusedForSpace.removeAll { isRaised || now >= $0.deadline }
+    }
+
+    /// Fails the requests that have timed out, and returns how many, of this member's and of those that were forwarded to it.
+    mutating func expire(
+        _ core: MemberCore, now: Int64, _ answers: inout MemberLoop.Answers
+    ) -> (own: Int, forwarded: Int) {
+        let forwarded = queue.expire(now: now)
+        var expired: [(id: UInt64, waiter: Waiter)] = []
+        for (id, waiter) in proposed where now >= waiter.deadline { expired.append((id, waiter)) }
+        // In the order of their ids, so that a run can be repeated.
+        expired.sort { $0.id < $1.id }
+        for (id, waiter) in expired {
+            proposed[id] = nil
+            if let flight = waiter.flight { land(flight, now: nil) }
+            let start = waiter.deadline - core.settings.requestTimeout
+            waiter.answer(.failure(core.timeoutError(ofRequestFrom: start)), &answers)
+        }
+        return (expired.count, forwarded)
+    }
+
+    /// The member stops.
+    mutating func end(pace: MemberLoop.Pace, _ answers: inout MemberLoop.Answers) {
+        for batch in backlog {
+            for proposal in batch.proposals {
+                answers.add(
+                    MemberLoop.Answer(
+                        ticket: proposal.ticket, kind: proposal.kind, reply: .failure(.stopped), arrival: batch.arrival,
+                        proposed: 0), to: batch.origin)
+            }
+        }
+        for waiter in refusedForSpace { waiter.answer(.failure(.noSpace), &answers) }
+        for waiter in proposed.values { waiter.answer(.failure(.stopped), &answers) }
+        self = RequestQueue(pace: pace)
+    }
+}

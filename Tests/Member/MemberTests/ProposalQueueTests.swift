@@ -1,0 +1,97 @@
+import Testing
+
+@testable import EtcdMemberCore
+
+/// Who goes first when proposals wait, and how many bytes are let into the log.
+@Suite struct ProposalQueueTests {
+    /// Requests as `user.connection:bytes`, in the order of their arrival and in that in which they leave.
+    @Test(arguments: [
+        ("1.1:9 1.1:9 1.1:9 1.2:9 1.2:9", "1.1:9 1.1:9 1.2:9 1.1:9 1.2:9"),
+        ("1.1:9 1.2:9 1.3:9 1.4:9 2.5:9 2.5:9", "1.1:9 2.5:9 1.2:9 2.5:9 1.3:9 1.4:9"),
+        ("1.1:900 1.1:900 1.1:20", "1.1:20 1.1:900 1.1:900"),
+        ("1.1:900 1.1:900 2.2:400 2.2:400 2.2:400", "2.2:400 2.2:400 1.1:900 2.2:400 1.1:900"),
+    ])
+    func usersAndConnectionsTakeTurnsByBytes(arrivals: String, departures: String) {
+        var queue = FairQueue<Substring>()
+        for request in arrivals.split(separator: " ") {
+            let numbers = request.split { !$0.isNumber }.compactMap { UInt64($0) }
+            queue.add(request, bytes: Int(numbers[2]), from: .init(user: numbers[0], connection: numbers[1]))
+        }
+        var left: [Substring] = []
+        while !queue.isEmpty { left.append(queue.removeFirst()) }
+        #expect(left.joined(separator: " ") == departures)
+    }
+
+    /// A leader's log in milliseconds: one link, and then a disk that syncs what has arrived.
+    struct World: CustomTestStringConvertible {
+        var sync: Int64
+        var roundTrip: Int64
+        /// Bytes in a millisecond.
+        var rate: Int
+        var testDescription: String { "syncs of \(sync) ms, round trips of \(roundTrip) ms, \(rate / 1_000) MB/s" }
+    }
+
+    /// `callers` put 1 MB again and again, and one puts 100 bytes. Returns the longest wait of each kind once the window has
+    /// settled, and that of the first large ones.
+    private func play(_ world: World, callers: Int) -> (small: Int64, large: Int64, first: Int64) {
+        var queue = ProposalQueue(.init(minimum: 1 << 20, maximum: 256 << 20))
+        let (large, small) = ([UInt8](repeating: 0, count: 1_000_000), [UInt8](repeating: 0, count: 100))
+        var flying: [(end: Int64, flight: ProposalQueue.Flight, items: [ProposalQueue.Item])] = []
+        var (linkFree, worst) = (Int64(0), (small: Int64(0), large: Int64(0), first: Int64(0)))
+        func ask(_ caller: Int, now: Int64) {
+            let (data, lane) = caller == 0 ? (small, ProposalQueue.Lane.small) : (large, .large)
+            queue.add(
+                .init(id: UInt64(caller), data: data, lane: lane, deadline: .max, stamp: now),
+                from: .init(connection: UInt64(caller)))
+        }
+        for caller in 0...callers { ask(caller, now: 0) }
+        var now: Int64 = 0
+        var done = 0
+        while done < 8 * callers {
+            queue.fill()
+            if !queue.batch.isEmpty {
+                let batch = queue.batch
+                queue.launch(now: now)
+                var ends: [Int64] = []
+                for item in batch {
+                    linkFree = max(linkFree, now) + Int64(item.data.count / world.rate)
+                    ends.append(((linkFree + world.sync - 1) / world.sync + 1) * world.sync + world.roundTrip)
+                }
+                var firsts = [0, 0, 0]
+                for flight in queue.launched {
+                    let items = batch[firsts[flight.lane.rawValue]...flight.last].filter { $0.lane == flight.lane }
+                    firsts[flight.lane.rawValue] = flight.last + 1
+                    flying.append((ends[flight.last], flight, items))
+                }
+            }
+            let (end, flight, items) = flying.removeFirst()
+            now = end
+            queue.window.noteWrite(bytes: flight.bytes, milliseconds: world.sync)
+            queue.land(flight, now: now)
+            for item in items {
+                let wait = now - item.stamp
+                if item.stamp == 0 { worst.first = max(worst.first, wait) }
+                if item.lane == .large { done += 1 }
+                if done > 4 * callers, item.lane == .small { worst.small = max(worst.small, wait) }
+                if done > 4 * callers, item.lane == .large { worst.large = max(worst.large, wait) }
+                ask(Int(item.id ?? 0), now: now)
+            }
+        }
+        return worst
+    }
+
+    @Test(arguments: [
+        World(sync: 1, roundTrip: 0, rate: 100_000), World(sync: 5, roundTrip: 2, rate: 100_000),
+        World(sync: 1, roundTrip: 600, rate: 100_000), World(sync: 1_000, roundTrip: 0, rate: 100_000),
+        World(sync: 200, roundTrip: 200, rate: 20_000), World(sync: 5, roundTrip: 60, rate: 5_000),
+    ])
+    func theWindowKeepsTheLogBusyAndSmallWritesQuick(world: World) {
+        let callers = 50
+        let waits = play(world, callers: callers)
+        let (fixed, one) = (2 * world.sync + world.roundTrip, Int64(1_000_000 / world.rate))
+        let withoutWindow = fixed + Int64(callers) * one
+        #expect(waits.small <= 3 * (fixed + one) + 2 * ProposalWindow.tolerance)
+        #expect(waits.large <= withoutWindow * 3 / 2)
+        #expect(waits.first <= withoutWindow * 5 / 4 + 3 * fixed)
+    }
+}
