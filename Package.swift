@@ -93,6 +93,7 @@ let baseTargets = group(
     [
         library("EtcdChecksum", ["CEtcdChecksum"]),
         library("EtcdInvariants"),
+        library("EtcdBudget", ["EtcdInvariants"]),
         library("EtcdThreads", ["EtcdInvariants"]),
         library("EtcdFileText", ["EtcdGoText"]),
         library("EtcdGoText"),
@@ -107,6 +108,7 @@ let baseTargets = group(
     tests: [
         tests("ChecksumTests", ["EtcdChecksum"]),
         tests("InvariantsTests", ["EtcdInvariants"]),
+        tests("BudgetTests", ["EtcdBudget", "TestSupport"]),
         tests("FileTextTests", ["EtcdFileText"]),
         tests("GoTextTests", ["EtcdGoText"]),
         tests("WireFormatTests", ["EtcdWireFormat"]),
@@ -257,8 +259,10 @@ let networkTargets = group(
         library("EtcdBucket", ["EtcdFileText", "EtcdGoText", "EtcdObjectStore", "EtcdTLS", crypto] + nio),
         library(
             "EtcdRPC",
-            ["CEtcdNGHTTP2", "CEtcdZlib", "EtcdGoText", "EtcdInvariants", "EtcdSockets", "EtcdTLS", "EtcdWireFormat"]
-                + nio),
+            [
+                "CEtcdNGHTTP2", "CEtcdZlib", "EtcdBudget", "EtcdGoText", "EtcdInvariants", "EtcdSockets", "EtcdTLS",
+                "EtcdWireFormat",
+            ] + nio),
         library(
             "EtcdRPCClient",
             [

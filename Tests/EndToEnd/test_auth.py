@@ -412,7 +412,7 @@ def test_no_password_or_token_is_written(member_with, directory):
 
 @pytest.mark.ours_only
 def test_a_flood_of_logins(member_with):
-    """More logins than can be checked are refused with a clear error, and other calls go on meanwhile."""
+    """More logins than can be checked wait. Those of other connections pass them, and other calls go on meanwhile."""
     from harness.api import in_parallel
 
     member = member_with(None, "--bcrypt-cost", "9").start()
@@ -423,8 +423,6 @@ def test_a_flood_of_logins(member_with):
         client.method("Auth.Authenticate").future(_authenticate("bob", f"wrong {number}"), timeout=600) for number in range(600)
     ]
     ended = lambda code: [call for call in pending if call.done() and call.code().name == code]
-    wait_until(lambda: ended("RESOURCE_EXHAUSTED"), "a login to be turned away", 120)
-    assert {call.details() for call in ended("RESOURCE_EXHAUSTED")} == {"etcdserver: too many requests"}
     assert not isinstance(calls.quiet("bob", "KV.Put", key=b"b"), Failure)
     # A password that was right before is right at once, for as many clients as come.
     tokens = in_parallel(16, lambda _: log_in(member.endpoint, "bob", "bob"))
@@ -432,6 +430,8 @@ def test_a_flood_of_logins(member_with):
     wait_until(lambda: ended("INVALID_ARGUMENT"), "a password to be checked", 120)
     refusal = "etcdserver: authentication failed, invalid user ID or password"
     assert {call.details() for call in ended("INVALID_ARGUMENT")} == {refusal}
+    assert log_in(member.endpoint, "bob", "wrong").details == refusal
+    assert not ended("RESOURCE_EXHAUSTED") and not all(call.done() for call in pending)
     for call in pending:
         call.cancel()
     client.close()

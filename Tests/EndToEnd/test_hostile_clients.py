@@ -18,10 +18,8 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Benchmarks"))
 import attacks  # noqa: E402
 from honest import HonestClient, begin_attack  # noqa: E402
 
-# What the accounts of requests (256 MiB) and replies (512 MiB) allow, and as much again as both of requests for all else.
+# What the accounts of requests (768 MiB) or replies (512 MiB) allow, and room for all else.
 BOUND_MIB = 1024
-# Unfinished requests alone: their account, what allocators keep of it, and connections.
-BODIES_BOUND_MIB = 640
 # Of each attack's usual size, so that the whole file takes a minute at most.
 SCALES = {"idle": 0.1, "watches": 0.1, "loris": 0.2, "bodies": 0.75, "ranges": 0.25}
 SECONDS = 2.0
@@ -82,7 +80,7 @@ def test_honest_client_beside(name, member_with):
     print(f"{name}: {done.strip()}; {number} honest calls; {peak_mib(member):.0f} MiB at most")
 
     assert member.process.poll() is None, member.log_end()
-    assert peak_mib(member) < (BODIES_BOUND_MIB if name == "bodies" else BOUND_MIB)
+    assert peak_mib(member) < BOUND_MIB
     newcomer = HonestClient(port, token, timeout=120)
     newcomer.put_and_get(1)
     newcomer.socket.close()

@@ -21,6 +21,8 @@ package final class ChunkedRange: @unchecked Sendable {
     package private(set) var more: Bool
     /// The bytes of all pairs in the response, once ``prepare()`` has returned true.
     package private(set) var length = 0
+    /// The longest pair that has been measured, which a chunk holds whole.
+    package private(set) var longestPair = 0
 
     /// How many pairs ``prepare()`` has yet to look at, and where they begin.
     private var unseen: Int
@@ -84,6 +86,12 @@ package final class ChunkedRange: @unchecked Sendable {
         (candidates?.count ?? 0) * MemoryLayout<Candidate>.stride + leases.count * MemoryLayout<Int64>.stride
     }
 
+    /// The most that ``heldBytes`` can become.
+    package var mostHeldBytes: Int {
+        let sorted = candidates == nil ? 0 : MemoryLayout<Candidate>.stride
+        return heldBytes + unseen * max(sorted, request.keysOnly ? MemoryLayout<Int64>.stride : 0)
+    }
+
     /// Measures part of the range, or sorts it. Returns true when that is done.
     package func prepare() throws(EtcdError) -> Bool { try prepare(pairs: Self.pairsPerStep) }
 
@@ -93,6 +101,7 @@ package final class ChunkedRange: @unchecked Sendable {
             unseen -= left
             var next: [UInt8] = []
             try visitKeys(from: seenTo) { key throws(EtcdError) in
+                if !request.keysOnly { longestPair = max(longestPair, key.encodedCount) }
                 if candidates == nil {
                     length += try size(key)
                 } else if request.admits(modRevision: key.modRevision, createRevision: key.createRevision) {

@@ -86,6 +86,12 @@ package final class ReadAnswer: @unchecked Sendable {
     /// Bytes of memory that the response holds besides its view.
     package var heldBytes: Int { ranges.reduce(0) { $0 + $1.heldBytes } }
 
+    /// The memory that the response takes while it is written in chunks of `limit` bytes, as far as it is measured.
+    package func neededBytes(inChunksOf limit: Int) -> Int {
+        let chunk = ranges.reduce(limit) { max($0, $1.longestPair) }
+        return ranges.reduce(unmeasured.isEmpty ? min(chunk, length) : chunk) { $0 + $1.mostHeldBytes }
+    }
+
     /// Measures for a few milliseconds. Returns true when the length is known.
     package func prepare() throws(EtcdError) -> Bool { try prepare(pairs: ChunkedRange.pairsPerStep) }
 

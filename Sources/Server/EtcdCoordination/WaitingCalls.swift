@@ -28,6 +28,7 @@ package final class WaitingCalls: Sendable {
             return call.fail(Status(.internal, "grpc: error unmarshalling request: \(error)"))
         }
         guard enter() else { return call.fail(Self.tooMany) }
+        call.releaseRequest()
         let calls = CoordinationCalls(caller: call.caller)
         let task = Task { [self] in
             defer { leave() }

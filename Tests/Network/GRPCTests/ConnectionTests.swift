@@ -94,16 +94,19 @@ import Testing
     }
 
     @Test func unfinishedRequestsAreBoundedPerConnection() throws {
-        let client = try RawClient(methods: Self.methods) { $0.maximumRequestBytes = 50_000 }
+        let client = try RawClient(methods: Self.methods) {
+            $0.maximumRequestBytes = 50_000
+            $0.requestMemory = RequestMemory(limit: 1 << 20)
+        }
         try client.open()
         _ = try client.readFrames()
-        for index in 0..<4 {
+        for index in 0..<5 {
             let stream = UInt32(2 * index + 1)
             try client.write(Frame.call("/t.T/Echo", stream: stream))
-            try client.write(Frame(.data, stream: stream, [0, 0, 1, 0, 0] + Array(repeating: 1, count: 15_000)))
+            try client.write(Frame(.data, stream: stream, [0, 0, 16, 0, 0] + Array(repeating: 1, count: 15_000)))
         }
         let answered = try client.frames(.headers).map(\.stream)
-        #expect(answered == [7], "the fourth is over the limit; the others may go on")
+        #expect(answered == [9], "the first is granted, three wait, and the fifth is over the limit")
     }
 
     @Test func streamsBeyondTheLimitAreRefused() throws {

@@ -129,52 +129,21 @@ import Testing
         #expect(source.pieces.count > 90)
     }
 
-    /// Who has used the memory up gets nothing more; others notice nothing.
-    @Test func whoDoesNotReadIsRefusedWhileTheMemoryIsUsedUp() throws {
-        let memory = ResponseMemory(limit: 1_500_000)
-        let slow = try makeWire(large, memory: memory)
-        let reading = try makeWire(large, memory: memory)
-        slow.serverChannel.isWritable = false
-        for _ in 0..<2 { slow.client.unary("/t.T/Whole", [1]) { _ in } }
-        try slow.run()
-        #expect(memory.used >= 2_000_000)
-        #expect(memory.isUsedUp)
-        let refused = Box<Result<[UInt8], Status>?>(nil)
-        slow.client.unary("/t.T/Whole", [1]) { result in refused.value = result.map(\.message) }
-        let served = Box<Result<[UInt8], Status>?>(nil)
-        reading.client.unary("/t.T/Small", [7]) { result in served.value = result.map(\.message) }
-        try slow.run()
-        try reading.run()
-        #expect(try served.value?.get() == [7])
-        #expect(memory.used < 2_100_000)
-        slow.serverChannel.isWritable = true
-        slow.serverChannel.pipeline.fireChannelWritabilityChanged()
-        try slow.run()
-        #expect(throws: Status(.resourceExhausted, "full")) { try refused.value?.get() }
-        #expect(memory.used == 0)
-    }
-
-    /// Calls that came while there was memory are answered when there is none, all in one turn.
-    @Test func repliesThatCameTogetherAreBoundedToo() throws {
-        let memory = ResponseMemory(limit: 1_500_000)
-        let waiting = Box<[UnaryCall]>([])
-        let wire = try Wire(
-            methods: ["/t.T/Later": .unary { call, _ in waiting.value.append(call) }],
-            server: { $0.responseMemory = memory })
+    /// A response that exists is never dropped for lack of memory. Far beyond the limit, its connection is closed.
+    @Test(arguments: [(3, true), (10, false)]) func repliesThatDidNotAskAreBoundedToo(
+        count: Int, areDelivered: Bool
+    ) throws {
+        let memory = ResponseMemory(limit: 2_000_000)
+        let wire = try makeWire(large, memory: memory)
         wire.serverChannel.isWritable = false
-        let ended = Box<[Result<[UInt8], Status>]>([])
-        for _ in 0..<10 {
-            wire.client.unary("/t.T/Later", [1]) { result in ended.value.append(result.map(\.message)) }
-        }
+        let delivered = Box(0)
+        for _ in 0..<count { wire.client.unary("/t.T/Whole", [1]) { if case .success = $0 { delivered.value += 1 } } }
         try wire.run()
-        for call in waiting.value { call.respond([UInt8](repeating: 1, count: 1_000_000)) }
-        #expect(waiting.value.count == 10)
-        #expect(memory.used < 3_100_000)
+        #expect(wire.serverChannel.isActive == areDelivered)
         wire.serverChannel.isWritable = true
         wire.serverChannel.pipeline.fireChannelWritabilityChanged()
         try wire.run()
-        let good = ended.value.filter { (try? $0.get()) != nil }
-        #expect(good.count == 2 && ended.value.count == 10)
+        #expect(delivered.value == (areDelivered ? count : 0))
         #expect(memory.used == 0)
     }
 
@@ -192,7 +161,7 @@ import Testing
         for _ in 0..<10 { wire.client.unary("/t.T/Later", [1]) { _ in } }
         try wire.run()
         for call in waiting.value { call.respond([UInt8](repeating: 1, count: 1_000_000)) }
-        #expect(memory.used > 2_500_000 && memory.used < 3_100_000)
+        #expect(memory.used > 3_500_000 && memory.used < 4_100_000, "the longest response does not count")
         try wire.run()
         #expect(memory.used == 0)
     }

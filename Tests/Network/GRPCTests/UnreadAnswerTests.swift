@@ -171,16 +171,16 @@ import Testing
     }
 
     /// Small answers go out nevertheless: of a health check, for one.
-    @Test(arguments: [(100_000, 503), (1_000, 200)]) func largeAnswersAreRefusedWhileTheMemoryIsUsedUp(
+    @Test(arguments: [(100_000, 503), (1_000, 200)]) func largeAnswersAreRefusedWhileTheMemoryIsOverrun(
         size: Int, status: Int
     ) throws {
         let memory = ResponseMemory(limit: 10)
-        memory.note(10)
+        memory.budget.note(20, for: 0)
         let (client, socket, _) = try makeSlowClient(answer: size) { $0.responseMemory = memory }
         try client.write(Array("GET / HTTP/1.1\r\nhost: a\r\n\r\n".utf8))
         #expect(socket.held < 10_000)
         while socket.held > 0 { socket.takeOne() }
-        #expect(memory.used == 10)
+        #expect(memory.used == 20)
         #expect(socket.first.hasPrefix("HTTP/1.1 \(status) "))
     }
 

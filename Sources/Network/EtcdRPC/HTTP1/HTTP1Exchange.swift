@@ -9,10 +9,12 @@ final class HTTP1Exchange: HTTPExchange {
     private let handlers: HTTPHandlers
     private let server: Server
     /// The connection; nil once the response is complete or the connection is gone.
-    private var connection: HTTP1Handler?
+    private var connection: HTTP1Handler? {
+        didSet { awaited = nil }
+    }
     private var handler: (any HTTPStreamHandler)?
     private var body: [UInt8] = []
-    private var share: RequestShare
+    var awaited: SharedBudget.Claim?
     /// The error response to send once the whole request has arrived.
     private var refusal: HTTPResponse?
     private var isStreaming = false
@@ -30,7 +32,6 @@ final class HTTP1Exchange: HTTPExchange {
         self.handlers = handlers
         self.connection = connection
         server = connection.server
-        share = RequestShare(of: connection.server.configuration.requestMemory)
     }
 
     private var isOver: Bool { connection == nil }
@@ -91,15 +92,17 @@ final class HTTP1Exchange: HTTPExchange {
         guard count <= server.configuration.maximumHTTPBody else {
             return refuse(HTTPResponse(status: 413, text: "request body too large\n"))
         }
-        guard share.hold(count) else { return refuse(.overloaded) }
+        guard connection?.intake.collects(count) != false else { return refuse(.overloaded) }
         body.append(contentsOf: buffer.readableBytesView)
     }
 
     private func refuse(_ response: HTTPResponse) {
         refusal = response
         body = []
-        _ = share.hold(0)
+        connection?.intake.collects(0)
     }
+
+    func keeps(_ count: Int) -> Bool { connection?.intake.keeps(count) ?? true }
 
     func receivedEnd() {
         isWhole = true
@@ -111,7 +114,6 @@ final class HTTP1Exchange: HTTPExchange {
         if let refusal { return respond(refusal) }
         request.body = body
         body = []
-        _ = share.hold(0)
         handlers.answer(makeCall(eventLoop))
     }
 
@@ -135,7 +137,8 @@ final class HTTP1Exchange: HTTPExchange {
     func respond(_ response: HTTPResponse) {
         guard !hasBegun, let connection else { return }
         let memory = server.configuration.responseMemory
-        if response.body.count > ResponseMemory.connectionAllowance, memory.isUsedUp {
+        // Other methods may have changed something, which their clients must learn.
+        if head.method == .GET, response.body.count > ResponseMemory.connectionAllowance, memory.isOverrun {
             return respond(HTTPResponse(status: 503, text: "too many responses are unread\n"))
         }
         var headers = response.headers.filter { $0.name.lowercased() != "content-length" }

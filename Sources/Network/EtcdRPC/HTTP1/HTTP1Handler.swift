@@ -40,7 +40,8 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     let server: Server
     private let handlers: HTTPHandlers
     private let peer: Server.Peer
-    private let intake: HTTP1Intake
+    let intake: HTTP1Intake
+    private var unread: UnreadResponses?
     private let upgrader: NIOWebSocketServerUpgrader?
     private var context: ChannelHandlerContext?
     /// The response encoder's context in the pipeline.
@@ -60,7 +61,9 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     private var stallTimer: Scheduled<Void>?
 
     /// Bytes of responses that the socket has not taken.
-    private(set) var pendingBytes = 0
+    private(set) var pendingBytes = 0 {
+        didSet { unread?.note(pendingBytes) }
+    }
     /// How many of `pendingBytes`, and how many ends of responses, are with the socket.
     private var givenBytes = 0
     private var givenEnds = 0
@@ -92,6 +95,9 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
+        unread = UnreadResponses(
+            of: server.configuration.responseMemory, connection: intake.number, on: context.eventLoop)
+        unread?.onStall { [self] in closeUnread() }
         let operations = context.pipeline.syncOperations
         do {
             encoder = try operations.context(handlerType: HTTPResponseEncoder.self)
@@ -115,6 +121,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         idleTimer = nil
         stallTimer?.cancel()
         stallTimer = nil
+        unread?.stall.stop()
         context = nil
         encoder = nil
         decoder = nil
@@ -122,7 +129,6 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         let forgotten = waiting.reduce(0) { $0 + $1.bytes.count }
         waiting = []
         pendingBytes -= forgotten
-        server.configuration.responseMemory.note(-forgotten)
         let unfinished = exchange
         exchange = nil
         unfinished?.connectionClosed()
@@ -178,6 +184,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         let part = unwrapInboundIn(data)
         if case .end = part {
             isRequestWhole = true
+            intake.endBody()
             if offersUpgrade { renewDecoder(context) }
         }
         if phase == .dropping || phase == .ending(keepsAlive: false) { return drop(part, context) }
@@ -192,6 +199,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
 
     private func began(_ head: HTTPRequestHead, _ context: ChannelHandlerContext) {
         isRequestWhole = false
+        intake.expect(head.headers.first(name: "content-length").flatMap { Int($0) })
         let offer = UpgradeOffer(head)
         offersUpgrade = offer == .made
         // The body has the full time, however long the connection was idle before.
@@ -251,7 +259,6 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         guard let context, !bytes.isEmpty else { return }
         if !owesAnswers { lastProgress = context.eventLoop.now }
         pendingBytes += bytes.count
-        server.configuration.responseMemory.note(bytes.count)
         if pendingBytes >= server.configuration.highWaterMark { producerWaits = true }
         waiting.append(PendingWrite(bytes: bytes[...], isChunk: isChunked))
         watchForStall()
@@ -262,6 +269,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     func finish(_ finished: HTTP1Exchange, keepsAlive: Bool) {
         guard let context, exchange === finished else { return }
         exchange = nil
+        intake.endRequest()
         setReading(true)
         if !owesAnswers { lastProgress = context.eventLoop.now }
         phase = .ending(keepsAlive: keepsAlive)
@@ -334,7 +342,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         promise.futureResult.assumeIsolatedUnsafeUnchecked().whenComplete { [self] _ in
             givenBytes -= count
             pendingBytes -= count
-            server.configuration.responseMemory.note(-count)
+            unread?.stall.note(moved: count)
             wasTaken()
         }
         encoder.write(NIOAny(buffer), promise: promise)
@@ -408,8 +416,12 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
             stallTimer = nil
             guard owesAnswers, let context = self.context else { return }
             guard context.eventLoop.now - lastProgress >= limit else { return watchForStall() }
-            server.observer.connectionRejected?(peer.address, "client left its response unread")
-            context.close(promise: nil)
+            closeUnread()
         }
+    }
+
+    private func closeUnread() {
+        server.observer.connectionRejected?(peer.address, "client left its response unread")
+        close()
     }
 }

@@ -1,40 +1,129 @@
 import NIOCore
 
-/// Counts the buffered bytes of an HTTP/1.1 connection: the incomplete head or WebSocket frame that later handlers keep
-/// until the rest arrives. On their way it escapes what the decoder would refuse in a target.
-final class HTTP1Intake: ChannelInboundHandler, @unchecked Sendable {
+/// Admits the requests of an HTTP/1.1 connection or WebSocket: it counts what later handlers keep of them, and stops
+/// reading the socket while a large one waits for its memory. On their way it escapes what the decoder would refuse in a
+/// target.
+final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
+    typealias OutboundIn = NIOAny
 
     private let server: Server
     private let peer: String
-    private var share: RequestShare
-    private var count = 0
+    let number: UInt64
+    private let backlog: Backlog
+    private var context: ChannelHandlerContext?
+    private var stall: StallDetector?
+    /// The bytes of an incomplete head or frame, of a collected body or message, and those that a handler keeps.
+    private var (undecoded, collected, kept) = (0, 0, 0)
+    /// The most that the arriving body or message can take; 0 if none is arriving.
+    private var expected = 0
+    private var incoming = IncomingMessage()
+    private var owesRead = false
     private var hasProgressed = false
     private var targets = TargetEscaper()
 
     init(server: Server, peer: String) {
         self.server = server
         self.peer = peer
-        share = RequestShare(of: server.configuration.requestMemory)
+        number = Server.newConnectionNumber(of: peer)
+        backlog = Backlog(of: server.configuration.requestMemory, connection: number)
+    }
+
+    func handlerAdded(context: ChannelHandlerContext) {
+        self.context = context
+        stall = StallDetector(
+            server.configuration.requestMemory.granted, connection: number, seconds: IncomingMessage.stallSeconds,
+            on: context.eventLoop)
+        stall?.start { [self] in
+            incoming.claim = nil
+            if !update() { refuse() }
+        }
+    }
+
+    func handlerRemoved(context: ChannelHandlerContext) { leave() }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        leave()
+        context.fireChannelInactive()
+    }
+
+    private func leave() {
+        context = nil
+        stall?.stop()
+        undecoded = 0
+        endRequest()
     }
 
     /// Something is complete. Counting starts again with the next read.
     func noteProgress() { hasProgressed = true }
 
+    /// A body of `length` bytes follows; nil if its length is not known, as for the messages of a WebSocket.
+    func expect(_ length: Int?) { expected = min(length ?? .max, server.configuration.maximumHTTPBody) }
+
+    /// The body is whole. Its memory stays granted until the response.
+    func endBody() {
+        expected = 0
+        incoming.complete()
+        update()
+    }
+
+    func endRequest() {
+        (collected, kept) = (0, 0)
+        endBody()
+    }
+
+    /// Sets how many bytes are collected. Returns false if the request must be refused.
+    @discardableResult
+    func collects(_ count: Int) -> Bool {
+        collected = count
+        return update()
+    }
+
+    /// The same for the bytes that the request's handler keeps.
+    func keeps(_ count: Int) -> Bool {
+        kept = count
+        return update()
+    }
+
+    @discardableResult
+    private func update() -> Bool {
+        let count = undecoded + collected + kept
+        if count <= RequestMemory.smallMessage {
+            incoming = IncomingMessage()
+        } else if incoming.phase == .none, expected > 0, let context {
+            let claim = server.configuration.requestMemory.granted.claim(
+                expected, for: number, user: { 0 }, on: context.eventLoop
+            ) { [self] in
+                incoming.phase = .open
+                update()
+            }
+            incoming = IncomingMessage(phase: claim.isGranted ? .open : .waiting, claim: claim)
+        }
+        stall?.isHolding = incoming.phase == .open && incoming.claim != nil
+        if incoming.phase != .waiting, owesRead {
+            owesRead = false
+            context?.read()
+        }
+        return backlog.change(by: incoming.uncovered(count) - backlog.count)
+    }
+
+    func read(context: ChannelHandlerContext) {
+        if incoming.phase == .waiting { owesRead = true } else { context.read() }
+    }
+
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let bytes = targets.escape(unwrapInboundIn(data))
         let arrived = bytes.readableBytes
+        stall?.note(moved: arrived)
         hasProgressed = false
         context.fireChannelRead(wrapInboundOut(bytes))
-        count = hasProgressed ? 0 : count + arrived
-        guard !share.hold(count) else { return }
-        server.observer.connectionRejected?(peer, "too many requests are unfinished")
-        context.close(promise: nil)
+        undecoded = hasProgressed || self.context == nil ? 0 : undecoded + arrived
+        if !update() { refuse() }
     }
 
-    func channelInactive(context: ChannelHandlerContext) {
-        _ = share.hold(0)
-        context.fireChannelInactive()
+    private func refuse() {
+        server.observer.connectionRejected?(peer, "too many requests are unfinished")
+        context?.close(promise: nil)
     }
 }

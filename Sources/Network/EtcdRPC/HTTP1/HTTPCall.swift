@@ -157,7 +157,7 @@ public protocol HTTPStreamHandler: AnyObject {
 }
 
 /// How one request and its response travel over a connection. Confined to the connection's event loop.
-protocol HTTPExchange: AnyObject {
+protocol HTTPExchange: ClaimHolder {
     /// How many bytes of the response wait to be sent.
     var pendingBytes: Int { get }
     func respond(_ response: HTTPResponse)
@@ -167,6 +167,8 @@ protocol HTTPExchange: AnyObject {
     func abort()
     func pauseReading()
     func resumeReading()
+    /// Sets how many bytes of the request its handler keeps. Returns false if there is no room for them.
+    func keeps(_ count: Int) -> Bool
 }
 
 /// A request awaiting its response. Send that whole with `respond`, now or later, on any thread; or in chunks with
@@ -180,22 +182,20 @@ public final class HTTPCall: @unchecked Sendable {
     /// The event loop of the connection the request came on.
     public let eventLoop: any EventLoop
     private let server: Server
-    private let exchange: any HTTPExchange
-    private var share: RequestShare
+    let exchange: any HTTPExchange
 
     init(request: HTTPRequest, eventLoop: any EventLoop, server: Server, exchange: any HTTPExchange) {
         self.request = request
         self.eventLoop = eventLoop
         self.server = server
         self.exchange = exchange
-        share = RequestShare(of: server.configuration.requestMemory)
     }
 
     /// Reports how many bytes of the request's body the handler keeps now. Returns false if there is no room for them;
     /// then the handler must give up the request.
     public func keeps(_ count: Int) -> Bool {
         eventLoop.preconditionInEventLoop()
-        return share.hold(count)
+        return exchange.keeps(count)
     }
 
     /// Fields that the response carries besides its own.

@@ -17,7 +17,8 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
     private var handler: (any HTTPStreamHandler)?
     /// The fragments so far of a message that is not whole.
     private var message: [UInt8]?
-    private var share: RequestShare
+    var awaited: SharedBudget.Claim?
+    private var unread: UnreadResponses?
     private let intake: HTTP1Intake
     /// The end of what was written: a line that is not complete yet.
     private var line: [UInt8] = []
@@ -34,7 +35,9 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
     private var interjections: [(frame: WebSocketFrame, promise: EventLoopPromise<Void>?)] = []
     /// The frame encoder's context in the pipeline.
     private var encoder: ChannelHandlerContext?
-    private(set) var pendingBytes = 0
+    private(set) var pendingBytes = 0 {
+        didSet { unread?.note(pendingBytes) }
+    }
     private var producerWaits = false
     private var keepalive: RepeatedTask?
     /// Whether the socket has taken something since the last keepalive check.
@@ -51,7 +54,6 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
     init(server: Server, request: HTTPRequest, handlers: HTTPHandlers, intake: HTTP1Intake) {
         self.server = server
         self.intake = intake
-        share = RequestShare(of: server.configuration.requestMemory)
         var request = request
         request.isWebSocket = true
         self.request = request
@@ -60,6 +62,10 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
 
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
+        intake.expect(nil)
+        unread = UnreadResponses(
+            of: server.configuration.responseMemory, connection: intake.number, on: context.eventLoop)
+        unread?.onStall { [self] in self.context?.close(promise: nil) }
         encoder = try? context.pipeline.syncOperations.context(handlerType: WebSocketFrameEncoder.self)
         let interval = server.configuration.idleTimeout
         keepalive = context.eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { [self] _ in
@@ -88,6 +94,8 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
     private func closed() {
         keepalive?.cancel()
         keepalive = nil
+        unread?.stall.stop()
+        awaited = nil
         context = nil
         encoder = nil
         isOver = true
@@ -171,7 +179,7 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
             return refuse(.messageTooLarge, context)
         }
         // 1013 is the registered code for "try again later".
-        guard share.hold(frame.fin ? 0 : count) else { return refuse(.unknown(1013), context) }
+        guard intake.collects(frame.fin ? 0 : count) else { return refuse(.unknown(1013), context) }
         guard frame.fin, let whole = message else { return }
         message = nil
         handler?.received(whole + [UInt8(ascii: "\n")])
@@ -206,10 +214,9 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
         say(frame, promise: promise)
     }
 
-    private func forget(_ count: Int) {
-        pendingBytes -= count
-        server.configuration.responseMemory.note(-count)
-    }
+    private func forget(_ count: Int) { pendingBytes -= count }
+
+    func keeps(_ count: Int) -> Bool { intake.keeps(count) }
 
     private func close(_ context: ChannelHandlerContext) {
         context.flush()
@@ -239,7 +246,6 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
     private func sendLine() {
         guard context != nil, !line.isEmpty else { return }
         pendingBytes += line.count
-        server.configuration.responseMemory.note(line.count)
         if pendingBytes >= server.configuration.highWaterMark { producerWaits = true }
         messages.append(line[...])
         line = []
@@ -289,6 +295,7 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
     private func wrote(_ count: Int) {
         isSliceUnderWay = false
         hasProgress = true
+        unread?.stall.note(moved: count)
         forget(count)
         guard let context else { return }
         if isOver, !isClosing, messages.isEmpty { return context.close(promise: nil) }

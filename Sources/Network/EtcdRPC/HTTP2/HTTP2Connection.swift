@@ -52,7 +52,7 @@ class HTTP2Connection: ChannelInboundHandler, HTTP2SessionDelegate, @unchecked S
 
     func openedStream(_ id: Int32) -> HTTP2Stream { HTTP2Stream() }
     func receivedPing() {}
-    func receivedReset() {}
+    func receivedReset(of stream: HTTP2Stream?) {}
     func sentReset(code: UInt32) {}
     func receivedGoAway(code: UInt32, lastStream: Int32, debug: UnsafeRawBufferPointer) {}
     func sentGoAway(reason: String) {}

@@ -34,6 +34,8 @@ final class HTTP2Session: @unchecked Sendable {
     private(set) var isInside = false
     /// The queued bytes of all streams.
     private(set) var pendingBytes = 0
+    /// The bytes of DATA that went out; the owner resets it.
+    var sentBytes = 0
     /// Whether the peer sent a GOAWAY that is against the protocol but harmless.
     private var hasPeerLeft = false
     /// Whether HEADERS or DATA went out; the owner resets it.
@@ -270,6 +272,32 @@ final class HTTP2Session: @unchecked Sendable {
     func consume(_ stream: HTTP2Stream, _ count: Int) {
         guard let raw, stream.session != nil, count > 0 else { return }
         nghttp2_session_consume_stream(raw, stream.id, count)
+    }
+
+    /// Lets the peer send `ahead` bytes on `stream` beyond a full initial window; fewer if it is negative. An update of
+    /// less than half a `window` is left for later.
+    ///
+    /// The credit is relative to the initial window, so it stays right while a change of that is on its way.
+    func openWindow(of stream: HTTP2Stream, ahead: Int, window: Int) {
+        guard let raw, stream.session != nil, !stream.remoteEnded else { return }
+        let initial = Int(nghttp2_session_get_local_settings(raw, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE))
+        let open =
+            Int(nghttp2_session_get_stream_effective_local_window_size(raw, stream.id))
+            - Int(nghttp2_session_get_stream_effective_recv_data_length(raw, stream.id))
+        let increment = min(initial + ahead, Self.largestWindow) - open
+        guard increment >= max(1, min(window, initial) / 2) else { return }
+        nghttp2_submit_window_update(raw, Self.noFlags, stream.id, Int32(increment))
+    }
+
+    /// Half of what HTTP/2 allows, which leaves room for the initial window to grow.
+    private static let largestWindow = 1 << 30
+
+    /// Changes the window with which streams begin, and that of open streams by as much.
+    func submitInitialWindow(_ size: Int) {
+        guard let raw else { return }
+        var entry = nghttp2_settings_entry(
+            settings_id: Int32(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE.rawValue), value: UInt32(size))
+        nghttp2_submit_settings(raw, Self.noFlags, &entry, 1)
     }
 
     /// Keeps count of what the streams have queued.
@@ -515,7 +543,7 @@ extension HTTP2Session {
             delegate.receivedPingAcknowledgement(withUnsafeBytes(of: payload) { $0.loadUnaligned(as: UInt64.self) })
         case NGHTTP2_RST_STREAM.rawValue:
             takenCalls += 1
-            delegate.receivedReset()
+            delegate.receivedReset(of: stream(raw, head.stream_id))
         case NGHTTP2_GOAWAY.rawValue:
             let goAway = frame.pointee.goaway
             delegate.receivedGoAway(
@@ -583,6 +611,7 @@ extension HTTP2Session {
         stream.outbound.take(count, into: base + outputCount)
         outputCount += count
         pendingBytes -= count
+        sentBytes += count
         if stream.producerWaits, stream.outbound.pendingBytes <= lowWaterMark {
             stream.producerWaits = false
             drainedStreams.append(stream)

@@ -7,8 +7,8 @@ protocol HTTP2SessionDelegate: AnyObject {
     func receivedPing()
     /// The acknowledgement of one of our pings arrived.
     func receivedPingAcknowledgement(_ payload: UInt64)
-    /// The peer reset a stream.
-    func receivedReset()
+    /// The peer reset a stream; nil if that was closed already.
+    func receivedReset(of stream: HTTP2Stream?)
     /// A stream was reset for what the peer did wrong on it, or for an error of ours.
     func sentReset(code: UInt32)
     /// The peer will not process streams above `lastStream`.

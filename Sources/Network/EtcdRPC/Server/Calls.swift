@@ -137,8 +137,8 @@ public struct UnaryCall: Sendable {
     /// Whether the call was cancelled before its response. Only on `eventLoop`.
     public var isCancelled: Bool { carrier.isCancelled }
 
-    /// Whether the response memory is exhausted and this call's connection exceeds its allowance, so that a large
-    /// response would be rejected. Only on `eventLoop`.
+    /// Whether the response memory is exhausted and this call's connection exceeds its allowance, so that even a
+    /// small response should wait. Only on `eventLoop`.
     public var isOverdrawn: Bool {
         if case .stream(let stream) = carrier { stream.connection.isOverdrawn } else { false }
     }

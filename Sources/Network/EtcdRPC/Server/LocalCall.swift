@@ -30,7 +30,7 @@ extension LocalCallReceiver {
 /// method it is a call like any other: it goes through the same table, guards included, and is counted alike.
 ///
 /// Confined to its event loop.
-public final class LocalCall: @unchecked Sendable {
+public final class LocalCall: ClaimHolder, @unchecked Sendable {
     let server: Server
     let metadata: Metadata
     let peer: String
@@ -53,10 +53,14 @@ public final class LocalCall: @unchecked Sendable {
     private let entry: MethodTable.Entry
     /// Parts of calls are not counted as calls.
     private let observer: (any CallObserver)?
-    private let loop: EventLoopContext
+    let loop: EventLoopContext
     private var receiver: (any LocalCallReceiver)?
     private var handler: (any StreamHandler)?
-    private var isFinished = false
+    private(set) var isFinished = false
+    /// Counts the request of a unary call until its response. That of a cancelled call counts for as long as anything
+    /// waits on its behalf.
+    var request: SharedBudget.Claim?
+    var awaited: SharedBudget.Claim?
     private var hasAnswered = false
     private var hasDispatched = false
     private var producerWaits = false
@@ -68,6 +72,7 @@ public final class LocalCall: @unchecked Sendable {
     /// A chunked response that is being collected, and its full length.
     private var gathered: [UInt8] = []
     private var gatheredLength = 0
+    private var gatheredMemory: SharedBudget.Claim?
     /// How many bytes are still to come of a response that the receiver takes in chunks.
     private var replyRest = 0
     private var traffic = CallSummary.Traffic()
@@ -130,6 +135,9 @@ public final class LocalCall: @unchecked Sendable {
         case .unary(let body):
             guard !hasDispatched else { return }
             hasDispatched = true
+            request = server.configuration.requestMemory.keep(message.count)
+            let refusal = server.configuration.overloadRefusal
+            guard request != nil else { return fail(refusal, reason: .refused(refusal)) }
             body(UnaryCall(carrier: .local(self)), message)
         case .stream: handler?.received(message)
         }
@@ -185,17 +193,18 @@ public final class LocalCall: @unchecked Sendable {
             noteSent(length)
             return answer(Metadata())
         }
-        let reserved = server.configuration.responseMemory.reserve(length)
-        guard length <= Self.longestReply, reserved else {
-            if reserved { server.configuration.responseMemory.release(length) }
+        let memory = server.configuration.responseMemory
+        guard length <= Self.longestReply, !memory.isOverrun else {
             let status =
-                reserved
+                length > Self.longestReply
                 ? UnaryCall.tooLong(length, maximum: Self.longestReply) : server.configuration.overloadRefusal
             // The source must be notified too, or it would keep producing a response that goes nowhere.
             onCancel = nil
             handler = source
             return fail(status, reason: .refused(status))
         }
+        // The source holds memory already, so it must not wait for more. Reads that begin later wait instead.
+        gatheredMemory = memory.budget.adopt(length, for: Server.connectionNumber(of: peer))
         gatheredLength = length
         gathered.reserveCapacity(length)
         onCancel = nil
@@ -247,6 +256,7 @@ public final class LocalCall: @unchecked Sendable {
     }
 
     func finish(_ status: Status, trailers: Metadata) {
+        request = nil
         guard !isFinished else { return }
         let receiver = receiver
         end(status.code)
@@ -284,7 +294,8 @@ public final class LocalCall: @unchecked Sendable {
         receiver = nil
         held = []
         gathered = []
-        if gatheredLength > 0 { server.configuration.responseMemory.release(gatheredLength) }
+        gatheredMemory = nil
+        awaited = nil
         gatheredLength = 0
         replyRest = 0
         observer?.finished(

@@ -34,8 +34,8 @@ public final class Server: Sendable {
         /// `max-concurrent-streams` does; the default here leaves room for thousands of watches while one connection stays
         /// within some tens of MiB.
         public var maximumConcurrentStreams: UInt32 = 16_384
-        /// The most bytes of unfinished requests on one connection: 32 of the largest.
-        public var maximumRequestBytes = 64 * 1024 * 1024
+        /// A further limit on one connection's backlog in ``requestMemory``, in bytes; beyond it requests are refused.
+        public var maximumRequestBytes = Int.max
         /// The largest list of header fields, in HTTP/2's count. nghttp2 itself accepts up to 64 KiB.
         public var maximumHeaderList: UInt32 = 64 * 1024
         /// The length of a stream's queue at which `StreamCall.isWritable` turns false, in bytes.
@@ -44,21 +44,25 @@ public final class Server: Sendable {
         public var lowWaterMark = 64 * 1024
         /// The length of a stream's queue beyond which another response ends the stream with RESOURCE_EXHAUSTED.
         public var pendingLimit = 8 * 1024 * 1024
-        /// The total length of a connection's queues beyond which the connection is closed, if it has several streams.
+        /// The total length of a connection's queues beyond which it is closed. Its longest response does not count.
         public var connectionPendingLimit = 256 * 1024 * 1024
-        /// Counts the memory that unfinished requests take. Several servers may share one.
+        /// The memory for requests. Several servers may share one.
         public var requestMemory = RequestMemory(limit: 256 * 1024 * 1024)
         /// The limit of connections; further ones are closed as they arrive.
         public var maximumConnections = Int.max
-        /// Counts the memory that responses take. Several servers may share one.
+        /// The memory for responses. Several servers may share one.
         public var responseMemory = ResponseMemory(limit: .max)
         /// The error for a client whose own requests or responses help to exhaust this memory.
         public var overloadRefusal = Status(
             .resourceExhausted, "grpc: too many requests are unfinished or responses unread")
-        /// The flow-control window of a stream: how many bytes a client may send before the handler consumes them.
+        /// A number for the user who makes a call, so that users take turns when they wait for memory.
+        package var user: (@Sendable (UnaryCall) -> UInt64)?
+        /// The flow-control window of a stream: how many bytes a client may send unasked. It is smaller on a connection
+        /// whose requests have to wait for memory.
         public var streamWindow: Int32 = 256 * 1024
-        /// The flow-control window of a connection, in bytes.
-        public var connectionWindow: Int32 = 1024 * 1024
+        /// The flow-control window of a connection, in bytes. It opens as bytes arrive, so streams that wait do not use
+        /// it up. Linux lets a TCP sender have as much in flight.
+        public var connectionWindow: Int32 = 4 * 1024 * 1024
         /// How long a connection may be silent before it gets a keepalive ping (etcd: `grpc-keepalive-interval`).
         public var keepaliveInterval = TimeAmount.hours(2)
         /// The timeout of a keepalive ping (etcd: `grpc-keepalive-timeout`).
@@ -67,8 +71,8 @@ public final class Server: Sendable {
         public var minimumPingInterval = TimeAmount.seconds(5)
         /// Whether a client without calls may ping that often. etcd does not allow it.
         public var permitsPingWithoutStream = false
-        /// How many streams a client may reset at once. A client whose thousands of calls time out together does
-        /// nothing wrong; one that opens streams only to reset them soon reaches this limit.
+        /// How many streams a client may reset right after it opened them. Calls that time out do not count; a client
+        /// that opens streams only to reset them soon reaches this limit.
         public var resetBurst = 10_000
         /// How many streams a client may reset per second after that.
         public var resetsPerSecond = 1_000

@@ -1,4 +1,5 @@
 import CEtcdNGHTTP2
+import EtcdWireFormat
 import NIOCore
 
 /// The server's side of one HTTP/2 connection: its calls, their deadlines, and the bounds on what a client may do.
@@ -21,11 +22,20 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     private var isRejected = false
     private var isDraining = false
     private var hasSentFinalGoAway = false
-    private var requestBytes = 0
-    /// How many bytes `memory` counts for this connection.
-    private var notedBytes = 0
+    /// Names the connection in budgets.
+    let number: UInt64
     private let memory: ResponseMemory
-    private let requestMemory: RequestMemory
+    private let unread: UnreadResponses
+    /// The longest response since the queues were last empty.
+    private var longestResponse = 0
+    private let backlog: Backlog
+    private let backlogLimit: Int
+    /// Watches the client while it has been granted memory for messages that are still arriving.
+    let sending: StallDetector
+    /// How many such messages there are.
+    var grantedMessages = 0 { didSet { sending.isHolding = grantedMessages > 0 } }
+    /// The window with which streams begin.
+    private(set) var streamWindow: Int
     private var deadlineTimer: Scheduled<Void>?
     private var timerDeadline = NIODeadline.distantFuture
 
@@ -33,6 +43,8 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     private static let deadlineGrain = TimeAmount.milliseconds(5)
     /// How many oversized heads a client may send at once. Each costs as much as hundreds of requests.
     private static let oversizedHeads = 16
+    /// A client that resets a stream later than this has waited for its response.
+    private static let hastyReset = TimeAmount.milliseconds(100)
     /// Distinguishes this ping from others.
     private static let drainPayload: UInt64 = 0x6661_7265_7765_6C6C
 
@@ -44,7 +56,14 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         countsPings = !peer.isSecure || endpoint.http == nil
         let configuration = server.configuration
         memory = configuration.responseMemory
-        requestMemory = configuration.requestMemory
+        number = Server.newConnectionNumber(of: peer.address)
+        unread = UnreadResponses(of: memory, connection: number, on: loop.eventLoop)
+        backlog = Backlog(of: configuration.requestMemory, connection: number)
+        backlogLimit = configuration.maximumRequestBytes
+        sending = StallDetector(
+            configuration.requestMemory.granted, connection: number, seconds: IncomingMessage.stallSeconds,
+            on: loop.eventLoop)
+        streamWindow = Int(configuration.streamWindow)
         maximumMessageSize = configuration.maximumMessageSize
         pingPolicy = PingPolicy(
             minimumInterval: configuration.minimumPingInterval,
@@ -61,12 +80,18 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
 
     override func opened() {
         if let channel = context?.channel { server.register(self, on: channel) }
+        unread.onStall { [self] in rejectUnread() }
+        sending.start { [self] in
+            for case let stream as ServerStream in sessionIfOpen?.streams ?? [] { stream.forfeitGrant() }
+        }
     }
 
     override func closed() {
         deadlineTimer?.cancel()
         deadlineTimer = nil
-        noteQueued(0)
+        unread.stall.stop()
+        sending.stop()
+        unread.note(0)
     }
 
     override func sentGoAway(reason: String) { noteRejection(reason) }
@@ -101,7 +126,8 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         }
     }
 
-    override func receivedReset() {
+    override func receivedReset(of stream: HTTP2Stream?) {
+        guard let stream = stream as? ServerStream, lastRead - stream.started < Self.hastyReset else { return }
         if !resets.take(at: now) {
             reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_many_resets", "client reset streams too often")
         }
@@ -124,22 +150,21 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
 
     // MARK: Bounds
 
-    /// Adds `count` bytes of unfinished requests to what the connection holds; negative when a request was finished.
-    func reserve(_ count: Int) throws(Status) {
-        requestBytes += count
-        requestMemory.note(count)
-        guard count > 0 else { return }
-        if requestBytes > server.configuration.maximumRequestBytes {
-            throw Status(.resourceExhausted, "grpc: too many bytes of unfinished requests on one connection")
-        }
-        if !requestMemory.allows(requestBytes) { throw server.configuration.overloadRefusal }
+    /// Adds `count` bytes to the connection's backlog, or takes them off. Returns false if there is no room for them.
+    @discardableResult
+    func keep(_ count: Int, isWhole: Bool = false) -> Bool {
+        backlog.change(by: count, isWhole: isWhole) && (count <= 0 || backlog.count <= backlogLimit)
     }
 
-    /// Subtracts the `count` bytes of a request that has ended.
-    func release(_ count: Int) {
-        guard count != 0 else { return }
-        requestBytes -= count
-        requestMemory.note(-count)
+    /// While requests have to wait, streams begin with a window that only small messages fit in, so that thousands can
+    /// wait at little cost. Otherwise it is wide, which saves distant clients a round trip.
+    func setCrowded(_ isCrowded: Bool) {
+        let wide = Int(server.configuration.streamWindow)
+        let window = isCrowded ? min(wide, RequestMemory.smallMessage + MessageReader.prefixLength) : wide
+        guard window != streamWindow, let session = sessionIfOpen else { return }
+        streamWindow = window
+        session.submitInitialWindow(window)
+        if isCrowded { for case let stream as ServerStream in session.streams { stream.openWindow() } }
     }
 
     /// Whether the connection is being closed because of what its client did. Nothing more is queued for it then.
@@ -150,26 +175,26 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         memory.isUsedUp && (sessionIfOpen?.pendingBytes ?? 0) > ResponseMemory.connectionAllowance
     }
 
-    /// Whether a response of `count` bytes is more than the memory allows.
-    func hasNoMemory(for count: Int) -> Bool { count > ResponseMemory.connectionAllowance && memory.isUsedUp }
-
     override func flushed(_ session: HTTP2Session) {
-        if session.pendingBytes != notedBytes { noteQueued(session.pendingBytes) }
+        if unread.count > 0 { unread.stall.note(moved: session.sentBytes) }
+        session.sentBytes = 0
+        if session.pendingBytes == 0 { longestResponse = 0 }
+        unread.note(session.pendingBytes)
     }
 
-    private func noteQueued(_ count: Int) {
-        memory.note(count - notedBytes)
-        notedBytes = count
-    }
-
-    /// Closes the connection of a client that makes calls but does not read the responses.
-    func checkQueued() {
-        guard let session = sessionIfOpen else { return }
+    /// Counts a response of `length` bytes that was queued, and closes the connection of a client that makes calls but
+    /// does not read the responses.
+    func checkQueued(_ length: Int = 0) {
+        guard let pending = sessionIfOpen?.pendingBytes, pending > ResponseMemory.connectionAllowance else { return }
         // Smaller changes are noted when the turn ends.
-        if session.pendingBytes - notedBytes > ResponseMemory.connectionAllowance { noteQueued(session.pendingBytes) }
-        guard session.pendingBytes > server.configuration.connectionPendingLimit else { return }
+        if pending - unread.count > ResponseMemory.connectionAllowance { unread.note(pending) }
         // One huge response is not the client's fault; many that wait together are.
-        guard session.streams.count > 1 else { return }
+        longestResponse = max(longestResponse, length)
+        let limit = memory.isOverrun ? ResponseMemory.connectionAllowance : server.configuration.connectionPendingLimit
+        if pending - longestResponse > limit { rejectUnread() }
+    }
+
+    private func rejectUnread() {
         reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_much_unread", "client left too many bytes unread")
     }
 

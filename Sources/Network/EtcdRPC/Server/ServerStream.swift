@@ -31,7 +31,11 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     private var handler: (any StreamHandler)?
     private var encoding = RequestHead.Encoding.identity
     @exclusivity(unchecked) private var reader = MessageReader()
-    /// How many bytes the connection counts for this unfinished request.
+    @exclusivity(unchecked) private var incoming = IncomingMessage()
+    /// How many bytes of the connection's backlog are for the request of a call that awaits its response.
+    private var requestBytes = 0
+    var awaited: SharedBudget.Claim?
+    /// How many bytes of the connection's backlog are for what is still arriving.
     private var reservedBytes = 0
     /// How many of them are for a large head, which counts until the stream is closed.
     private var headBytes = 0
@@ -43,6 +47,8 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     private var held: [UInt8] = []
     /// How many bytes of a paused plain HTTP request have arrived without opening the window again.
     private var heldBytes = 0
+    /// How many bytes of a plain HTTP request its handler keeps.
+    private var handlerBytes = 0
     private var isPaused = false
     private var httpRequest: HTTPRequest?
     /// Receives a streamed plain HTTP request.
@@ -51,13 +57,25 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     private var trailers = Metadata()
     private var status = Status.ok
     private var traffic = CallSummary.Traffic()
-    private var started: NIODeadline?
+    let started: NIODeadline
 
     private var configuration: Server.Configuration { connection.server.configuration }
 
     init(connection: ServerConnection) {
         self.connection = connection
+        started = connection.lastRead
         super.init()
+    }
+
+    /// A cancelled call is counted for as long as anything waits on its behalf.
+    deinit {
+        guard requestBytes > 0 else { return }
+        let (connection, count) = (connection, requestBytes)
+        if connection.loop.eventLoop.inEventLoop {
+            connection.keep(-count)
+        } else {
+            connection.loop.eventLoop.execute { connection.keep(-count) }
+        }
     }
 
     // MARK: Receiving
@@ -80,10 +98,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         metadata = head.takeMetadata()
         encoding = head.encoding
         headBytes = head.excessBytes
-        if let observer = entry.observer {
-            started = connection.lastRead
-            trace = observer.started(metadata, peer: connection.peer)
-        }
+        trace = entry.observer?.started(metadata, peer: connection.peer)
         if let timeout = head.timeout {
             let limit = connection.now + .nanoseconds(min(timeout, Self.longestTimeout))
             deadline = limit
@@ -132,10 +147,8 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
 
     override func received(_ bytes: UnsafeRawBufferPointer) {
         // Some clients send everything before they read the response, so the window must open for the rest too.
-        guard !isFinished else {
-            session?.consume(self, bytes.count)
-            return
-        }
+        guard !isFinished else { return openWindow() }
+        if incoming.phase == .open { connection.sending.note(moved: bytes.count) }
         switch kind {
         case .http: receivedBody(bytes)
         case .undecided: return
@@ -149,23 +162,24 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         }
     }
 
-    /// Gives the handler the messages in `bytes`, and opens the window by their size. If the handler pauses at a
+    /// Gives the handler the messages in `bytes`, and opens the window for more. If the handler pauses at a
     /// message, the bytes after it are kept, and open the window only once they are read. Otherwise the client of a
     /// handler that takes one message at a time could send without end.
     private func read(_ bytes: UnsafeRawBufferPointer) {
         var rest = bytes
-        var kept = 0
-        defer { session?.consume(self, bytes.count - kept) }
+        let wasDispatched = hasDispatched
+        // Nothing follows the message of a unary call.
+        defer { if hasDispatched == wasDispatched { openWindow() } }
         do {
             while !isFinished {
                 if isPaused {
                     held.append(contentsOf: rest)
-                    kept = rest.count
                     break
                 }
-                guard let message = try reader.next(&rest, maximum: connection.maximumMessageSize) else { break }
+                guard let message = try nextMessage(&rest) else { break }
                 try deliver(message)
             }
+            if incoming.length > 0 { admitMessage() }
             if let refusal = noteHeld() { throw refusal }
         } catch let failure as MessageReader.Failure {
             switch failure {
@@ -182,21 +196,112 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         }
     }
 
-    /// Updates how many bytes the connection counts for this request. Returns the refusal if that is too much.
-    private func noteHeld() -> Status? {
-        let growth = headBytes + reader.bufferedBytes + held.count + (httpRequest?.body.count ?? 0) - reservedBytes
-        guard growth != 0 else { return nil }
-        reservedBytes += growth
-        do throws(Status) {
-            try connection.reserve(growth)
-            return nil
+    /// The reader stops at the prefix of a message that is not small, which tells its length before it has arrived.
+    private func nextMessage(
+        _ bytes: inout UnsafeRawBufferPointer
+    ) throws(MessageReader.Failure) -> MessageReader.Message? {
+        let maximum = connection.maximumMessageSize
+        do {
+            return try reader.next(&bytes, maximum: min(maximum, RequestMemory.smallMessage))
         } catch {
-            return error
+            guard case .tooLarge(let length, _) = error else { throw error }
+            guard length <= maximum else { throw .tooLarge(length: length, maximum: maximum) }
+            incoming.length = length
+            return try reader.next(&bytes, maximum: maximum)
         }
     }
 
+    // MARK: Memory
+
+    /// Asks for the memory of the large message that is arriving.
+    private func admitMessage() {
+        guard incoming.phase == .none, !isFinished, !hasDispatched else { return }
+        let claim = configuration.requestMemory.granted.claim(
+            incoming.length, for: connection.number, user: { CallCarrier.stream(self).user },
+            on: connection.loop.eventLoop
+        ) { [self] in
+            beginGranted()
+            _ = noteHeld()
+            openWindow()
+            connection.setDirty()
+        }
+        (incoming.phase, incoming.claim) = (.waiting, claim)
+        if claim.isGranted { beginGranted() }
+        connection.setCrowded(!claim.isGranted)
+    }
+
+    private func beginGranted() {
+        incoming.phase = .open
+        connection.grantedMessages += 1
+    }
+
+    private var isReceivingGranted: Bool { incoming.phase == .open && incoming.claim != nil }
+
+    private func completeMessage() {
+        if isReceivingGranted { connection.grantedMessages -= 1 }
+        incoming.complete()
+    }
+
+    /// The client does not send what it was granted, and others wait. What it does send is backlog from now on.
+    func forfeitGrant() {
+        guard isReceivingGranted else { return }
+        connection.grantedMessages -= 1
+        incoming.claim = nil
+        if let refusal = noteHeld() { refuseCall(refusal) }
+    }
+
+    /// Lets the client send all of an admitted message, and a window beyond what has been read.
+    func openWindow() {
+        guard incoming.phase != .waiting else { return }
+        // Streams of small messages, such as renewals, keep their wide window on a crowded connection.
+        let window = kind == .unary ? connection.streamWindow : Int(configuration.streamWindow)
+        let rest = incoming.phase == .open ? incoming.length - reader.bufferedBytes : 0
+        session?.openWindow(
+            of: self, ahead: window - connection.streamWindow + rest - held.count - heldBytes, window: window)
+    }
+
+    /// Updates how many bytes the connection counts for this request. Returns the refusal if that is too much.
+    private func noteHeld() -> Status? {
+        let body = handlerBytes + (httpRequest?.body.count ?? 0)
+        let waiting = incoming.phase == .waiting ? RequestMemory.callOverhead : 0
+        let growth = headBytes + incoming.uncovered(reader.bufferedBytes) + waiting + held.count + body - reservedBytes
+        guard growth != 0, session != nil else { return nil }
+        reservedBytes += growth
+        return connection.keep(growth) ? nil : configuration.overloadRefusal
+    }
+
+    func keeps(_ count: Int) -> Bool {
+        handlerBytes = count
+        return noteHeld() == nil
+    }
+
+    /// The handler has done with the request.
+    func releaseRequest() {
+        guard requestBytes > 0 else { return }
+        connection.keep(-requestBytes)
+        requestBytes = 0
+        incoming.claim = nil
+    }
+
+    /// The call is over: it waits for nothing, and what has arrived of a further message is dropped. That is done now,
+    /// because the client may be slow to end the stream.
+    private func stopReceiving() {
+        awaited = nil
+        guard !reader.isBetweenMessages || !held.isEmpty else { return }
+        completeMessage()
+        if !hasDispatched { incoming.claim = nil }
+        reader = MessageReader()
+        held = []
+        _ = noteHeld()
+    }
+
+    // MARK: Messages
+
     private func deliver(_ message: MessageReader.Message) throws {
         var bytes = message.bytes
+        if incoming.length > 0 { completeMessage() }
+        if reservedBytes > 0 { _ = noteHeld() }
+        defer { if !hasDispatched { incoming.claim = nil } }
         if message.isCompressed {
             guard encoding == .gzip else {
                 throw Status(.internal, "grpc: compressed flag set with identity or empty encoding")
@@ -206,13 +311,14 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         traffic.messagesReceived += 1
         traffic.bytesReceived += bytes.count
         entry?.observer?.received(bytes: bytes.count)
-        if connection.isOverdrawn {
-            // The connection's own unread responses help to fill the memory.
-            throw configuration.overloadRefusal
-        }
         switch kind {
         case .unary:
             guard !hasDispatched, case .unary(let method) = entry?.method else { return }
+            requestBytes = RequestMemory.callOverhead + incoming.uncovered(bytes.count)
+            guard connection.keep(requestBytes, isWhole: true) else {
+                releaseRequest()
+                throw configuration.overloadRefusal
+            }
             hasDispatched = true
             connection.loop.noteDispatch()
             method(UnaryCall(carrier: .stream(self)), bytes)
@@ -235,13 +341,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         }
     }
 
-    private func refuseCall(_ status: Status) {
-        fail(status, reason: .refused(status))
-        // The memory is freed now, because the client may be slow to end the stream.
-        reader = MessageReader()
-        held = []
-        _ = noteHeld()
-    }
+    private func refuseCall(_ status: Status) { fail(status, reason: .refused(status)) }
 
     override func receivedEnd() {
         guard !isFinished else { return }
@@ -268,7 +368,9 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     }
 
     override func closed(code: UInt32) {
-        connection.release(reservedBytes)
+        if reservedBytes > 0 { connection.keep(-reservedBytes) }
+        reservedBytes = 0
+        awaited = nil
         guard !isFinished else { return }
         isFinished = true
         let gone = connection.sessionIfOpen == nil
@@ -300,8 +402,8 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         guard isPaused, !isFinished else { return }
         isPaused = false
         if kind == .http {
-            session?.consume(self, heldBytes)
             heldBytes = 0
+            openWindow()
             connection.setDirty()
             return
         }
@@ -316,11 +418,8 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     // MARK: Responding
 
     func respond(_ message: [UInt8], trailers: Metadata) {
+        releaseRequest()
         guard !isFinished, !hasSentHead, !connection.takesNothing, let session else { return }
-        // Many calls that arrived before the memory was exhausted may get their responses in one turn.
-        if connection.hasNoMemory(for: message.count) {
-            return fail(Self.noMemory, reason: .unread)
-        }
         isFinished = true
         isEnding = true
         self.trailers = trailers
@@ -329,10 +428,11 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         session.submitResponse(self, HeaderBlock.responseHead, hasBody: true)
         connection.setDirty()
         report(.ok)
-        connection.checkQueued()
+        connection.checkQueued(message.count)
     }
 
     func beginReply(length: Int, source: any StreamHandler) {
+        releaseRequest()
         guard !isFinished, !hasSentHead else { return }
         guard length <= UnaryCall.longestReply else {
             // The source must be notified too, or it would keep producing a response that goes nowhere.
@@ -350,11 +450,6 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         traffic.messagesSent += 1
     }
 
-    /// The status of a call whose response was built but cannot be buffered.
-    private static let noMemory = Status(
-        .resourceExhausted,
-        "grpc: the call was carried out, but its response was dropped: too many responses are unread")
-
     func continueReply(_ chunk: [UInt8]) {
         guard !isFinished, !connection.takesNothing, let session else { return }
         invariant(chunk.count <= replyRest, "a chunked response does not exceed its announced length")
@@ -367,7 +462,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         if replyRest == 0 { return finish(.ok, trailers: Metadata()) }
         session.resume(self)
         connection.setDirty()
-        connection.checkQueued()
+        connection.checkQueued(chunk.count)
     }
 
     func sendHead(_ metadata: Metadata) {
@@ -396,7 +491,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         if outbound.pendingBytes >= configuration.highWaterMark { producerWaits = true }
         session.resume(self)
         connection.setDirty()
-        connection.checkQueued()
+        connection.checkQueued(parts.reduce(0) { $0 + $1.count })
     }
 
     /// Sends `count` messages with their prefixes.
@@ -433,6 +528,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
 
     /// Ends the call at once, ahead of queued messages. If the handler did not ask for this, it is given `reason`.
     func fail(_ status: Status, trailers: Metadata = [:], reason: CancelReason?) {
+        if reason == nil { releaseRequest() }
         guard !isFinished, let session else { return }
         isFinished = true
         self.status = status
@@ -523,6 +619,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     }
 
     private func report(_ code: Status.Code) {
+        stopReceiving()
         let onEnd = onEnd
         self.onEnd = nil
         onEnd?(code)
@@ -530,7 +627,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         if kind == .undecided || kind == .unary && !hasDispatched {
             observer.refused(UnaryCall(carrier: .stream(self)), code)
         }
-        let duration = started.map { connection.now - $0 } ?? .zero
+        let duration = connection.now - started
         observer.finished(
             CallSummary(
                 path: entry.path, peer: connection.peer, code: code, traffic: traffic, duration: duration))
@@ -560,7 +657,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
 
     private func receivedBody(_ bytes: UnsafeRawBufferPointer) {
         if let httpHandler {
-            if !isPaused { session?.consume(self, bytes.count) } else { heldBytes += bytes.count }
+            if isPaused { heldBytes += bytes.count } else { openWindow() }
             return httpHandler.received(Array(bytes))
         }
         guard let count = httpRequest?.body.count, count + bytes.count <= configuration.maximumHTTPBody else {
@@ -570,7 +667,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         }
         httpRequest?.body.append(contentsOf: bytes)
         if noteHeld() != nil { return refuseForMemory() }
-        session?.consume(self, bytes.count)
+        openWindow()
     }
 
     private func refuseForMemory() {
@@ -583,9 +680,6 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
 
     func respond(_ response: HTTPResponse) {
         guard !isFinished, !hasSentHead, !connection.takesNothing else { return }
-        if connection.hasNoMemory(for: response.body.count) {
-            return respond(HTTPResponse(status: 503, text: "too many responses are unread\n"))
-        }
         let headers = response.headers.filter { $0.name.lowercased() != "content-length" }
         let length = ("content-length", String(response.body.count))
         let hasBody = !response.body.isEmpty && !wantsHeadOnly
@@ -618,7 +712,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         if outbound.pendingBytes >= configuration.highWaterMark { producerWaits = true }
         session.resume(self)
         connection.setDirty()
-        connection.checkQueued()
+        connection.checkQueued(bytes.count)
     }
 
     func end() {

@@ -81,7 +81,14 @@ final class Authority: Sendable {
         return try caller(of: call, in: publisher.latest, isLast: isLast)
     }
 
-    /// The same against `state`, which must be read before this call. Then a user that is removed and added again
+    /// A number for the user of `call`, by which users take turns; 0 if it has none.
+    func number(ofUserOf call: some Identifiable) -> UInt64 { Self.number(of: try? caller(of: call, isLast: false)) }
+
+    static func number(of caller: Caller?) -> UInt64 {
+        caller.map { UInt64(truncatingIfNeeded: $0.user.hashValue) } ?? 0
+    }
+
+    /// The caller against `state`, which must be read before this call. Then a user that is removed and added again
     /// during the call, or gets another password, is not mistaken for the user that logged in.
     private func caller(
         of call: some Identifiable, in state: AuthState, isLast: Bool = true

@@ -10,15 +10,13 @@ import Synchronization
 /// Hashes and checks passwords on threads of its own, because bcrypt is slow by design: neither an event loop nor the
 /// member's thread ever waits for it.
 ///
-/// The number of waiting passwords is limited and further ones are refused, so that a flood of logins delays only
-/// logins. It takes little more than processor time that would be idle otherwise (`HashingThreads`). Passwords whose
+/// Few passwords are with those threads at a time. The others wait, and their connections take turns, so that a flood of
+/// logins delays little but itself. It takes little more than processor time that would be idle otherwise (`HashingThreads`). Passwords whose
 /// clients have gone are skipped. A correct password is remembered as a keyed digest while the user's hash stays the
 /// same, so that thousands of clients of one user that reconnect at once do not each cost a full hash.
 final class PasswordPool: Sendable {
     /// The number of threads that hash; the other cores are left to the member.
     private static let threads = max(1, System.coreCount / 2)
-    /// The number of passwords that may wait: some four seconds of work at the usual cost.
-    private static let waitingLimit = 128
     /// The number of users whose password is remembered.
     private static let rememberedLimit = 10_000
 
@@ -26,7 +24,8 @@ final class PasswordPool: Sendable {
     /// For signing tokens. That takes locks that other threads need, too, so it cannot have idle priority.
     private let signing = LowPriorityQueue("etcd-tokens")
     private let cost: Int
-    private let waiting = Atomic<Int>(0)
+    /// Counts passwords, not bytes. One connection gets half of it, which keeps the threads busy.
+    private let places = SharedBudget(limit: 4 * PasswordPool.threads)
     private let key = SymmetricKey(size: .bits256)
     private let remembered = Mutex<[String: [UInt8]]>([:])
 
@@ -44,8 +43,15 @@ final class PasswordPool: Sendable {
         _ password: String, for call: UnaryCall,
         _ body: @escaping @Sendable (Result<[UInt8], EtcdError>) -> Void
     ) {
+        call.wait(for: 1, of: places) { [self] place in hash(password, for: call, place, body) }
+    }
+
+    private func hash(
+        _ password: String, for call: UnaryCall, _ place: SharedBudget.Claim,
+        _ body: @escaping @Sendable (Result<[UInt8], EtcdError>) -> Void
+    ) {
         let cost = self.cost
-        enqueue(for: call, body) {
+        enqueue(for: call, place, body) {
             var generator = SystemRandomNumberGenerator()
             let salt = (0..<Bcrypt.saltLength).map { _ in UInt8.random(in: .min ... .max, using: &generator) }
             do throws(Bcrypt.Failure) {
@@ -74,8 +80,12 @@ final class PasswordPool: Sendable {
             }
             body(result)
         }
-        enqueue(for: call, remember) {
-            .success(Bcrypt.verify(Array(password.utf8), against: user.passwordHash))
+        call.wait(for: 1, of: places) { [self] place in
+            // Another client of the user may have been checked meanwhile.
+            if remembered.withLock({ $0[name] == digest }) { return body(.success(true)) }
+            enqueue(for: call, place, remember) {
+                .success(Bcrypt.verify(Array(password.utf8), against: user.passwordHash))
+            }
         }
     }
 
@@ -86,16 +96,19 @@ final class PasswordPool: Sendable {
 
     /// Runs `work` on the threads that hash, perhaps twice, and then `body` on the event loop of `call`.
     private func enqueue<Value: Sendable>(
-        for call: UnaryCall, _ body: @escaping @Sendable (Result<Value, EtcdError>) -> Void,
+        for call: UnaryCall, _ place: SharedBudget.Claim,
+        _ body: @escaping @Sendable (Result<Value, EtcdError>) -> Void,
         _ work: @escaping @Sendable () -> Result<Value, EtcdError>
     ) {
-        guard takePlace(body) else { return }
         let eventLoop = call.eventLoop
         let departure = Departure()
         call.onCancel { _ in departure.isSo.store(true, ordering: .relaxed) }
-        let finish = { @Sendable [self] (result: Result<Value, EtcdError>) in
-            waiting.subtract(1, ordering: .relaxed)
-            eventLoop.execute { body(result) }
+        let finish = { @Sendable (result: Result<Value, EtcdError>) in
+            eventLoop.execute {
+                body(result)
+                // Now, because a thread of idle priority may keep the job for long.
+                place.resize(to: 0)
+            }
         }
         hashing.submit {
             let result = departure.isSo.load(ordering: .relaxed) ? .failure(.stopped) : work()
@@ -103,16 +116,6 @@ final class PasswordPool: Sendable {
         } stopped: {
             finish(.failure(.stopped))
         }
-    }
-
-    /// Takes one of the places for waiting work. When there is none, calls `body` with an error and returns false.
-    private func takePlace<Value>(_ body: (Result<Value, EtcdError>) -> Void) -> Bool {
-        guard waiting.wrappingAdd(1, ordering: .relaxed).newValue <= Self.waitingLimit else {
-            waiting.subtract(1, ordering: .relaxed)
-            body(.failure(.tooManyRequests))
-            return false
-        }
-        return true
     }
 
     /// Runs `work` on a thread of low priority.
@@ -125,9 +128,7 @@ final class PasswordPool: Sendable {
         on eventLoop: any EventLoop, _ body: @escaping @Sendable (Result<Value, EtcdError>) -> Void,
         _ work: @escaping @Sendable () -> Result<Value, EtcdError>
     ) {
-        guard takePlace(body) else { return }
-        signing.submit { [self] isStopped in
-            waiting.subtract(1, ordering: .relaxed)
+        signing.submit { isStopped in
             let result = isStopped ? .failure(.stopped) : work()
             eventLoop.execute { body(result) }
         }

@@ -58,20 +58,21 @@ struct InspectionService {
         guard !key.isEmpty else { throw .emptyKey }
         batchers[call.eventLoop].readLinearizably { view in
             call.answering {
-                let view = try view.get()
+                _ = try view.get()
                 let checked = try authority.permitReading(call) { state, caller throws(EtcdError) in
                     try state.check(caller, .read, key, end)
                 }
-                guard !call.isOverdrawn, let slot = large.takeSlot() else { throw EtcdError.tooManyRequests }
-                large.readers.submit { _ in
-                    defer { withExtendedLifetime(slot) {} }
-                    do throws(EtcdError) {
-                        let response: [UInt8]
-                        do throws(StoreError) { response = try make(view) } catch { throw EtcdError(error) }
-                        try authority.confirm(checked)
-                        call.reply { response }
-                    } catch {
-                        call.reply(error)
+                large.admit(call) { claim in
+                    large.readers.submit { _ in
+                        do throws(EtcdError) {
+                            let view = large.publisher.latest()
+                            let response: [UInt8]
+                            do throws(StoreError) { response = try make(view) } catch { throw EtcdError(error) }
+                            try authority.confirm(checked)
+                            call.reply { withExtendedLifetime(claim) { response } }
+                        } catch {
+                            call.reply(error)
+                        }
                     }
                 }
             }

@@ -22,6 +22,10 @@ final class KeyValueService: Sendable {
     /// A range of more pairs than this is read on a reader's thread, so that the event loop's other calls do not wait.
     private static let pairsOnEventLoop = 256
 
+    /// The size of a write's response is found on the event loop if the index has no more pairs than this for it: a
+    /// fraction of a millisecond.
+    private static let pairsMeasuredOnEventLoop = 8_192
+
     let large: LargeReads
     let batchers: RequestBatchers
     private let member: MemberThread
@@ -99,14 +103,16 @@ final class KeyValueService: Sendable {
             } refused: {
                 reads.noteRefusedRange(arrival: arrival)
             }
-            if isSmall(request, view), let response = try run(request, on: view, header, arrival) {
+            if isSmall(request, view), hasRoom(call, view, for: { $0.of(request) }),
+                let response = try run(request, on: view, header, arrival)
+            {
                 try authority.confirm(checked)
-                return try respond(call, response)
+                return call.respond(response)
             }
             large.answer(
                 call, confirming: { [authority] () throws(EtcdError) in try authority.confirm(checked) },
                 observing: { [reads] in reads.noteRange(request, arrival: arrival, $0) }
-            ) { () throws(EtcdError) in
+            ) { view throws(EtcdError) in
                 try ReadAnswer(request, on: view, header: header)
             }
         }
@@ -116,9 +122,6 @@ final class KeyValueService: Sendable {
     private func admitRead(
         _ call: UnaryCall, _ check: (Authorisation) throws(EtcdError) -> Void, refused: () -> Void
     ) throws(EtcdError) -> UInt64? {
-        // Many reads are confirmed together, and the first responses may already take this connection's share of the
-        // memory.
-        if call.isOverdrawn { throw .tooManyRequests }
         do throws(EtcdError) {
             return try authority.permitReading(call) { state, caller throws(EtcdError) in
                 try check(.keys(state, caller))
@@ -129,10 +132,12 @@ final class KeyValueService: Sendable {
         }
     }
 
-    /// Sends a response that was made on the event loop. It may be large even so, because a single value may be.
-    private func respond(_ call: UnaryCall, _ response: [UInt8]) throws(EtcdError) {
-        if response.count > ResponseMemory.connectionAllowance && large.memory.isUsedUp { throw .tooManyRequests }
-        call.respond(response)
+    /// Whether a read may be answered on the event loop. Its response may be large even so, because a single value may be.
+    private func hasRoom(_ call: UnaryCall, _ view: StoreView, for measure: (inout ResponseSize) -> Int?) -> Bool {
+        call.hasRoom(in: large.memory) {
+            var size = ResponseSize(on: view, pairs: Self.pairsOnEventLoop)
+            return measure(&size) ?? .max
+        }
     }
 
     /// The whole response, or nil when it is large.
@@ -167,11 +172,15 @@ final class KeyValueService: Sendable {
             let request = try PutRequestView(bytes)
             try RequestCheck.check(request)
             call.span?.begin(.put(key: request.key))
-            let answer = request.prevKV ? expectedBytes(of: ExpectedReads(keys: [[UInt8](request.key)])) : 0
+            let answer = request.prevKV ? publisher.latest().storedCount(of: [UInt8](request.key)) : 0
             let cost = RequestCost.put(key: request.key.count, value: request.value.count)
-            guard authority.isEnabled else { return try propose(.put, request, cost: cost, call, answer: answer) }
+            guard authority.isEnabled || answer > RequestMemory.smallMessage else {
+                return try propose(.put, request, cost: cost, call)
+            }
             let kept = try PutRequest(decoding: bytes)
-            proposeChecked(.put, kept, cost: cost, call, answer: answer) { walk throws(EtcdError) in
+            proposeChecked(.put, kept, cost: cost, call) { _ in
+                answer
+            } checking: { walk throws(EtcdError) in
                 try walk.check(kept)
             }
         }
@@ -181,9 +190,10 @@ final class KeyValueService: Sendable {
         let request = try message.withUnsafeBytes { try DeleteRangeRequest(decoding: $0) }
         try RequestCheck.check(request)
         call.span?.begin(.deleteRange(request))
-        let answer = expectedAnswer(to: request)
-        guard authority.isEnabled else { return try propose(.deleteRange, request, cost: 0, call, answer: answer) }
-        proposeChecked(.deleteRange, request, cost: 0, call, answer: answer) { walk throws(EtcdError) in
+        guard authority.isEnabled || request.prevKV else { return try propose(.deleteRange, request, cost: 0, call) }
+        proposeChecked(.deleteRange, request, cost: 0, call) { size in
+            size.of(request)
+        } checking: { walk throws(EtcdError) in
             try walk.check(request)
         }
     }
@@ -201,12 +211,17 @@ final class KeyValueService: Sendable {
         return try message.withUnsafeBytes { bytes in
             guard let request = UpdateRequestView(bytes) else { return false }
             try RequestCheck.check(request, limit: limits.txnOperations)
-            var answer = 0
+            var response: SharedBudget.Claim?
             if let range = request.otherwise, !range.countOnly, !range.keysOnly {
-                answer = reserved(for: publisher.latest().storedCount(of: range.key))
+                let bytes = publisher.latest().storedCount(of: range.key)
+                if bytes > RequestMemory.smallMessage {
+                    response = large.memory.budget.take(bytes, for: call.connectionNumber)
+                    // A request that has to wait is decoded.
+                    if response == nil { return false }
+                }
             }
             let cost = RequestCost.put(key: request.put.key.count, value: request.put.value.count)
-            try propose(.txn, request, cost: cost, call, answer: answer)
+            try propose(.txn, request, cost: cost, call, response: response)
             return true
         }
     }
@@ -229,7 +244,7 @@ final class KeyValueService: Sendable {
         call.span?.begin(.txn(request, isReadOnly: isReadOnly))
         guard isReadOnly else {
             let revisions = request.readRevisions
-            if revisions.isEmpty { return try proposeTxn(request, call) }
+            if revisions.isEmpty { return proposeTxn(request, call) }
             return try proposeTxn(request, readingAt: revisions, call)
         }
         if TxnQuery.isSerializable(request) {
@@ -256,15 +271,15 @@ final class KeyValueService: Sendable {
             } refused: {
                 reads.noteRefusedTransaction(arrival: arrival)
             }
-            if request.readsFewKeys {
+            if request.readsFewKeys, hasRoom(call, view, for: { $0.of(request) }) {
                 let response = try run(request, on: view, header, arrival)
                 try authority.confirm(checked)
-                try respond(call, response)
+                call.respond(response)
             } else {
                 large.answer(
                     call, confirming: { [authority] () throws(EtcdError) in try authority.confirm(checked) },
                     observing: { [reads] in reads.noteTransaction(request, arrival: arrival, $0) }
-                ) { () throws(EtcdError) in
+                ) { view throws(EtcdError) in
                     try ReadAnswer(request, on: view, header: header)
                 }
             }
@@ -286,146 +301,91 @@ final class KeyValueService: Sendable {
 
     /// Proposes a transaction that writes, if the revisions that its ranges name can be read.
     private func proposeTxn(_ request: TxnRequest, readingAt revisions: [Int64], _ call: UnaryCall) throws {
-        if let version = status.clusterVersion, version >= Self.checkedRanges { return try proposeTxn(request, call) }
+        if let version = status.clusterVersion, version >= Self.checkedRanges { return proposeTxn(request, call) }
         batcher(call).readLinearizably { [self] view in
             call.answering {
                 let view = try view.get()
                 if revisions.contains(where: { $0 > view.currentRevision }) { throw EtcdError.futureRevision }
                 if revisions.contains(where: { $0 < view.compactedRevision }) { throw EtcdError.compacted }
-                try proposeTxn(request, call)
+                proposeTxn(request, call)
                 batcher(call).flush()
             }
         }
     }
 
-    private func proposeTxn(_ request: TxnRequest, _ call: UnaryCall) throws(EtcdError) {
-        let cost = RequestCost.txn(request)
-        let answer = expectedAnswer(to: request)
-        guard authority.isEnabled else { return try propose(.txn, request, cost: cost, call, answer: answer) }
-        var leases = request.leases
-        if !leases.isEmpty && !releases.mayHaveOlderPatches { leases = [] }
-        proposeChecked(.txn, request, cost: cost, call, answer: answer, leases: leases) { walk throws(EtcdError) in
+    private func proposeTxn(_ request: TxnRequest, _ call: UnaryCall) {
+        let leases = authority.isEnabled && releases.mayHaveOlderPatches ? request.leases : []
+        proposeChecked(.txn, request, cost: RequestCost.txn(request), call, leases: leases) { size in
+            size.of(request)
+        } checking: { walk throws(EtcdError) in
             try walk.check(request)
         }
     }
+
+    /// Bounds the pairs in the response to a write; nil if that takes more steps than it was given.
+    private typealias Measure = @Sendable (inout ResponseSize) -> Int?
 
     /// Proposes the request if `check` accepts its caller and the caller may attach keys to `leases`. Every member
     /// checks again when it applies the request, but older patches of etcd then omit a check. What they would wrongly
     /// allow is refused here.
     private func proposeChecked(
         _ kind: RaftRequestView.Kind, _ request: some LogRequest & Sendable, cost: Int, _ call: UnaryCall,
-        answer: Int = 0, leases: Set<Int64> = [],
-        _ check: @escaping @Sendable (Authorisation) throws(EtcdError) -> Void
+        leases: Set<Int64> = [], measuring measure: @escaping Measure,
+        checking check: @escaping @Sendable (Authorisation) throws(EtcdError) -> Void
     ) {
+        guard authority.isEnabled else { return propose(kind, request, cost: cost, call, measuring: measure) }
         batchers.admit(call) { state, caller throws(EtcdError) in
             try check(.keys(state, caller))
         } _: { [self] in
-            guard !leases.isEmpty else {
-                return call.answering { try propose(kind, request, cost: cost, call, answer: answer) }
-            }
+            guard !leases.isEmpty else { return propose(kind, request, cost: cost, call, measuring: measure) }
             call.answering {
                 let caller = try authority.caller(of: call) ?? .nobody
                 member.ask(
                     .checkAttaching(leases: leases, caller: caller) { [self] refusal in
                         call.eventLoop.execute { [self] in
-                            call.answering {
-                                if let refusal { throw refusal }
-                                try propose(kind, request, cost: cost, call, answer: answer)
-                                batcher(call).flush()
-                            }
+                            if let refusal { return call.fail(Status(refusal)) }
+                            propose(kind, request, cost: cost, call, measuring: measure)
+                            batcher(call).flush()
                         }
                     })
             }
         }
     }
 
-    /// Proposes a write whose response is expected to take `answer` bytes; 0 if that is little.
+    /// Proposes a write once the memory for its response is granted. So it waits before it is applied, not after.
     private func propose(
-        _ kind: RaftRequestView.Kind, _ request: some LogRequest, cost: Int, _ call: UnaryCall, answer: Int = 0
+        _ kind: RaftRequestView.Kind, _ request: some LogRequest & Sendable, cost: Int, _ call: UnaryCall,
+        measuring measure: @escaping Measure
+    ) {
+        var size = ResponseSize(on: publisher.latest(), pairs: Self.pairsMeasuredOnEventLoop)
+        if let bytes = measure(&size) { return propose(kind, request, cost: cost, call, responseBytes: bytes) }
+        large.readers.submit { [self] _ in
+            var size = ResponseSize(on: publisher.latest())
+            let bytes = measure(&size) ?? .max
+            call.eventLoop.execute { [self] in
+                propose(kind, request, cost: cost, call, responseBytes: bytes)
+                batcher(call).flush()
+            }
+        }
+    }
+
+    private func propose(
+        _ kind: RaftRequestView.Kind, _ request: some LogRequest, cost: Int, _ call: UnaryCall, responseBytes: Int
+    ) {
+        guard responseBytes > RequestMemory.smallMessage else {
+            return call.answering { try propose(kind, request, cost: cost, call) }
+        }
+        large.admit(call, bytes: responseBytes) { [self] claim in
+            call.answering { try propose(kind, request, cost: cost, call, response: claim) }
+        }
+    }
+
+    private func propose(
+        _ kind: RaftRequestView.Kind, _ request: some LogRequest, cost: Int, _ call: UnaryCall,
+        response: SharedBudget.Claim? = nil
     ) throws(EtcdError) {
-        guard answer > 0 else {
-            return try batchers.propose(kind, request, cost: cost, call, limit: limits.requestBytes, status: status)
-        }
-        let memory = large.memory
-        guard memory.reserve(answer) else { throw .tooManyRequests }
-        do throws(EtcdError) {
-            try batchers.propose(kind, request, cost: cost, call, limit: limits.requestBytes, status: status) { reply in
-                memory.release(answer)
-                switch reply {
-                case .success(let message): call.respond(message)
-                case .failure(let error): call.fail(Status(error))
-                }
-            }
-        } catch {
-            memory.release(answer)
-            throw error
-        }
-    }
-
-    // MARK: Responses to writes
-
-    /// No memory is reserved for the response to a write if it is expected to have at most this many bytes.
-    private static let smallAnswer = 64 << 10
-
-    /// What a write reads for its response.
-    private struct ExpectedReads {
-        var keys: [[UInt8]] = []
-        var ranges: [(key: [UInt8], end: [UInt8], limit: Int)] = []
-
-        mutating func add(_ key: [UInt8], _ end: [UInt8], limit: Int = .max) {
-            if end.isEmpty { keys.append(key) } else { ranges.append((key, end, limit)) }
-        }
-
-        mutating func add(_ request: TxnRequest) {
-            for operation in request.success + request.failure {
-                switch operation {
-                case .range(let range):
-                    guard !range.countOnly, !range.keysOnly else { continue }
-                    add(range.key, range.rangeEnd, limit: range.limit > 0 ? Int(clamping: range.limit) : .max)
-                case .put(let put): if put.prevKV { add(put.key, []) }
-                case .deleteRange(let delete): if delete.prevKV { add(delete.key, delete.rangeEnd) }
-                case .txn(let nested): add(nested)
-                case .none: continue
-                }
-            }
-        }
-    }
-
-    /// The approximate size of the pairs in the response to `request`, in bytes; 0 if it is small.
-    private func expectedAnswer(to request: DeleteRangeRequest) -> Int {
-        guard request.prevKV else { return 0 }
-        var reads = ExpectedReads()
-        reads.add(request.key, request.rangeEnd)
-        return expectedBytes(of: reads)
-    }
-
-    /// The approximate size of the pairs in the responses of both branches of `request`, in bytes; 0 if it is small.
-    private func expectedAnswer(to request: TxnRequest) -> Int {
-        var reads = ExpectedReads()
-        reads.add(request)
-        return expectedBytes(of: reads)
-    }
-
-    /// Single keys are looked up. Pairs of ranges count with the average size of all pairs, including their history.
-    private func expectedBytes(of reads: ExpectedReads) -> Int {
-        if reads.keys.isEmpty && reads.ranges.isEmpty { return 0 }
-        let view = publisher.latest()
-        var bytes = 0
-        for key in reads.keys { bytes += view.storedCount(of: key) }
-        if !reads.ranges.isEmpty {
-            func count(_ key: [UInt8], _ end: [UInt8]) -> Int {
-                (try? view.range(key: key, end: end, countOnly: true) { _ in }.count) ?? 0
-            }
-            let all = max(1, count([0], [0]))
-            let pairs = reads.ranges.reduce(0) { $0 + min($1.limit, count($1.key, $1.end)) }
-            bytes += pairs * (status.databaseBytesInUse.load(ordering: .relaxed) / all + 64)
-        }
-        return reserved(for: bytes)
-    }
-
-    /// What is reserved for a response of `bytes`: at most half of the memory, so that a larger one can still be made.
-    private func reserved(for bytes: Int) -> Int {
-        bytes > Self.smallAnswer ? min(bytes, large.memory.limit / 2) : 0
+        try batchers.propose(
+            kind, request, cost: cost, call, limit: limits.requestBytes, status: status, response: response)
     }
 }
 

@@ -7,14 +7,10 @@ import NIOPosix
 import Synchronization
 
 /// Reads whose responses may be large. The responses are made on the readers' threads, chunk by chunk as clients take
-/// them. There are limits on the number of such reads, on their share of the memory for responses, and on how long each
-/// may hold its view of the store.
+/// them. A read holds a view of the store only while it has its memory, and only for a limited time.
 final class LargeReads: Sendable {
     /// The memory for responses that clients have not read yet, over all connections.
     static let memoryLimit = 512 << 20
-    /// Reads in progress, waiting ones included. Each holds a view, which pins pages of the file and memory of the
-    /// index.
-    private static let limit = 512
     /// The size of a chunk of a response. A response that is not larger is sent as a whole.
     static let chunkBytes = 512 << 10
     /// The timeouts for a client to read one chunk, and the whole response.
@@ -22,22 +18,23 @@ final class LargeReads: Sendable {
 
     let memory: ResponseMemory
     let readers: NIOThreadPool
-    private let underWay = Atomic<Int>(0)
+    let publisher: StorePublisher
 
-    init(readers: NIOThreadPool, memory: ResponseMemory) {
+    init(readers: NIOThreadPool, memory: ResponseMemory, publisher: StorePublisher) {
         self.readers = readers
         self.memory = memory
+        self.publisher = publisher
     }
 
-    /// Answers `call` with the read that `make` prepares on a reader's thread. `confirm` runs before the response is
-    /// sent, and throws if the caller may not have it after all. Call this on the call's event loop.
+    /// Answers `call` with the read that `make` prepares on a reader's thread, from the newest view. `confirm` runs
+    /// before the response is sent, and throws if the caller may not have it after all. Call this on the call's event
+    /// loop.
     func answer(
         _ call: UnaryCall, confirming confirm: @escaping @Sendable () throws(EtcdError) -> Void,
         observing observe: @escaping @Sendable (Outcome) -> Void,
-        _ make: @escaping @Sendable () throws(EtcdError) -> ReadAnswer
+        _ make: @escaping @Sendable (StoreView) throws(EtcdError) -> ReadAnswer
     ) {
-        guard let slot = Slot(self, bytes: Self.chunkBytes) else { return call.fail(Status(.tooManyRequests)) }
-        UnaryRead(call, slot, confirm, observe, make).begin()
+        UnaryRead(call, self, confirm, observe, make).begin()
     }
 
     /// The result of preparing a read, reported when the length of its response is known.
@@ -47,47 +44,15 @@ final class LargeReads: Sendable {
         var answer: Result<ReadAnswer, EtcdError>
     }
 
-    /// Takes a slot among the reads in progress; nil if no slot or no memory is free.
-    func takeSlot() -> Slot? { Slot(self, bytes: Self.chunkBytes) }
-
-    /// A slot among the reads in progress, with its share of the memory. Both are returned when it is released. Used by
-    /// one thread at a time.
-    final class Slot: @unchecked Sendable {
-        let reads: LargeReads
-        private var bytes: Int
-
-        fileprivate init?(_ reads: LargeReads, bytes: Int) {
-            guard reads.underWay.wrappingAdd(1, ordering: .relaxed).newValue <= LargeReads.limit else {
-                reads.underWay.subtract(1, ordering: .relaxed)
-                return nil
-            }
-            guard reads.memory.reserve(bytes) else {
-                reads.underWay.subtract(1, ordering: .relaxed)
-                return nil
-            }
-            self.reads = reads
-            self.bytes = bytes
-        }
-
-        deinit {
-            reads.memory.release(bytes)
-            reads.underWay.subtract(1, ordering: .relaxed)
-        }
-
-        /// Reduces the share to `count` bytes, if it is larger.
-        func shrink(to count: Int) {
-            guard count < bytes else { return }
-            reads.memory.release(bytes - count)
-            bytes = count
-        }
-
-        /// Raises the share to `count` bytes, if it is smaller; throws if the memory is used up.
-        func hold(_ count: Int) throws(EtcdError) {
-            guard count > bytes else { return }
-            guard reads.memory.reserve(count - bytes) else { throw .tooManyRequests }
-            bytes = count
-        }
+    /// Calls `body` when `call` may build a response of `bytes`; see `BudgetedCall`.
+    func admit(
+        _ call: some BudgetedCall, bytes: Int = chunkBytes, _ body: @escaping (SharedBudget.Claim) -> Void
+    ) {
+        call.wait(for: claimed(for: bytes), of: memory.budget, body)
     }
+
+    /// A single response counts as half of the memory at most, so that it does not stop all others.
+    func claimed(for bytes: Int) -> Int { min(bytes, memory.limit / 2) }
 
     /// The status for a client that is too slow. etcd has no such case, because it holds the whole response in memory.
     static let tooSlow = Status(
@@ -98,10 +63,11 @@ final class LargeReads: Sendable {
 /// everything else happens on the call's event loop.
 private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private let call: UnaryCall
-    private let slot: LargeReads.Slot
+    private let reads: LargeReads
+    private var claim: SharedBudget.Claim?
     private let confirm: @Sendable () throws(EtcdError) -> Void
     private let observe: @Sendable (LargeReads.Outcome) -> Void
-    private let make: @Sendable () throws(EtcdError) -> ReadAnswer
+    private let make: @Sendable (StoreView) throws(EtcdError) -> ReadAnswer
     private let started = Clock.nanoseconds
     private let isOver = Atomic<Bool>(false)
     private var answer: ReadAnswer?
@@ -109,12 +75,12 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private var isReading = false
 
     init(
-        _ call: UnaryCall, _ slot: LargeReads.Slot, _ confirm: @escaping @Sendable () throws(EtcdError) -> Void,
+        _ call: UnaryCall, _ reads: LargeReads, _ confirm: @escaping @Sendable () throws(EtcdError) -> Void,
         _ observe: @escaping @Sendable (LargeReads.Outcome) -> Void,
-        _ make: @escaping @Sendable () throws(EtcdError) -> ReadAnswer
+        _ make: @escaping @Sendable (StoreView) throws(EtcdError) -> ReadAnswer
     ) {
         self.call = call
-        self.slot = slot
+        self.reads = reads
         self.confirm = confirm
         self.observe = observe
         self.make = make
@@ -126,14 +92,17 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     }
 
     private func prepare() {
-        slot.reads.readers.submit { [self] _ in
+        reads.readers.submit { [self] _ in
             // The call is over, so the response is not needed any more.
             if isOver.load(ordering: .relaxed) { return }
             do throws(EtcdError) {
-                guard let answer = try prepared() else {
-                    // Other reads have their turn between two steps.
-                    return prepare()
-                }
+                let answer: ReadAnswer
+                if let begun = self.answer { answer = begun } else { answer = try make(reads.publisher.latest()) }
+                self.answer = answer
+                let isPrepared = try answer.prepare()
+                guard hasMemory(for: answer) else { return }
+                // Other reads have their turn between two steps.
+                guard isPrepared else { return prepare() }
                 observe(LargeReads.Outcome(start: started, answer: .success(answer)))
                 let first = try answer.nextChunk(LargeReads.chunkBytes)
                 call.eventLoop.execute { [self] in send(first: first, of: answer) }
@@ -144,14 +113,24 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         }
     }
 
-    /// Does one step of the preparation; nil if another one must follow.
-    private func prepared() throws(EtcdError) -> ReadAnswer? {
-        let answer: ReadAnswer
-        if let begun = self.answer { answer = begun } else { answer = try make() }
-        self.answer = answer
-        let isPrepared = try answer.prepare()
-        try slot.hold(answer.heldBytes)
-        return isPrepared ? answer : nil
+    /// Claims what `answer` takes. If there is no room, the read gives up its view, waits, and begins again.
+    private func hasMemory(for answer: ReadAnswer) -> Bool {
+        let bytes = reads.claimed(for: answer.neededBytes(inChunksOf: LargeReads.chunkBytes))
+        claim?.resize(to: bytes)
+        if claim == nil { claim = reads.memory.budget.take(bytes, for: call.connectionNumber) }
+        if claim != nil { return true }
+        self.answer = nil
+        call.eventLoop.execute { [self] in
+            if bytes <= RequestMemory.smallMessage, !call.isOverdrawn {
+                claim = reads.memory.budget.adopt(bytes, for: call.connectionNumber)
+                return prepare()
+            }
+            reads.admit(call, bytes: bytes) { [self] granted in
+                claim = granted
+                prepare()
+            }
+        }
+        return false
     }
 
     private func send(first chunk: [UInt8], of answer: ReadAnswer) {
@@ -163,7 +142,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         }
         guard !isOver.load(ordering: .relaxed) else { return }
         // Queued chunks are counted separately.
-        slot.shrink(to: LargeReads.chunkBytes / 2 + answer.heldBytes)
+        claim?.resize(to: reads.claimed(for: LargeReads.chunkBytes / 2 + answer.heldBytes))
         progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts) { [weak self] in self?.giveUp() }
         call.beginReply(length: answer.length, source: self)
         call.continueReply(chunk)
@@ -173,7 +152,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private func readNext() {
         guard !isReading, !isOver.load(ordering: .relaxed), call.isWritable, let answer else { return }
         isReading = true
-        slot.reads.readers.submit { [self] _ in
+        reads.readers.submit { [self] _ in
             let chunk = Result { try answer.nextChunk(LargeReads.chunkBytes) }
             call.eventLoop.execute { [self] in take(chunk, of: answer) }
         }

@@ -19,7 +19,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     private let service: KeyValueService
     private let publisher: StorePublisher
     private var hasRequest = false
-    private var slot: LargeReads.Slot?
+    private var claim: SharedBudget.Claim?
     private var progress: ResponseTimeout?
     private var source: (request: RangeRequest, view: StoreView)?
     private var range: ChunkedRange?
@@ -42,12 +42,12 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
             try RequestCheck.check(request)
             call.span?.begin(.range(request))
             if request.serializable {
-                begin(request, publisher.latest())
+                admit(request)
             } else {
                 service.readLinearizably(call.eventLoop) { [self] view in
                     call.span?.noteReadIndex()
                     switch view {
-                    case .success(let view): begin(request, view)
+                    case .success: admit(request)
                     case .failure(let error): finish(Status(error))
                     }
                 }
@@ -65,6 +65,13 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
 
     func writable() { readNext() }
 
+    private func admit(_ request: RangeRequest) {
+        service.large.admit(call, bytes: Self.bytesPerChunk) { [self] granted in
+            claim = granted
+            begin(request, publisher.latest())
+        }
+    }
+
     private func begin(_ request: RangeRequest, _ view: StoreView) {
         guard !isOver else { return }
         do throws(EtcdError) {
@@ -74,8 +81,6 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         } catch {
             return finish(Status(error))
         }
-        guard let slot = service.large.takeSlot() else { return finish(Status(.tooManyRequests)) }
-        self.slot = slot
         source = (request, view)
         progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts) { [weak self] in
             self?.end()
@@ -85,7 +90,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     }
 
     private func readNext() {
-        guard !isReading, !isOver, call.isWritable, let source, let slot else { return }
+        guard !isReading, !isOver, call.isWritable, let source, let claim else { return }
         isReading = true
         let known = range
         var header = service.header
@@ -93,7 +98,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         service.large.readers.submit { [self, header] _ in
             let result = Result {
                 let range = try known ?? ChunkedRange(source.request, on: source.view)
-                return (range, try Self.chunk(of: range, header, slot))
+                return (range, try Self.chunk(of: range, header, claim))
             }
             call.eventLoop.execute { [self] in take(result) }
         }
@@ -107,10 +112,10 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
 
     /// The next chunk, or nil after a step that only prepared for it.
     private static func chunk(
-        of range: ChunkedRange, _ header: ResponseHeader, _ slot: LargeReads.Slot
+        of range: ChunkedRange, _ header: ResponseHeader, _ claim: SharedBudget.Claim
     ) throws(EtcdError) -> Chunk? {
         let isPrepared = try range.prepare()
-        try slot.hold(range.heldBytes)
+        claim.resize(to: max(bytesPerChunk, range.longestPair) + range.mostHeldBytes)
         if !isPrepared { return nil }
         var writer = WireWriter(capacity: min(bytesPerChunk, range.length))
         let hasMore = try range.write(to: &writer, until: bytesPerChunk)
@@ -153,7 +158,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         progress = nil
         range = nil
         source = nil
-        slot = nil
+        claim = nil
     }
 }
 

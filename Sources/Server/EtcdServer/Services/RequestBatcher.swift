@@ -24,8 +24,8 @@ final class RequestBatcher: @unchecked Sendable {
         var span: CallSpan?
         /// Gets the outcome in place of the call.
         var then: Reply?
-        /// The length of the request's log entry.
-        var bytes: Int
+        /// The memory that is granted for a large response.
+        var response: SharedBudget.Claim?
     }
 
     let eventLoop: any EventLoop
@@ -55,13 +55,14 @@ final class RequestBatcher: @unchecked Sendable {
 
     /// Sends `entry`, the request of `call`, to the log under `id`.
     func propose(
-        _ kind: RaftRequestView.Kind, id: UInt64, entry: [UInt8], cost: Int, _ call: UnaryCall, then: Reply?
+        _ kind: RaftRequestView.Kind, id: UInt64, entry: [UInt8], cost: Int, _ call: UnaryCall, user: UInt64,
+        response: SharedBudget.Claim?, then: Reply?
     ) {
         if proposals.isEmpty { proposalsArrival = Clock.nanoseconds }
-        let waiting = WaitingCall(call: call, span: call.span, then: then, bytes: entry.count)
-        needs.status.pendingBytes.add(entry.count, ordering: .relaxed)
-        let ticket = Self.ticket(calls.add(waiting), accountsForReply: then != nil)
-        proposals.append(MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket))
+        let ticket = calls.add(WaitingCall(call: call, span: call.span, then: then, response: response))
+        let sender = MemberLoop.Sender(user: user, connection: call.connectionNumber)
+        proposals.append(
+            MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket, sender: sender))
     }
 
     /// Runs `body` when the published view holds everything that was committed before.
@@ -106,35 +107,16 @@ final class RequestBatcher: @unchecked Sendable {
 
     // MARK: Answers
 
-    /// The lowest bit of a call's ticket says that the memory for its response is already reserved, as it is for calls
-    /// whose outcome goes elsewhere first.
-    private static func ticket(_ place: UInt32, accountsForReply: Bool) -> UInt32 {
-        place << 1 | (accountsForReply ? 1 : 0)
-    }
-
-    /// The bytes that a response is charged against the response memory until its call has it.
-    private static func accountedBytes(_ answer: MemberLoop.Answer) -> Int {
-        guard answer.ticket & 1 == 0, case .success(let message) = answer.reply,
-            message.count > ResponseMemory.connectionAllowance
-        else { return 0 }
-        return message.count
-    }
-
     /// Answers calls whose requests became durable and were applied at these times. Any thread.
     /// - Parameter watch: is visited first, so that its events are written together with the responses.
     func deliver(_ answers: [MemberLoop.Answer], durable: Int64, applied: Int64, visiting watch: WatchThread?) {
-        var answers = answers
-        for index in answers.indices {
-            let bytes = Self.accountedBytes(answers[index])
-            if bytes > 0 && !needs.memory.reserve(bytes) { answers[index].reply = .failure(.answerTooLarge) }
-        }
         let start = Clock.nanoseconds
-        eventLoop.execute { [self, answers] in
+        eventLoop.execute { [self] in
             watch?.visit()
-            var entryBytes = 0
             for answer in answers {
-                let waiting = calls.take(answer.ticket >> 1)
-                entryBytes += waiting.bytes
+                let waiting = calls.take(answer.ticket)
+                // The connection counts the response once it is queued.
+                defer { withExtendedLifetime(waiting.response) {} }
                 noteStages(of: answer, waiting, durable: durable, applied: applied)
                 if let then = waiting.then {
                     then(answer.reply)
@@ -144,10 +126,7 @@ final class RequestBatcher: @unchecked Sendable {
                 case .success(let message): waiting.call.respond(message)
                 case .failure(let error): waiting.call.fail(Status(error))
                 }
-                let bytes = Self.accountedBytes(answer)
-                if bytes > 0 { needs.memory.release(bytes) }
             }
-            needs.status.pendingBytes.subtract(entryBytes, ordering: .relaxed)
             needs.stages.reply.observe(nanoseconds: Clock.nanoseconds - start, times: answers.count)
         }
     }
@@ -216,13 +195,9 @@ final class RequestBatchers: Sendable {
     struct Needs: Sendable {
         var member: MemberThread
         var status: MemberStatus
-        var memory: ResponseMemory
         var stages: StageMetrics
         var slow: SlowRequests
     }
-
-    /// The memory limit for pending log entries; beyond it, clients are told to retry later.
-    static let pendingByteLimit = 512 << 20
 
     private let batchers: [RequestBatcher]
     /// Identifies callers and checks their permissions.
@@ -261,15 +236,16 @@ final class RequestBatchers: Sendable {
     /// Proposes a client's request, with the caller's identity. The outcome answers the call, or goes to `then`.
     func propose(
         _ kind: RaftRequestView.Kind, _ request: some LogRequest, cost: Int, _ call: UnaryCall, limit: Int,
-        status: MemberStatus, then: RequestBatcher.Reply? = nil
+        status: MemberStatus, response: SharedBudget.Claim? = nil, then: RequestBatcher.Reply? = nil
     ) throws(EtcdError) {
         // A client that logs in has no token yet, or a stale one.
         let caller = authority.isEnabled && kind != .authenticate ? try authority.caller(of: call) : nil
         let id = status.nextRequestID()
         let entry = LogEntry.encode(kind, request, id: id, caller: caller)
         if entry.count > limit { throw .requestTooLarge }
-        guard status.pendingBytes.load(ordering: .relaxed) < Self.pendingByteLimit else { throw .tooManyRequests }
-        self[call.eventLoop].propose(kind, id: id, entry: entry, cost: cost, call, then: then)
+        self[call.eventLoop].propose(
+            kind, id: id, entry: entry, cost: cost, call, user: Authority.number(of: caller), response: response,
+            then: then)
     }
 }
 

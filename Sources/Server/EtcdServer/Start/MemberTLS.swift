@@ -38,7 +38,8 @@ struct MemberTLS: Sendable {
             }
             peer.checksAddress = !configuration.peerTLS.skipsClientSANVerification
             clients = try Self.listener(
-                client, protocols: offersHTTP2 ? ["h2", "http/1.1"] : ["http/1.1"], "client", logger)
+                client, protocols: offersHTTP2 ? ["h2", "http/1.1"] : ["http/1.1"], "client", logger,
+                timeout: Self.clientHandshakeTimeout)
             peers = try Self.listener(peer, protocols: ["http/1.1"], "peer", logger)
             let isToldTwice = peers != nil
             dialler = try TLSDialler(peer) { complaint in
@@ -140,7 +141,8 @@ struct MemberTLS: Sendable {
     }
 
     private static func listener(
-        _ settings: TLSSettings, protocols: [String], _ kind: String, _ logger: Logger
+        _ settings: TLSSettings, protocols: [String], _ kind: String, _ logger: Logger,
+        timeout: TimeAmount = TLSListener.handshakeTimeout
     ) throws(TLSError) -> TLSListener? {
         if settings.isEmpty { return nil }
         logger.info(
@@ -159,8 +161,12 @@ struct MemberTLS: Sendable {
                 "a TLS cipher suite is no longer supported",
                 metadata: ["cipher-suite": .string("0x" + String(suite, radix: 16))])
         }
-        return try TLSListener(settings, protocols: protocols) { complain(kind, $0, logger) }
+        return try TLSListener(settings, protocols: protocols, timeout: timeout) { complain(kind, $0, logger) }
     }
+
+    /// grpc-go's limit. When thousands of clients connect at once, the last handshake waits for all the others. Idle
+    /// connections cannot keep anybody out meanwhile (`TLSLimit.pendingHandshakes`).
+    private static let clientHandshakeTimeout = TimeAmount.seconds(120)
 
     private static func complain(_ kind: String, _ complaint: TLSComplaint, _ logger: Logger) {
         let message: Logger.Message =

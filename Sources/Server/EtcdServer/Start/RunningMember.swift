@@ -187,20 +187,20 @@ final class RunningMember: @unchecked Sendable {
         certificates = CertificateMonitor(tls, metrics: metrics, logger: logger)
         certificates.start(on: group.next())
         let memory = ResponseMemory(limit: LargeReads.memoryLimit)
-        let large = LargeReads(readers: readers, memory: memory)
-        let settings = Server.Configuration(configuration, memory: memory)
+        let large = LargeReads(readers: readers, memory: memory, publisher: publisher)
+        let settings = Server.Configuration(configuration, memory: memory, authority: authority)
         let batchers = RequestBatchers(
             Array(group.makeIterator()), authority: authority,
             needs: RequestBatchers.Needs(
-                member: member, status: status, memory: memory, stages: metrics.stages, slow: observation.slow))
+                member: member, status: status, stages: metrics.stages, slow: observation.slow))
         let storeV2 = configuration.v2.isEnabled ? StoreV2Observation(metrics.storeV2) : nil
         http = HTTPService(
             batchers: batchers, member: member, status: status, metrics: metrics, settings: configuration.http,
             auth: authority.publisher,
             v2: storeV2.map {
                 StoreV2Service(
-                    configuration, member: member, status: status, large: large, metrics: metrics.storeV2,
-                    observation: $0)
+                    configuration, member: member, status: status, large: large, requests: settings.requestMemory,
+                    metrics: metrics.storeV2, observation: $0)
             },
             audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup, logger: logger)
         let hashes = HashStore(

@@ -12,10 +12,18 @@ extension Server.Configuration {
     /// How often a client may ping when the flag says zero, which leaves it to grpc-go.
     private static let standardPingInterval = TimeAmount.minutes(5)
 
-    /// The limits and intervals from a member's flags, and the budget for response memory.
-    init(_ configuration: MemberConfiguration, memory: ResponseMemory = ResponseMemory(limit: .max)) {
-        self.init()
+    /// The settings of a member's client port, whose calls wait their turn for `memory`.
+    init(_ configuration: MemberConfiguration, memory: ResponseMemory, authority: Authority) {
+        self.init(configuration)
         responseMemory = memory
+        // Above what the budget grants one connection, so that only responses that did not ask can reach it.
+        connectionPendingLimit = memory.limit
+        user = { authority.number(ofUserOf: $0) }
+    }
+
+    /// The limits and intervals from a member's flags.
+    init(_ configuration: MemberConfiguration) {
+        self.init()
         maximumConnections = DescriptorBudget.ofProcess.clients
         overloadRefusal = Status(.tooManyRequests)
         maximumMessageSize = configuration.maxRequestBytes + Self.grpcOverheadBytes

@@ -27,7 +27,7 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
     private var headers: [(name: String, value: String)] = []
     /// Bytes of a response to HEAD, which are counted and not sent.
     private var length = 0
-    private var slot: LargeReads.Slot?
+    private var claim: SharedBudget.Claim?
     private var progress: ResponseTimeout?
     private var isWriting = false
     private var hasBegun = false
@@ -59,10 +59,10 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
             var text = EventText(event, trimming: KeyTree.keysPath, now: Clock.unixNanoseconds)
             chunk = text.next(bytes: Self.shortBytes, nodes: Self.shortNodes)
             if text.isOver { return respond() }
-            guard let slot = service.large.takeSlot() else { return refuse(StoreV2Error(EtcdError.tooManyRequests)) }
-            self.slot = slot
-            self.text = text
-            writeNext()
+            service.large.admit(call) { [self, text] granted in
+                (claim, self.text) = (granted, text)
+                writeNext()
+            }
         case .failure(let error): refuse(error)
         }
     }
@@ -130,7 +130,7 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
         isOver = true
         progress?.end()
         progress = nil
-        slot = nil
+        claim = nil
         if !isWriting { text = nil }
     }
 }

@@ -18,6 +18,7 @@ final class StoreV2Service: Sendable {
     let name: String
     /// Where long responses are made.
     let large: LargeReads
+    private let requests: RequestMemory
     let metrics: StoreV2Metrics
     let observation: StoreV2Observation
 
@@ -27,13 +28,14 @@ final class StoreV2Service: Sendable {
 
     init(
         _ configuration: MemberConfiguration, member: MemberThread, status: MemberStatus, large: LargeReads,
-        metrics: StoreV2Metrics, observation: StoreV2Observation
+        requests: RequestMemory, metrics: StoreV2Metrics, observation: StoreV2Observation
     ) {
         self.observation = observation
         self.metrics = metrics
         self.member = member
         self.status = status
         self.large = large
+        self.requests = requests
         name = configuration.name
     }
 
@@ -138,14 +140,12 @@ final class StoreV2Service: Sendable {
         request.id = status.nextRequestID()
         // The size of the entry, to within a few bytes.
         let bytes = request.path.count + request.value.count + request.previousValue.count
-        guard status.pendingBytes.load(ordering: .relaxed) < RequestBatchers.pendingByteLimit else {
+        guard let claim = requests.keep(bytes) else {
             return body(.failure(StoreV2Error(EtcdError.tooManyRequests)), LogPosition())
         }
-        status.pendingBytes.add(bytes, ordering: .relaxed)
         member.ask(
-            .proposeStoreV2(request) { [status] outcome in
-                status.pendingBytes.subtract(bytes, ordering: .relaxed)
-                body(outcome.result, outcome.position)
+            .proposeStoreV2(request) { outcome in
+                withExtendedLifetime(claim) { body(outcome.result, outcome.position) }
             })
     }
 

@@ -14,8 +14,6 @@ final class MemberStatus: Sendable {
     let databaseBytes = Atomic<Int>(0)
     let databaseBytesInUse = Atomic<Int>(0)
     let pendingProposals = Atomic<Int>(0)
-    /// Bytes of the log entries that clients wait for.
-    let pendingBytes = Atomic<Int>(0)
     let failedProposals = Atomic<UInt64>(0)
     let slowReadRounds = Atomic<UInt64>(0)
     let failedReadRounds = Atomic<UInt64>(0)

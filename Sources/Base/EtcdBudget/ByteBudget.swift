@@ -1,0 +1,123 @@
+import EtcdInvariants
+
+/// A budget of bytes, and a fair queue of those who wait for it.
+///
+/// A claim is granted whole or not at all, so that nobody holds a part and waits for the rest. Whether there is room
+/// does not depend on the claim's size: a large claim is never starved by smaller ones and never blocks them, and the
+/// limit is exceeded by one claim at most.
+///
+/// The upper half of the budget is only for connections that hold no more than their ``share``. So a few connections
+/// cannot keep others out, however much they ask for and however long they keep it.
+///
+/// Users take turns, and so do the connections of a user. The claims of one connection and user are granted in order.
+package struct ByteBudget: Sendable {
+    /// Names a claim that waits.
+    package typealias Ticket = UInt64
+
+    private struct Lane {
+        let connection: UInt64
+        var claims: [(ticket: Ticket, bytes: Int)]
+    }
+
+    /// How many shares the budget has.
+    private static let shares = 128
+
+    package let limit: Int
+    package private(set) var used = 0
+    /// How many claims wait.
+    package private(set) var waiting = 0
+    private var held: [UInt64: Int] = [:]
+    /// The users who wait, and the lanes of each, in the order of their turns.
+    private var users: [UInt64] = []
+    private var lanes: [UInt64: [Lane]] = [:]
+    private var lastTicket: Ticket = 0
+
+    package init(limit: Int) { self.limit = limit }
+
+    /// What a connection may hold and still use the upper half.
+    package var share: Int { limit / Self.shares }
+
+    package func held(by connection: UInt64) -> Int { held[connection] ?? 0 }
+
+    /// Whether a claim of `connection` would be granted now. If so, nobody who waits could have it instead.
+    package func hasRoom(for connection: UInt64) -> Bool {
+        used < limit / 2 || used < limit && held(by: connection) <= share
+    }
+
+    /// Whether a claim of another connection waits.
+    package func isWanted(byOthersThan connection: UInt64) -> Bool {
+        lanes.values.contains { $0.contains { $0.connection != connection } }
+    }
+
+    /// Grants `bytes` if there is room.
+    package mutating func take(_ bytes: Int, for connection: UInt64) -> Bool {
+        guard hasRoom(for: connection) else { return false }
+        add(bytes, for: connection)
+        return true
+    }
+
+    /// Counts bytes that are in memory already, whether there is room or not.
+    package mutating func add(_ bytes: Int, for connection: UInt64) {
+        guard bytes > 0 else { return }
+        used += bytes
+        held[connection, default: 0] += bytes
+    }
+
+    /// Queues a claim that ``take(_:for:)`` has just declined.
+    package mutating func enqueue(_ bytes: Int, for connection: UInt64, user: UInt64) -> Ticket {
+        invariant(!hasRoom(for: connection), "a claim waits only if there is no room for it")
+        lastTicket += 1
+        waiting += 1
+        if lanes[user] == nil { users.append(user) }
+        if let index = lanes[user]?.lastIndex(where: { $0.connection == connection }) {
+            lanes[user]?[index].claims.append((lastTicket, bytes))
+        } else {
+            lanes[user, default: []].append(Lane(connection: connection, claims: [(lastTicket, bytes)]))
+        }
+        return lastTicket
+    }
+
+    /// Takes a claim out of the queue. False if it has been granted.
+    package mutating func cancel(_ ticket: Ticket, of connection: UInt64, user: UInt64) -> Bool {
+        guard let lane = lanes[user]?.firstIndex(where: { $0.connection == connection }),
+            let index = lanes[user]?[lane].claims.firstIndex(where: { $0.ticket == ticket })
+        else { return false }
+        waiting -= 1
+        lanes[user]?[lane].claims.remove(at: index)
+        if lanes[user]?[lane].claims.isEmpty == true { lanes[user]?.remove(at: lane) }
+        if lanes[user]?.isEmpty == true {
+            lanes[user] = nil
+            users.removeAll { $0 == user }
+        }
+        return true
+    }
+
+    /// Gives `bytes` back. Returns the claims that are granted now, in the order of their turns.
+    package mutating func release(_ bytes: Int, of connection: UInt64) -> [Ticket] {
+        let rest = held(by: connection) - bytes
+        invariant(bytes >= 0 && rest >= 0, "a connection gives back no more than it holds")
+        held[connection] = rest > 0 ? rest : nil
+        used -= bytes
+        var granted: [Ticket] = []
+        while waiting > 0, used < limit, let ticket = grantNext() { granted.append(ticket) }
+        return granted
+    }
+
+    /// Fewer connections than there are shares hold more than one, so the search passes over few lanes.
+    private mutating func grantNext() -> Ticket? {
+        for turn in users.indices {
+            let user = users[turn]
+            guard let index = lanes[user]?.firstIndex(where: { hasRoom(for: $0.connection) }),
+                var lane = lanes[user]?.remove(at: index)
+            else { continue }
+            let claim = lane.claims.removeFirst()
+            if !lane.claims.isEmpty { lanes[user]?.append(lane) }
+            users.remove(at: turn)
+            if lanes[user]?.isEmpty == true { lanes[user] = nil } else { users.append(user) }
+            waiting -= 1
+            add(claim.bytes, for: lane.connection)
+            return claim.ticket
+        }
+        return nil
+    }
+}

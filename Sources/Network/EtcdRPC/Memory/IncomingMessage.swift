@@ -1,0 +1,30 @@
+/// The admission of a large message that is arriving, and the memory that it was granted.
+struct IncomingMessage {
+    enum Phase {
+        /// No large message is arriving.
+        case none
+        /// The client is held back until the claim is granted.
+        case waiting
+        /// The client may send all of the message.
+        case open
+    }
+
+    /// How long a client may send nothing of a granted message while others wait. It then loses the grant, not the call:
+    /// the rest counts as backlog. So this can be short.
+    static let stallSeconds = 2
+
+    var phase = Phase.none
+    /// The length that the message's prefix has announced; 0 for a small one.
+    var length = 0
+    /// Kept after the message is whole, until its call is answered.
+    var claim: SharedBudget.Claim?
+
+    /// How many of `count` bytes of the message the grant does not cover.
+    func uncovered(_ count: Int) -> Int { phase == .waiting ? count : max(0, count - (claim?.bytes ?? 0)) }
+
+    /// The message is whole. If it fitted into the first window, it has nothing to wait for any more.
+    mutating func complete() {
+        if phase == .waiting { claim = nil }
+        (phase, length) = (.none, 0)
+    }
+}

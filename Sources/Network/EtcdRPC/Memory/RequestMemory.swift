@@ -1,0 +1,80 @@
+/// The memory that the requests of all connections take, from their first bytes until their responses.
+///
+/// A large request is received only when the memory for all of it is granted. Until then flow control holds it back.
+/// What clients send without being asked is the *backlog*: small requests, the first window of those that wait, and
+/// unusually large headers. Only when that is full, too, are requests refused.
+public final class RequestMemory: Sendable {
+    /// A request or response up to this length does not ask for memory, and so never waits behind large ones.
+    package static let smallMessage = 8 << 10
+    /// What the objects of a waiting call take besides its message. Counting it bounds the number of calls.
+    static let callOverhead = 1 << 10
+    /// The backlog that a connection may have in any case: enough for most requests.
+    static let connectionAllowance = 16 << 10
+
+    /// The limit of the granted bytes. The backlog may take twice as much.
+    public let limit: Int
+    let granted: SharedBudget
+    /// Nobody waits for this one: its bytes have arrived.
+    let backlog: SharedBudget
+
+    /// A budget of `limit` bytes.
+    public init(limit: Int) {
+        self.limit = limit
+        granted = SharedBudget(limit: limit)
+        backlog = SharedBudget(limit: min(limit, .max / 2) * 2)
+    }
+
+    /// The bytes in use, without the connections' allowances.
+    public var used: Int { granted.used + backlog.used }
+
+    /// Counts a whole request of `count` bytes that came on no HTTP/2 stream of its own. Nil if the backlog is full and
+    /// the request is not small.
+    package func keep(_ count: Int) -> SharedBudget.Claim? {
+        // Without a connection to tell them apart, such requests may all use the whole backlog.
+        guard count <= Self.smallMessage || backlog.used < backlog.limit else { return nil }
+        return backlog.adopt(count + Self.callOverhead, for: 0)
+    }
+}
+
+/// One connection's part of the backlog. It is taken in blocks, so that a small request costs no lock.
+///
+/// Confined to the connection's event loop.
+final class Backlog {
+    private let budget: SharedBudget
+    private let connection: UInt64
+    private let block: Int
+    /// The bytes that the connection keeps.
+    @exclusivity(unchecked) private(set) var count = 0
+    /// How many the budget counts for them.
+    @exclusivity(unchecked) private var taken = 0
+
+    init(of memory: RequestMemory, connection: UInt64) {
+        budget = memory.backlog
+        self.connection = connection
+        block = min(64 << 10, budget.limit / 1024)
+    }
+
+    deinit { if taken > 0 { budget.note(-taken, for: connection) } }
+
+    /// Counts `growth` more bytes, or fewer. Returns false if there is no room; the caller then drops them, and says so.
+    /// - Parameter isWhole: whether they are a whole request. Such may use the upper half of the backlog on any
+    ///   connection, so that they find room beside the unfinished ones of their own.
+    @discardableResult
+    func change(by growth: Int, isWhole: Bool = false) -> Bool {
+        count += growth
+        let needed = max(0, count - RequestMemory.connectionAllowance)
+        if needed > taken {
+            guard growth > 0 else { return true }
+            let more = needed - taken + block
+            let fits = budget.add(more, for: connection) { isWhole ? $0.used < $0.limit : $0.hasRoom(for: connection) }
+            if fits { taken += more }
+            return fits
+        }
+        let spare = taken - needed
+        if spare > 2 * block || needed == 0 && spare > 0 {
+            budget.note(-spare, for: connection)
+            taken = needed
+        }
+        return true
+    }
+}

@@ -1,0 +1,234 @@
+import NIOCore
+import NIOEmbedded
+import Testing
+
+@testable import EtcdRPC
+
+/// Requests and responses that do not fit their memory wait for it.
+@Suite struct AdmissionTests {
+    private let calls = Box<[UnaryCall]>([])
+    private let ended = Box<[Status.Code]>([])
+
+    /// A connection whose calls of `Later` wait for the test, and whose calls of `Read` wait for 400 kB of `responses`.
+    private func connect(
+        _ requests: RequestMemory = RequestMemory(limit: .max),
+        _ responses: ResponseMemory = ResponseMemory(limit: .max)
+    ) throws -> Wire {
+        let calls = self.calls
+        let wire = try Wire(
+            methods: [
+                "/t.T/Later": .unary { call, _ in calls.value.append(call) },
+                "/t.T/Now": .unary { call, _ in call.respond([]) },
+                "/t.T/Read": .unary { call, _ in
+                    call.wait(for: 400_000, of: responses.budget) { claim in
+                        withExtendedLifetime(claim) { call.respond([UInt8](repeating: 1, count: 400_000)) }
+                    }
+                },
+            ],
+            server: { ($0.requestMemory, $0.responseMemory) = (requests, responses) })
+        try wire.run()
+        return wire
+    }
+
+    private func call(_ method: String, bytes: Int = 1, times: Int = 1, on wire: Wire) throws {
+        for _ in 0..<times {
+            wire.client.unary("/t.T/" + method, [UInt8](repeating: 1, count: bytes)) { [ended] result in
+                if case .failure(let status) = result {
+                    ended.value.append(status.code)
+                } else {
+                    ended.value.append(.ok)
+                }
+            }
+        }
+        try wire.run()
+    }
+
+    /// Answers the waiting calls until no more come. Returns how many waited together at most.
+    @discardableResult
+    private func answerAll(_ wires: Wire...) throws -> Int {
+        var most = 0
+        while !calls.value.isEmpty {
+            let batch = calls.value
+            calls.value = []
+            most = max(most, batch.count)
+            for call in batch { call.respond([]) }
+            for wire in wires { try wire.run() }
+        }
+        return most
+    }
+
+    private static func announce(_ length: UInt32, stream: UInt32, on client: RawClient) throws {
+        try client.write(Frame.call("/t.T/Later", stream: stream))
+        try client.write(Frame(.data, stream: stream, [0] + Frame.word(length)))
+    }
+
+    private func connectRaw(_ memory: RequestMemory) throws -> RawClient {
+        let client = try RawClient(methods: ["/t.T/Later": .unary { _, _ in }]) { $0.requestMemory = memory }
+        try client.open()
+        try client.write(Frame(.settings, flags: Frame.acknowledgement))
+        _ = try client.readFrames()
+        return client
+    }
+
+    @Test func largeRequestsWaitAndSmallOnesPassThem() throws {
+        let memory = RequestMemory(limit: 8 << 20)
+        let wire = try connect(memory)
+        try call("Later", bytes: 1 << 20, times: 24, on: wire)
+        #expect(calls.value.count == 4, "one connection gets half")
+        try call("Now", on: wire)
+        #expect(ended.value == [.ok])
+        #expect(try answerAll(wire) == 4)
+        #expect(ended.value == Array(repeating: .ok, count: 25))
+        #expect(memory.used == 0)
+    }
+
+    @Test func aFloodOnOneConnectionLeavesRoomForAnother() throws {
+        let memory = RequestMemory(limit: 8 << 20)
+        let (flood, other) = (try connect(memory), try connect(memory))
+        try call("Later", bytes: 1 << 20, times: 12, on: flood)
+        try call("Now", bytes: 1 << 20, on: other)
+        #expect(ended.value == [.ok])
+        try answerAll(flood)
+    }
+
+    /// The window of a granted message opens at its prefix, in one step. A message that fits the first window needs none.
+    @Test(arguments: [(100_000, []), (2_000_000, [2_000_005])] as [(UInt32, [UInt32])])
+    func aQuietServerAddsNoRoundTrips(length: UInt32, updates: [UInt32]) throws {
+        let client = try connectRaw(RequestMemory(limit: 8 << 20))
+        try Self.announce(length, stream: 1, on: client)
+        #expect(try client.readFrames() == updates.map { Frame(.windowUpdate, stream: 1, Frame.word($0)) })
+    }
+
+    @Test func windowsAreNarrowWhileRequestsWait() throws {
+        let client = try connectRaw(RequestMemory(limit: 1 << 20))
+        func initialWindows() throws -> [[UInt8]] { try client.frames(.settings).map { Array($0.payload.suffix(4)) } }
+        try Self.announce(1 << 20, stream: 1, on: client)
+        try Self.announce(1 << 20, stream: 3, on: client)
+        #expect(try initialWindows() == [Frame.word(8197)])
+        for stream in [3, 1] as [UInt32] { try client.write(Frame(.reset, stream: stream, Frame.word(8))) }
+        try Self.announce(1 << 20, stream: 5, on: client)
+        #expect(try initialWindows() == [Frame.word(256 << 10)])
+    }
+
+    @Test func aClientThatSendsNothingLosesItsGrantToThoseWhoWait() throws {
+        let memory = RequestMemory(limit: 1 << 20)
+        let silent = try connectRaw(memory)
+        try Self.announce(2_000_000, stream: 1, on: silent)
+        silent.loop.advanceTime(by: .seconds(60))
+        #expect(memory.used == 2_000_000, "nobody waits")
+        let wire = try connect(memory)
+        try call("Now", bytes: 500_000, on: wire)
+        #expect(ended.value.isEmpty)
+        silent.loop.advanceTime(by: .seconds(1))
+        try wire.run()
+        #expect(ended.value == [.ok])
+        #expect(try silent.frames(.headers).isEmpty, "its call goes on")
+    }
+
+    @Test func aRequestLeavesTheQueueAtItsDeadline() throws {
+        let memory = RequestMemory(limit: 1 << 20)
+        let client = try connectRaw(memory)
+        try Self.announce(1 << 20, stream: 1, on: client)
+        try client.write(Frame.call("/t.T/Later", stream: 3, [("grpc-timeout", "1S")]))
+        try client.write(Frame(.data, stream: 3, [0] + Frame.word(1 << 20)))
+        client.loop.advanceTime(by: .seconds(2))
+        #expect(try client.frames(.headers).map(\.stream) == [3])
+        try client.write(Frame(.reset, stream: 1, Frame.word(8)))
+        #expect(memory.used == 0)
+    }
+
+    /// A write stays in the member's queue when its client gives up, so cancelling must not make room for more.
+    @Test func aCancelledCallCountsUntilItsHandlerLetsGo() throws {
+        let memory = RequestMemory(limit: 8 << 20)
+        let wire = try connect(memory)
+        let cancelled = wire.client.unary("/t.T/Later", [UInt8](repeating: 1, count: 1 << 20)) { _ in }
+        try wire.run()
+        cancelled.cancel()
+        try wire.run()
+        #expect(memory.used == 1 << 20)
+        calls.value = []
+        #expect(memory.used == 0)
+    }
+
+    @Test func theBacklogBoundsTheNumberOfSmallCalls() throws {
+        let memory = RequestMemory(limit: 50 << 10)
+        let (flood, other) = (try connect(memory), try connect(memory))
+        try call("Later", times: 200, on: flood)
+        #expect((100...120).contains(calls.value.count))
+        #expect(ended.value == Array(repeating: .resourceExhausted, count: 200 - calls.value.count))
+        try call("Now", on: other)
+        #expect(ended.value.last == .ok)
+        try answerAll(flood)
+        #expect(memory.used == 0)
+    }
+
+    @Test func aBodyOverHTTP1WaitsInTheSocket() throws {
+        let memory = RequestMemory(limit: 40_000)
+        let clients = try (0..<3).map { _ in
+            try RawClient({ $0.requestMemory = memory }, http: { $0.respond(HTTPResponse(status: 200)) })
+        }
+        let (socket, half) = (ReadCounter(), [UInt8](repeating: 1, count: 18_000))
+        try clients[2].channel.pipeline.syncOperations.addHandler(socket, position: .first)
+        for client in clients {
+            try client.write(Array("POST /a HTTP/1.1\r\nhost: a\r\ncontent-length: 36000\r\n\r\n".utf8) + half)
+        }
+        clients[2].channel.read()
+        #expect(socket.reads == 0)
+        try clients[0].write(half)
+        clients[2].loop.run()
+        #expect(socket.reads == 1)
+        for client in clients.dropFirst() { try client.write(half) }
+        for client in clients { #expect(try client.readBytes().starts(with: "HTTP/1.1 200 ".utf8)) }
+        #expect(memory.used == 0)
+    }
+
+    private final class ReadCounter: ChannelOutboundHandler, @unchecked Sendable {
+        typealias OutboundIn = NIOAny
+        private(set) var reads = 0
+        func read(context: ChannelHandlerContext) { reads += 1 }
+    }
+
+    @Test func responsesWaitUntilEarlierOnesAreRead() throws {
+        let memory = ResponseMemory(limit: 2_000_000)
+        let (slow, other) = (
+            try connect(RequestMemory(limit: .max), memory), try connect(RequestMemory(limit: .max), memory)
+        )
+        slow.serverChannel.isWritable = false
+        try call("Read", times: 10, on: slow)
+        #expect(memory.used == 3 * 400_005)
+        try call("Read", on: other)
+        #expect(ended.value == [.ok])
+        slow.loop.advanceTime(by: .seconds(60))
+        slow.serverChannel.isWritable = true
+        slow.serverChannel.pipeline.fireChannelWritabilityChanged()
+        try slow.run()
+        #expect(ended.value == Array(repeating: .ok, count: 11))
+        #expect(memory.used == 0)
+    }
+
+    @Test func aClientThatReadsNothingLosesItsConnectionToThoseWhoWait() throws {
+        let memory = ResponseMemory(limit: 400_000)
+        let (stalled, other) = (
+            try connect(RequestMemory(limit: .max), memory), try connect(RequestMemory(limit: .max), memory)
+        )
+        stalled.serverChannel.isWritable = false
+        try call("Read", on: stalled)
+        try call("Read", on: other)
+        stalled.loop.advanceTime(by: .seconds(Int64(UnreadResponses.stallSeconds)))
+        #expect(stalled.serverChannel.isActive && ended.value.isEmpty)
+        stalled.loop.advanceTime(by: .seconds(1))
+        try other.run()
+        #expect(!stalled.serverChannel.isActive && ended.value == [.ok])
+    }
+
+    /// Thousands of callers on one connection time out again and again while a disk is slow.
+    @Test func callsThatTimeOutAreNoFloodOfResets() throws {
+        let client = try RawClient(methods: ["/t.T/Later": .unary { _, _ in }]) { $0.resetBurst = 10 }
+        try client.open()
+        let streams = stride(from: UInt32(1), to: 100, by: 2)
+        for stream in streams { try client.write(Frame.call("/t.T/Later", stream: stream)) }
+        client.loop.advanceTime(by: .seconds(1))
+        for stream in streams { try client.write(Frame(.reset, stream: stream, Frame.word(8))) }
+        #expect(client.channel.isActive)
+    }
+}
