@@ -23,7 +23,7 @@ SEEDS = {"busy followers": 45, "stalls": 383, "pauses": 14, "far apart": 58, "lo
 @pytest.mark.parametrize("day", SEEDS)
 def test_ours_is_no_worse_than_etcd(directory, day):
     done = subprocess.run([
-        sys.executable, TROUBLE / "bad_days.py", "--seed", str(SEEDS[day]), "--counts-only", "--runs", "3",
+        sys.executable, TROUBLE / "bad_days.py", "--seed", str(SEEDS[day]), "--counts-only",
         "--ours", settings.UNDER_TEST, "--directory", directory], capture_output=True, text=True, check=False)
     if done.returncode == SKIPPED:
         pytest.skip(done.stdout.strip())
@@ -41,6 +41,7 @@ def result(failed=0, gap=0.0, elections=0, lost=0):
     ("failed", (150, 150), (100, 100), False),
     ("failed", (151, 151), (100, 100), True),
     ("failed", (190, 190), (10, 100), False),
+    ("failed", (190, 190, 190), (10, 90, 100), True),
     ("failed", (0,), (), False),
     ("failed", (1,), (), True),
     ("elections", (1, 2), (0, 0), True),

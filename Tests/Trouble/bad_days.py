@@ -1,6 +1,6 @@
 """Takes ours and genuine etcd, with default flags, through the same bad days, each drawn from a seed, and compares them.
 
-    python Tests/Trouble/bad_days.py --seeds 100 --jobs 3 --results days.jsonl
+    python Tests/Trouble/bad_days.py --seeds 100 --jobs 4 --results days.jsonl
     python Tests/Trouble/bad_days.py --seed 17 --verbose
 
 days/day.py says what a day may bring, and days/verdict.py when ours is worse. It must run as root and needs /dev/net/tun.
@@ -31,7 +31,7 @@ from harness import settings  # noqa: E402
 
 SKIPPED = 77
 # In place of those that a busy machine has disturbed.
-SPARE_RUNS = 1
+SPARE_RUNS = 2
 HOLDS, NOISE, WORSE, BROKEN, BUSY = "no worse", "worse only within noise", "WORSE", "BROKEN", "machine too busy"
 
 
@@ -93,8 +93,9 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--first", type=int, default=1, help="the first seed (1)")
     parser.add_argument("--seeds", type=int, default=10, help="how many days (10)")
     parser.add_argument("--seconds", type=float, default=float("inf"), help="begin no day after this time")
-    parser.add_argument("--jobs", type=int, default=1, help="days at a time; two cores bear three (1)")
-    parser.add_argument("--runs", type=int, default=2, help="of each server, before ours counts as worse (2)")
+    parser.add_argument("--jobs", type=int, default=1, help="days at a time; two cores bear four (1)")
+    # With two, etcd is now and then worse than itself.
+    parser.add_argument("--runs", type=int, default=4, help="of each server, before ours counts as worse (4)")
     parser.add_argument("--counts-only", action="store_true", help="leave out the gaps, for a machine that has other work")
     parser.add_argument("--ours", default=settings.UNDER_TEST, help="ETCD_UNDER_TEST, or the newest build")
     parser.add_argument("--etcd", default=settings.GENUINE_SERVERS.get("3.5", settings.GENUINE), help="the newest 3.5")

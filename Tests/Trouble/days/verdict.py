@@ -1,8 +1,8 @@
 """When ours is worse than etcd.
 
 Ours is worse in a figure if its best run exceeds etcd's worst by more than the noise. The noise is the difference between etcd's
-runs, but at least half of etcd's figure, and for a gap at least an election timeout, two round trips and two syncs: a new
-connection or a missed batch costs that by chance.
+two worst runs, but at least half of etcd's figure. For a gap it is at least an election timeout, two round trips and two syncs: a
+new connection or a missed batch costs that by chance.
 """
 
 from days.day import Day
@@ -27,7 +27,7 @@ def worse(day: Day, ours: list[Result], etcd: list[Result], judges_gaps: bool = 
     for name in figures(day, ours[0]):
         own, others = ([figures(day, result).get(name, 0) for result in results] or [0] for results in (ours, etcd))
         is_gap = name.startswith("gap")
-        noise = max(max(others) - min(others), max(others) / 2, least_for_gaps if is_gap else 0)
+        noise = max(max(others) - sorted(others)[-2:][0], max(others) / 2, least_for_gaps if is_gap else 0)
         if min(own) > max(others) + noise and (judges_gaps or not is_gap):
             found.append(f"{name}: {' and '.join(map(str, own))}, etcd {' and '.join(map(str, others))}")
     return found
