@@ -43,7 +43,7 @@ def play(day: Day, binary: str, logs: Path) -> Result:
         raise Broken(f"{logs.name} did not end in {RUN_TIMEOUT} s") from None
     if done.returncode != 0:
         (logs / "error.log").write_text(done.stderr)
-        raise Broken(f"{logs.name}: {(done.stderr.splitlines() or [done.returncode])[-1]}")
+        raise Broken(f"{logs.name}: {(done.stderr.splitlines() or [str(done.returncode)])[-1]}")
     return Result.from_json(json.loads(done.stdout))
 
 
