@@ -1,9 +1,13 @@
-"""Leases in a cluster: any member is asked, the leader answers; genuine etcd 3.4 and ours ask each other."""
+"""Leases in a cluster: any member is asked, the leader answers; genuine etcd and ours ask each other."""
+
+import os
+import signal
+from pathlib import Path
 
 import pytest
 
 from harness.cluster import GO, OURS
-from harness.waiting import wait_until
+from harness.waiting import halt, wait_until
 
 # The first one leads.
 KINDS = {
@@ -67,6 +71,38 @@ def test_many_renewals_through_followers(cluster_with, kinds):
         cluster.members[0].ask("Lease.LeaseGrant", ID=lease, TTL=TTL)
     for follower in cluster.members[1:]:
         assert keep_alive(follower, *leases) == [TTL] * len(leases), follower
+
+
+def connections_to(port: int) -> int:
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    return sum(row[2].endswith(f":{port:04X}") and row[3] == "01" for row in rows)
+
+
+@pytest.mark.parametrize("kinds", [(OURS, OURS), (GO, OURS), (OURS, GO), ("3.5", OURS), (OURS, "3.5")], ids=" leads ".join)
+def test_no_renewal_waits_for_the_answer_to_another(cluster_with, kinds):
+    """While the leader is silent, all renewals leave the follower: in batches if both know them, or else on a connection each."""
+    cluster = cluster_with(*kinds, election_timeout=10_000)
+    leader, follower = cluster.members
+    cluster.move_leader(leader)
+    leases = range(1, 121)
+    for lease in leases:
+        leader.ask("Lease.LeaseGrant", ID=lease, TTL=TTL + lease)
+    assert keep_alive(follower, 1) == [TTL + 1]
+    streams = [follower.client.stream("Lease.LeaseKeepAlive") for _ in leases]
+    halt(leader.process.pid)
+    try:
+        for stream, lease in zip(streams, leases):
+            stream.send(ID=lease)
+        if kinds != (OURS, OURS):
+            wait_until(lambda: connections_to(leader.peer_port) >= len(leases), "a connection for each renewal")
+    finally:
+        os.kill(leader.process.pid, signal.SIGCONT)
+    assert [stream.next().TTL for stream in streams] == [TTL + lease for lease in leases]
+    if kinds == (OURS, OURS):
+        assert connections_to(leader.peer_port) < len(leases)
+    assert [follower.ask("Lease.LeaseTimeToLive", ID=lease).grantedTTL for lease in (1, 999)] == [TTL + 1, 0]
+    for stream in streams:
+        stream.close()
 
 
 @KINDS_OF_CLUSTERS

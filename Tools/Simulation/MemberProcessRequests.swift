@@ -144,17 +144,20 @@ extension MemberProcess {
         world.travel(from: from, to: to, &random, arrived)
     }
 
+    private func serve(leases questions: [LeaseQuestion], _ answer: @escaping (Errand.Outcome) -> Void) {
+        if makes(.renewsWithoutQuorum), questions.allSatisfy({ $0.kind == .renewal }) {
+            let renewals = questions.compactMap { try? core.applier.lessor.renew(id: $0.lease, now: now) }
+            if renewals.count == questions.count { return answer(.leases(renewals.map { .renewed(ttl: $0.ttl) })) }
+        }
+        ask({ .leasesForPeer(questions, $0) }) { answer(.leases($0)) }
+    }
+
     private func serve(_ question: Errand.Question, _ answer: @escaping (Errand.Outcome) -> Void) {
         switch question {
-        case .renewal(let lease):
-            if makes(.renewsWithoutQuorum), let renewal = try? core.applier.lessor.renew(id: lease, now: now) {
-                return answer(.renewal(.renewed(ttl: renewal.ttl)))
-            }
-            ask({ .renewForPeer(lease: lease, $0) }) { answer(.renewal($0)) }
-        case .timeToLive(let lease, let keys):
-            ask({ .timeToLiveForPeer(lease: lease, keys: keys, $0) }) { result in
-                if case .success(let report) = result { answer(.timeToLive(report)) } else { answer(.failed) }
-            }
+        case .lease(let question): serve(leases: [question], answer)
+        case .leases(let questions):
+            // Every third machine knows no batches, like upstream etcd.
+            if machine.number % 3 == 0 { answer(.leases(nil)) } else { serve(leases: questions, answer) }
         case .condition(let ticket):
             ask({ .condition(defragmenting: ticket, $0) }) { [self] in answer(.condition(told($0))) }
         case .promotion(let id, _):

@@ -46,8 +46,8 @@ package final class Lessor {
     var expiries = DeadlineHeap()
     /// When the remaining TTL of each long lease is to be recorded.
     var checkpoints = DeadlineHeap()
-    /// How many checkpoints of a lease this primary has handed out that are not applied yet.
-    var handedOut: [Int64: Int] = [:]
+    /// How many checkpoints of a lease this primary has handed out that are not applied yet, and the least that they leave it.
+    var handedOut: [Int64: (count: Int, leastTTL: Int64)] = [:]
     /// Whether this lessor decides about expiry.
     package internal(set) var isPrimary = false
     /// How often this lessor has become the primary.

@@ -36,8 +36,10 @@ extension Lessor {
             } else if time <= now {
                 // The next one is scheduled when this one is applied.
                 checkpoints.remove(slot: first.slot)
-                handedOut[row.id, default: 0] += 1
-                due.append(LeaseCheckpoint(id: row.id, remainingTTL: (expiry - now + 999) / 1000))
+                let remaining = (expiry - now + 999) / 1000
+                let earlier = handedOut[row.id] ?? (0, remaining)
+                handedOut[row.id] = (earlier.count + 1, min(earlier.leastTTL, remaining))
+                due.append(LeaseCheckpoint(id: row.id, remainingTTL: remaining))
             } else {
                 checkpoints.set(slot: first.slot, deadline: time, tie: first.tie)
             }
@@ -55,8 +57,8 @@ extension Lessor {
 
     /// A checkpoint that was handed out is not in progress any more.
     private func noteArrival(of id: Int64) {
-        guard let count = handedOut[id] else { return }
-        handedOut[id] = count > 1 ? count - 1 : nil
+        guard let (count, leastTTL) = handedOut[id] else { return }
+        handedOut[id] = count > 1 ? (count - 1, leastTTL) : nil
     }
 
     /// When a checkpoint is due, in milliseconds and not before `now`; nil when none is planned.

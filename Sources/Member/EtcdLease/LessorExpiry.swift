@@ -4,13 +4,15 @@
 package struct LeaseRenewal: Equatable, Sendable {
     /// The TTL that the lease has again, in seconds.
     package var ttl: Int64
-    /// Whether the lease has a checkpoint in the log, which must be cleared through the log, too (a remaining TTL of 0).
-    package var clearsCheckpoint: Bool
+    /// The least that a checkpoint of the lease in the log leaves it, in seconds; nil if there is none.
+    package var checkpointedTTL: Int64?
+    /// Whether there is a checkpoint, which must be cleared through the log, too (a remaining TTL of 0).
+    package var clearsCheckpoint: Bool { checkpointedTTL != nil }
 
     /// A renewal to `ttl` seconds.
-    package init(ttl: Int64, clearsCheckpoint: Bool) {
+    package init(ttl: Int64, checkpointedTTL: Int64?) {
         self.ttl = ttl
-        self.clearsCheckpoint = clearsCheckpoint
+        self.checkpointedTTL = checkpointedTTL
     }
 }
 
@@ -21,15 +23,17 @@ extension Lessor {
 
     /// Gives the lease its full TTL again.
     ///
-    /// A lease that has expired is refused even when its revoke is not applied yet: clients may already have seen it
-    /// end.
-    package func renew(id: Int64, now: Int64) throws(LeaseError) -> LeaseRenewal {
+    /// A lease that had expired at the renewal's `arrival` (by default `now`) is refused even when its revoke is not applied yet:
+    /// clients may already have seen it end. ``expired(now:limit:)`` must not have been asked about a time after that arrival.
+    package func renew(id: Int64, arrival: Int64? = nil, now: Int64) throws(LeaseError) -> LeaseRenewal {
         guard isPrimary else { throw .notPrimary }
         guard let slot = slots[id] else { throw .leaseNotFound(id) }
         let row = rows[Int(slot)]
-        guard expiry(of: row) > now else { throw .leaseExpired(id) }
+        guard expiry(of: row) > arrival ?? now else { throw .leaseExpired(id) }
         setExpiry(slot, now.adding(seconds: row.ttl))
-        return LeaseRenewal(ttl: row.ttl, clearsCheckpoint: row.remainingTTL > 0 || handedOut[id] != nil)
+        var checkpointed = handedOut[id]?.leastTTL
+        if row.remainingTTL > 0 { checkpointed = min(row.remainingTTL, checkpointed ?? .max) }
+        return LeaseRenewal(ttl: row.ttl, checkpointedTTL: checkpointed.map { min($0, row.ttl) })
     }
 
     /// Makes this lessor the primary: every lease starts again with its TTL, or with what was left at its last

@@ -17,7 +17,7 @@ extension MemberCore {
 
     /// How long the leader of a new cluster waits for members that have not reported their versions, in milliseconds.
     /// Members that start together with it report within that time, and one that starts later gets a snapshot. The
-    /// cluster serves no clients during the wait.
+    /// cluster serves no clients during the wait. A slow answer is not missing: the leader decides only when its questions have ended.
     static let missingMembersTimeout: Int64 = 1_000
 
     /// If this member leads, proposes the cluster version that follows from the versions of the members' servers,

@@ -4,7 +4,7 @@ package struct DutyTimers: Sendable {
     package enum Duty: Equatable, Sendable {
         /// A heartbeat interval has passed; it ended at `due`.
         case tick(due: Int64)
-        /// Leases (``MemberCore/attendToLeases(now:)``).
+        /// Leases (``MemberCore/attendToLeases(now:settled:)``).
         case leases
         /// Time to delete files that are no longer needed.
         case purge

@@ -9,10 +9,10 @@ import SwiftProtobuf
 /// A member's background duties: revoking expired leases and compacting.
 extension MemberCore {
     /// Proposes to revoke expired leases and to record the remaining time of others, at the pace of ``DutyTimers``.
-    /// Returns how many leases are to be revoked.
+    /// Only leases that had expired by `settled` are revoked (``LeaseClock``). Returns how many.
     @discardableResult
-    package func attendToLeases(now: Int64) -> Int {
-        let ended = revokeExpiredLeases(limit: Lessor.revokesPerSecond / 2, now: now)
+    package func attendToLeases(now: Int64, settled: Int64) -> Int {
+        let ended = revokeExpiredLeases(limit: Lessor.revokesPerSecond / 2, now: settled)
         checkpointLeases(limit: Lessor.checkpointsPerSecond / 2, now: now)
         return ended
     }
@@ -48,7 +48,7 @@ extension MemberCore {
     }
 
     /// Proposes to clear the checkpoints of `leases`, which were renewed, and returns the request's id. The client may
-    /// get its response only after that is applied; otherwise a new leader could end the lease early.
+    /// be promised the full TTL only after that is applied; otherwise a new leader could end the lease early.
     package func clearCheckpoints(of leases: [Int64], now: Int64) -> UInt64 {
         let request = entry(.leaseCheckpoint, Self.encode(leases.map { LeaseCheckpoint(id: $0, remainingTTL: 0) }))
         propose([request], now: now)

@@ -18,7 +18,7 @@ final class Peer {
     private let appends: StreamWriter
     private let messages: StreamWriter
     private var readers: [StreamReader] = []
-    private let pipeline: Pipeline
+    let pipeline: Pipeline
     private let prober: Prober
 
     init(_ id: UInt64, urls: [String], core: TransportCore) {
@@ -39,9 +39,9 @@ final class Peer {
 
     func stop() {
         for reader in readers { reader.stop() }
+        pipeline.stop()
         appends.stop()
         messages.stop()
-        pipeline.stop()
         prober.stop()
         metrics.active.set(0)
     }
@@ -59,6 +59,13 @@ final class Peer {
         post()
     }
 
+    /// The last `pause` does not count toward the timeouts of the streams.
+    func discount(_ pause: TimeAmount, now: NIODeadline) {
+        for reader in readers { reader.discount(pause, now: now) }
+        appends.discount(pause, now: now)
+        messages.discount(pause, now: now)
+    }
+
     /// Shows the peer's state to other threads.
     private func post() {
         status.streamsOut = [appends, messages].count { $0.isOpen }
@@ -67,19 +74,27 @@ final class Peer {
     }
 
     /// A stream was opened or has ended.
-    func streamsChanged() { if core.peers[id] === self { post() } }
+    func streamsChanged() {
+        guard core.peers[id] === self else { return }
+        post()
+        pipeline.postWaiting()
+    }
+
+    /// Whether the peer has opened the stream that carries every kind of message.
+    var hasStream: Bool { messages.isOpen }
 
     // MARK: Sending
 
     /// Sends `message`, with ``flush()`` at the latest. Appends have a stream of their own, so that heartbeats and
-    /// votes do not wait behind them.
+    /// votes do not wait behind them. Proposals share that of the heartbeats, so they wait in the outbox until it has room.
     func send(_ message: Message) {
         if message.type == .snapshot {
             // Its database is missing. Snapshots are sent by `TransportCore.sendSnapshot`.
             core.events.snapshotReported(id, false)
         } else if message.type == .append, appends.isOpen {
             appends.send(message)
-        } else if messages.isOpen {
+        } else if messages.isOpen, message.entries.isEmpty || pipeline.outbox.isEmpty && messages.hasRoom(for: message)
+        {
             messages.send(message)
         } else {
             pipeline.send(message)
@@ -95,6 +110,7 @@ final class Peer {
     func attach(_ connection: PeerServerConnection, _ kind: StreamKind, version: String) {
         status.serverVersion = version
         (kind == .appends ? appends : messages).attach(connection)
+        flush()
         activate()
     }
 
@@ -188,16 +204,20 @@ enum PeerTimeout {
     /// etcd's 5/3 s.
     static let linkHeartbeat = TimeAmount.seconds(1)
     /// The time from a failed attempt to open a stream to the next, as in etcd; and the time from an unanswered attempt
-    /// to the next, which is about how long connecting takes once the network is back.
+    /// to the next, which is about how long connecting takes once the network is back. The earlier attempt goes on meanwhile.
     static let redial = TimeAmount.milliseconds(100)
     static let nextAttempt = TimeAmount.milliseconds(300)
     /// How long an open stream may be silent before another is requested. etcd sends a heartbeat on an idle stream
-    /// every 1.7 s.
+    /// every 1.7 s. If the peer was only paused, nothing is lost: the old stream is read to its end.
     static let suspiciousSilence = TimeAmount.milliseconds(2500)
     /// From one probe to the next.
     static let probe = TimeAmount.seconds(4)
-    /// How long a connection may be idle between two posts before it is closed. etcd closes it after five seconds.
-    static let idlePost = TimeAmount.seconds(3)
+    /// How long an outgoing connection is kept without a request: less than etcd keeps it, five seconds, and less than a swift-etcd
+    /// member that has said so. A later request only has to connect again.
+    static let idleConnection = TimeAmount.seconds(3)
+    static let idleOwnConnection = TimeAmount.seconds(25)
+    /// How long a TLS handshake may take, as in etcd.
+    static let handshake = TimeAmount.seconds(10)
     /// How long an incoming connection may be silent between requests or within one.
     static let idleRequest = TimeAmount.seconds(30)
 }

@@ -15,7 +15,7 @@ package struct ReceivedMessages: Sendable {
 /// Counts what has arrived from one source, such as a stream of a peer, and has not been taken by the owner yet. Each
 /// source has its own count, so that one that is held back does not hold up the others.
 final class PeerBacklog: Sendable {
-    /// How many messages may wait, as in etcd.
+    /// How many messages may wait, as in etcd. Beyond either limit the sender waits; nothing is dropped.
     static let messageLimit = 4096
     /// How many bytes may wait. This is more than a sender, ours or etcd's, queues for a stream (50 MiB), so that one
     /// such burst fits.

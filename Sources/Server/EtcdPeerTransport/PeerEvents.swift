@@ -62,6 +62,11 @@ package struct PeerResponse: Sendable {
     package var headers: [(name: String, value: String)]
     package var body: [UInt8]
 
+    /// Tells a swift-etcd member that it may keep the connection for longer than one to etcd.
+    package static let keepAliveHeader = (
+        name: "keep-alive", value: "timeout=\(PeerTimeout.idleRequest.nanoseconds / 1_000_000_000)"
+    )
+
     /// A response of `status`.
     package init(status: Int, headers: [(name: String, value: String)] = [], body: [UInt8] = []) {
         self.status = status

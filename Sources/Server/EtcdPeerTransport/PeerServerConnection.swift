@@ -22,6 +22,8 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         case receiving(SnapshotReceiver)
         /// The response is known, such as a refusal, and the rest of the request is discarded.
         case discarding(PeerResponse, discarded: Int)
+        /// A posted message waits until the owner has taken earlier ones.
+        case holding(Message)
         /// The response is being made.
         case answering
         /// The response is a stream that does not end.
@@ -226,16 +228,25 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
             if let from = headers.from { core.peers[from]?.receiveFailed() }
             return answer(response(.undecodable))
         }
-        let size = body.readableBytes
-        core.peers[message.from]?.received(size)
-        releaseBody()
+        core.peers[message.from]?.received(body.readableBytes)
         if let refusal = core.refusal(of: message) {
+            releaseBody()
             core.note(refusal, of: message)
             return answer(response(to: refusal))
         }
-        // The sender reports the loss to its Raft.
-        if core.posted.isFull(for: message) { return answer(response(.notProcessed)) }
-        core.receive([message], bytes: size, in: core.posted)
+        // The message counts against the budget of bodies for as long as it is held.
+        body = ByteBuffer()
+        state = .holding(message)
+        passOnHeldMessage()
+    }
+
+    /// Gives the posted message to the owner if there is room. Until then the sender waits for its response.
+    func passOnHeldMessage() {
+        guard case .holding(let message) = state else { return }
+        if core.posted.isFull(for: message), core.posted.holdsBack() { return }
+        state = .answering
+        core.receive([message], bytes: reserved, in: core.posted)
+        releaseBody()
         answer(PeerResponse(status: 204, headers: [clusterHeader]))
     }
 
@@ -301,6 +312,21 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
         let promise = core.loop.makePromise(of: Void.self)
         streamContext.writeAndFlush(NIOAny(chunk), promise: promise)
         return promise.futureResult
+    }
+
+    /// Ends the stream once the network has taken what was written. Fails if that takes longer than the write timeout.
+    func finishStream() -> EventLoopFuture<Void> {
+        let timer = core.loop.scheduleTask(in: .milliseconds(core.settings.writeTimeout)) { _ = self.close() }
+        return stream(ByteBuffer(staticString: "0\r\n\r\n")).always { _ in
+            timer.cancel()
+            self.close()
+        }
+    }
+
+    /// Keeps the system from queueing megabytes that later messages cannot overtake. What is in flight is not limited.
+    func limitUnsentBytes(to count: Int) {
+        // TCP_NOTSENT_LOWAT, which a Unix domain socket does not have.
+        try? channel?.syncOptions?.setOption(.tcpOption(NIOBSDSocket.Option(rawValue: 25)), value: .init(count))
     }
 
     /// Bytes of the stream that the system has not taken yet.
@@ -390,13 +416,13 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     var mayGo: Bool {
         switch state {
         case .idle, .gathering, .discarding: true
-        case .receiving, .answering, .streaming, .closed: false
+        case .receiving, .holding, .answering, .streaming, .closed: false
         }
     }
 
     func tick(_ now: NIODeadline) {
         switch state {
-        case .answering, .streaming, .closed: break
+        case .holding, .answering, .streaming, .closed: break
         case .receiving where isPaused || isRequestComplete: break
         case .idle, .gathering, .receiving, .discarding:
             if now - lastRead > PeerTimeout.idleRequest { close() }

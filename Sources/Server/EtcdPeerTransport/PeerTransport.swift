@@ -33,6 +33,8 @@ package final class PeerTransport: Sendable {
         package var advertisedPeerURLs: [String]
         /// The election timeout in milliseconds. It limits how long connecting may take.
         package var electionMilliseconds: Int64
+        /// How long a client's request may wait for the cluster, as in etcd.
+        package var requestTimeout: Int64 { 5_000 + 2 * electionMilliseconds }
         /// Where received databases are stored.
         package var snapshots: SnapshotDirectory
         package var logger: Logger
@@ -48,7 +50,8 @@ package final class PeerTransport: Sendable {
         package var readTimeout: Int64 = 5000
         /// How long a stream may make no progress while bytes wait to be written, in milliseconds.
         package var writeTimeout: Int64 = 5000
-        /// The maximum number of incoming connections. Each member needs a handful; the rest are from unknown hosts.
+        /// The maximum number of incoming connections. A member needs a handful, but a follower of upstream etcd one for each
+        /// renewal that it forwards. This member opens at most half as many to one other.
         package var connectionLimit = 1024
         /// How many received bytes of one source, such as a stream, may wait for the owner. Beyond that, the source is
         /// not read.
@@ -206,7 +209,8 @@ package final class PeerTransport: Sendable {
     /// What is known of each peer's connections.
     package var statuses: [UInt64: PeerStatus] { core.board.all }
 
-    /// Sends `request` to a member. Tries `urls` in order until one responses, each for at most `timeout`.
+    /// Sends `request` to a member. Tries `urls` in order until one responds, each for at most `timeout` and the time
+    /// that the way to that member is measured to take.
     package func request(
         _ request: PeerRequest, urls: [String], timeout: TimeAmount
     ) async throws -> PeerResponse {

@@ -3,62 +3,87 @@ import Logging
 import NIOCore
 import NIOHTTP1
 
-/// Posts messages one by one to a member that has not opened its streams. Confined to the event loop.
+/// Holds a member's ``Outbox``, and posts its messages one by one while the member has not opened its stream. Confined to the event
+/// loop.
 final class Pipeline {
-    /// How many posts may be in progress, and how many messages may wait for their turn, as in etcd.
+    /// How many posts may be in progress, as in etcd. One connection is left to messages without entries.
     private static let connectionCount = 4
-    private static let waitingLimit = 64
+    /// A post has a second more for this many bytes. Only a dead connection is slower, and it holds up nothing but other entries.
+    private static let slowestRate = 16 << 10
     /// The longest response to a post, in bytes. Responses are empty or one line.
     private static let answerLimit = 64 << 10
 
+    /// While the member's stream of messages is open, that takes from it.
+    var outbox: Outbox
     private let id: UInt64
     private let picker: URLPicker
     private let core: TransportCore
     private let connections: [RequestConnection]
-    private var waiting: [Message] = []
+    private var postsWithEntries = 0
+    private var isPosting = false
     private var isStopped = false
 
     init(_ id: UInt64, picker: URLPicker, core: TransportCore) {
         self.id = id
         self.picker = picker
         self.core = core
+        outbox = Outbox(lifetime: .milliseconds(core.settings.requestTimeout))
         connections = (0..<Self.connectionCount).map { _ in RequestConnection(dialer: core.dialer) }
     }
 
     private var peer: Peer? { core.peers[id] }
 
+    /// Puts `message` into the outbox.
     func send(_ message: Message) {
         guard message.type != .snapshot else { return core.events.snapshotReported(id, false) }
-        if let connection = connections.first(where: { !$0.isBusy }) {
+        report(outbox.add(message, now: .now()), "dropped internal Raft message since sending buffer is full")
+        postWaiting()
+    }
+
+    func postWaiting() {
+        // A post that fails at once comes back here.
+        guard !isPosting, !isStopped, peer?.hasStream != true else { return }
+        isPosting = true
+        defer { isPosting = false }
+        while let connection = connections.first(where: { !$0.isBusy }),
+            let message = outbox.take(withEntries: postsWithEntries < Self.connectionCount - 1)
+        {
             post(message, on: connection)
-        } else if waiting.count < Self.waitingLimit {
-            waiting.append(message)
-        } else {
-            core.logger.debug(
-                "dropped internal Raft message since sending buffer is full",
-                metadata: [
-                    "message-type": .string("\(message.type)"), "remote-peer-id": .string(String(id, radix: 16)),
-                    "remote-peer-name": "pipeline",
-                ])
-            lost()
         }
     }
 
-    private func lost() {
-        if let peer { peer.lost() } else { core.events.unreachable(id) }
+    /// Counts a loss and tells Raft. Proposals are logged, too, since their clients learn of it only by a timeout.
+    private func report(_ loss: Outbox.Loss, _ reason: @autoclosure () -> String) {
+        guard loss.messages > 0 else { return }
+        if let peer { peer.lost(loss.messages) } else { core.events.unreachable(id) }
+        guard loss.proposals > 0 else { return }
+        core.warn(
+            "failed to forward proposals to the leader", about: "proposals \(id)",
+            [
+                "remote-peer-id": .string(String(id, radix: 16)), "proposals": .stringConvertible(loss.proposals),
+                "error": .string(reason()),
+            ])
+    }
+
+    private func lost(_ message: Message, _ reason: TransportError) {
+        var loss = Outbox.Loss()
+        loss.add(message)
+        report(loss, "\(reason)")
     }
 
     private func post(_ message: Message, on connection: RequestConnection) {
-        guard let url = picker.pick() else { return lost() }
+        guard let url = picker.pick() else { return lost(message, .noURL) }
         var headers = core.headers(to: url)
         headers.add(name: "Content-Type", value: "application/protobuf")
         let body = ByteBuffer(bytes: message.encoded())
-        // One more second for each MiB.
         let question = RequestConnection.Question(
             method: .POST, path: "/raft", headers: headers, body: body, answerLimit: Self.answerLimit,
-            timeout: .milliseconds(core.settings.writeTimeout) + .seconds(Int64(body.readableBytes >> 20)))
+            timeout: core.setUpAndAnswerTimeout + .seconds(Int64(body.readableBytes / Self.slowestRate)))
+        let withEntries = message.entries.isEmpty ? 0 : 1
+        postsWithEntries += withEntries
         connection.ask(question, at: url) { [self] result in
             guard !isStopped else { return }
+            postsWithEntries -= withEntries
             do throws(TransportError) {
                 try PostAnswer.check(result)
                 peer?.activate()
@@ -68,19 +93,20 @@ final class Pipeline {
                 if PostAnswer.saysRemoved(result) { core.reportRemoval() }
                 peer?.deactivate("write \(message.type) by pipeline", error)
                 peer?.complain(error)
-                lost()
+                lost(message, error)
             }
-            if !waiting.isEmpty { post(waiting.removeFirst(), on: connection) }
+            postWaiting()
         }
     }
 
     func tick(_ now: NIODeadline) {
-        for connection in connections { connection.closeIfIdle(now, limit: PeerTimeout.idlePost) }
+        for connection in connections { connection.closeIfIdle(now) }
+        report(outbox.expire(now), "the connection was too slow for the request timeout")
     }
 
     func stop() {
         isStopped = true
-        waiting = []
+        _ = outbox.expire(.distantFuture)
         for connection in connections { connection.close() }
     }
 }

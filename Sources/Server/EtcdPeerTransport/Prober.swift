@@ -32,7 +32,7 @@ final class Prober {
         lastProbe = now
         let question = RequestConnection.Question(
             method: .GET, path: "/raft/probing", headers: HTTPHeaders(to: url), body: nil,
-            answerLimit: Self.answerLimit, timeout: PeerTimeout.probe)
+            answerLimit: Self.answerLimit, timeout: core.setUpAndAnswerTimeout)
         connection.ask(question, at: url) { [self] result in
             guard case .success(let answer) = result, answer.status == 200,
                 let probe = ProbeAnswer(json: String(buffer: answer.body))

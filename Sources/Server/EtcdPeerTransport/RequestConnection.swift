@@ -41,7 +41,9 @@ final class RequestConnection: @unchecked Sendable {
     private var pending: Pending?
     /// Distinguishes the current connection from abandoned ones.
     private var attempt = 0
-    private(set) var idleSince = NIODeadline.now()
+    /// Until when the connection is kept without a request.
+    private var keptUntil = NIODeadline.now()
+    private var idleTimeout = PeerTimeout.idleConnection
     /// Whether the last request failed because nothing listens at its URL.
     private(set) var wasRefused = false
 
@@ -50,6 +52,7 @@ final class RequestConnection: @unchecked Sendable {
     }
 
     var isBusy: Bool { pending != nil }
+    var isConnected: Bool { channel?.isActive ?? false }
 
     /// Sends `question` to `url`, on the connection that there is or on a new one.
     func ask(_ question: Question, at url: ServiceURL, completion: @escaping Completion) {
@@ -108,7 +111,9 @@ final class RequestConnection: @unchecked Sendable {
             self.pending = pending
         case .end:
             guard let head = pending.head else { return }
-            idleSince = .now()
+            let offer = PeerResponse.keepAliveHeader
+            if head.headers.first(name: offer.name) == offer.value { idleTimeout = PeerTimeout.idleOwnConnection }
+            keptUntil = .now() + idleTimeout
             if !head.isKeepAlive { disconnect() }
             finish(
                 .success(
@@ -136,6 +141,7 @@ final class RequestConnection: @unchecked Sendable {
 
     private func disconnect() {
         attempt += 1
+        idleTimeout = PeerTimeout.idleConnection
         channel?.close(promise: nil)
         channel = nil
     }
@@ -145,9 +151,9 @@ final class RequestConnection: @unchecked Sendable {
         fail(TransportError.stopped)
     }
 
-    /// Ends a connection that nothing has used for `limit`, before the other side does.
-    func closeIfIdle(_ now: NIODeadline, limit: TimeAmount) {
-        if pending == nil, channel != nil, now - idleSince > limit { disconnect() }
+    /// Ends a connection that nothing uses, before the other side does.
+    func closeIfIdle(_ now: NIODeadline) {
+        if pending == nil, channel != nil, now > keptUntil { disconnect() }
     }
 }
 

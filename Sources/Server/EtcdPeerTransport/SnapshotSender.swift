@@ -10,7 +10,7 @@ import NIOPosix
 /// Sends one snapshot, with its database, to a member: it carries out the steps of an `OutgoingTransfer`. Confined to the event
 /// loop; a thread of its own reads the database.
 final class SnapshotSender: @unchecked Sendable {
-    /// The receiver says from memory what it has.
+    /// The receiver says from memory what it has. Without an answer, a transfer begins in etcd's form, or asks again to resume.
     private static let questionTimeout = TimeAmount.seconds(5)
 
     var to: UInt64 { message.to }

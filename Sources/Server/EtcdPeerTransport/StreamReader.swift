@@ -10,7 +10,8 @@ import NIOHTTP1
 /// new ones. So another attempt begins while earlier ones still wait for a response, and also while an open stream is
 /// silent. The first one that the peer accepts replaces the others.
 final class StreamReader: @unchecked Sendable {
-    /// How many attempts may wait at a time. With ``PeerTimeout/nextAttempt`` this covers the default time to connect.
+    /// How many attempts may wait at a time. With ``PeerTimeout/nextAttempt`` this covers the default time to connect;
+    /// with a longer one, the next attempt only begins later.
     private static let attemptLimit = 7
 
     private let kind: StreamKind
@@ -19,6 +20,8 @@ final class StreamReader: @unchecked Sendable {
     private let core: TransportCore
     /// The stream, once the peer has accepted it.
     private var open: StreamReaderConnection?
+    /// The stream of messages that it has replaced, until that ends. Proposals may still be on their way in it.
+    private var replaced: StreamReaderConnection?
     /// The attempts that the peer has not answered.
     private var attempts: [StreamReaderConnection] = []
     private var next: Scheduled<Void>?
@@ -49,7 +52,13 @@ final class StreamReader: @unchecked Sendable {
 
     /// Stops reading the stream while too much of it waits for the owner, so that the sender keeps the rest. Resumes
     /// when there is room.
-    private func followBacklog() { open?.setPaused(backlog.holdsBack()) }
+    private func followBacklog() {
+        let holdsBack = backlog.holdsBack()
+        open?.setPaused(holdsBack)
+        replaced?.setPaused(holdsBack)
+    }
+
+    private var connections: [StreamReaderConnection] { attempts + [open, replaced].compactMap { $0 } }
 
     var isOpen: Bool { open != nil }
 
@@ -95,6 +104,11 @@ final class StreamReader: @unchecked Sendable {
     }
 
     private func ask(_ connection: StreamReaderConnection, _ channel: any Channel) {
+        // The stream that was silent has come back to life.
+        guard isWanting(.now()) else {
+            attempts.removeAll { $0 === connection }
+            return connection.close()
+        }
         // The network works. Only the peer's response is missing now, and one request for it is enough.
         let others = attempts.filter { $0 !== connection }
         attempts = [connection]
@@ -115,7 +129,8 @@ final class StreamReader: @unchecked Sendable {
         guard attempts.contains(where: { $0 === connection }) else { return }
         next?.cancel()
         next = nil
-        let former = open
+        var former = open
+        if kind == .messages, former != nil { swap(&former, &replaced) }
         attempts = []
         open = connection
         former?.close()
@@ -158,6 +173,9 @@ final class StreamReader: @unchecked Sendable {
             peer.picker.unreachable(connection.url)
             if open == nil { peer.deactivate("dial \(kind.name)", reason) }
             peer.complain(reason)
+        } else if connection === replaced {
+            replaced = nil
+            return connection.close()
         } else {
             return
         }
@@ -165,9 +183,13 @@ final class StreamReader: @unchecked Sendable {
         schedule(PeerTimeout.redial)
     }
 
+    func discount(_ pause: TimeAmount, now: NIODeadline) {
+        for connection in connections { connection.lastRead = connection.lastRead.map { min($0 + pause, now) } }
+    }
+
     func tick(_ now: NIODeadline) {
         let limit = TimeAmount.milliseconds(core.settings.readTimeout)
-        for connection in attempts + (open.map { [$0] } ?? []) {
+        for connection in connections {
             if let lastRead = connection.lastRead, now - lastRead > limit { failed(connection, .timedOut) }
         }
         // A peer whose URLs could not be used may have new ones.
@@ -177,8 +199,8 @@ final class StreamReader: @unchecked Sendable {
     func stop() {
         isStopped = true
         next?.cancel()
-        for connection in attempts + (open.map { [$0] } ?? []) { connection.close() }
-        (attempts, open) = ([], nil)
+        for connection in connections { connection.close() }
+        (attempts, open, replaced) = ([], nil, nil)
     }
 
     private func log(_ level: Logger.Level, _ text: Logger.Message, _ more: Logger.Metadata = [:]) {

@@ -5,8 +5,8 @@ import NIOCore
 
 /// Writes one of the streams that a peer has opened. Confined to the event loop.
 final class StreamWriter: @unchecked Sendable {
-    /// How many messages and bytes may wait for the network, as in etcd.
-    private static let messageLimit = 4096
+    /// No message is added once this many bytes wait for the network. That is more than Raft has in flight, and proposals wait in
+    /// the ``Outbox``: so it is reached only when Raft repeats itself to a peer that reads nothing, and Raft repeats what is dropped.
     private static let byteLimit = 50 << 20
     /// A batch is written out at this size, so that the socket does not wait for the end of a long one.
     private static let batchSize = 1 << 20
@@ -29,6 +29,7 @@ final class StreamWriter: @unchecked Sendable {
     private var lastWrite = NIODeadline.now()
     private var lastProgress = NIODeadline.now()
     private var hasWarned = false
+    private var isFlushing = false
 
     init(_ kind: StreamKind, to id: UInt64, core: TransportCore) {
         encoder = StreamEncoder(kind)
@@ -43,7 +44,10 @@ final class StreamWriter: @unchecked Sendable {
 
     /// The peer has opened the stream. If there was one already, the new one replaces it.
     func attach(_ new: PeerServerConnection) {
-        end("replaced")
+        write()
+        // The peer reads on, and proposals would not be sent again.
+        end("replaced", finishes: kind == .messages)
+        if kind == .messages { new.limitUnsentBytes(to: Outbox.chunkSize) }
         encoder = StreamEncoder(kind)
         connection = new
         new.streams(for: self)
@@ -53,20 +57,22 @@ final class StreamWriter: @unchecked Sendable {
         log(.info, "established TCP streaming connection with remote peer")
     }
 
-    /// Adds `message` to the batch, or drops it when too much waits already.
+    private var unsentBytes: Int { waitingBytes + (batchedMessages > 0 ? batch.readableBytes : 0) }
+
+    /// Whether the entries of `message` would not hold up what follows them.
+    func hasRoom(for message: Message) -> Bool { unsentBytes + Outbox.entryBytes(of: message) <= Outbox.chunkSize }
+
+    /// Adds `message` to the batch.
     func send(_ message: Message) {
+        guard unsentBytes + waitingMessages * Outbox.messageCost < Self.byteLimit else { return drop(message) }
         let size = encoder.size(of: message)
-        guard waitingMessages + batchedMessages < Self.messageLimit,
-            waitingBytes + batch.readableBytes + size <= Self.byteLimit
-                || waitingMessages + batchedMessages == 0
-        else { return drop(message) }
         if batchedMessages == 0 { batch.writeRepeatingByte(0, count: Self.chunkHeadSize) }
         batch.writeWithUnsafeMutableBytes(minimumWritableBytes: size) { memory in
             encoder.encode(message, into: memory)
             return size
         }
         batchedMessages += 1
-        if batch.readableBytes >= Self.batchSize { flush() }
+        if batch.readableBytes >= Self.batchSize { write() }
     }
 
     private func drop(_ message: Message) {
@@ -77,8 +83,21 @@ final class StreamWriter: @unchecked Sendable {
         peer?.lost()
     }
 
-    /// Writes the batch to the network.
+    /// Writes the batch to the network, and as much of the outbox as that takes now.
     func flush() {
+        guard !isFlushing else { return }
+        isFlushing = true
+        defer { isFlushing = false }
+        write()
+        guard kind == .messages, let pipeline = peer?.pipeline else { return }
+        while isOpen, let message = pipeline.outbox.take(withEntries: waitingBytes == 0) {
+            send(message)
+            if batch.readableBytes >= Outbox.chunkSize { write() }
+        }
+        write()
+    }
+
+    private func write() {
         guard batchedMessages > 0, let connection else { return }
         finishChunk()
         let (messages, bytes) = (batchedMessages, batch.readableBytes)
@@ -96,8 +115,10 @@ final class StreamWriter: @unchecked Sendable {
             guard let self, case .success = result, connection === self.connection else { return }
             waitingMessages -= messages
             waitingBytes -= bytes
-            if waitingBytes == 0 { hasWarned = false }
             peer?.sent(bytes)
+            guard waitingBytes == 0 else { return }
+            hasWarned = false
+            if kind == .messages { flush() }
         }
     }
 
@@ -114,6 +135,8 @@ final class StreamWriter: @unchecked Sendable {
         batch.moveReaderIndex(to: position)
         batch.writeStaticString("\r\n")
     }
+
+    func discount(_ pause: TimeAmount, now: NIODeadline) { lastProgress = min(lastProgress + pause, now) }
 
     func tick(_ now: NIODeadline) {
         guard let connection else { return }
@@ -140,18 +163,27 @@ final class StreamWriter: @unchecked Sendable {
 
     private func broken(_ reason: TransportError) {
         end("\(reason)")
+        peer?.streamsChanged()
         peer?.deactivate("write on \(kind.name)", reason)
     }
 
-    private func end(_ reason: String) {
+    /// - Parameter finishes: whether the network still gets the time to take what was written.
+    private func end(_ reason: String, finishes: Bool = false) {
         guard let old = connection else { return }
         connection = nil
-        old.close()
-        if waitingMessages + batchedMessages > 0 { peer?.lost(waitingMessages + batchedMessages) }
+        var lost = waitingMessages + batchedMessages
+        if finishes, lost > 0 {
+            old.finishStream().whenFailure { [self, lost] _ in peer?.lost(lost) }
+            lost = 0
+        } else {
+            old.close()
+        }
+        if lost > 0 { peer?.lost(lost) }
         batchedMessages = 0
         batch.clear()
-        peer?.streamsChanged()
-        log(.warning, "lost TCP streaming connection with remote peer", ["error": .string(reason)])
+        log(
+            .warning, "lost TCP streaming connection with remote peer",
+            ["error": .string(reason), "unsent-messages": .stringConvertible(lost)])
     }
 
     func stop() {

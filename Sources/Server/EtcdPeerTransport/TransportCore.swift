@@ -19,15 +19,18 @@ final class TransportCore: @unchecked Sendable {
     /// The time between two warnings about the same subject, and how many subjects are tracked.
     private static let warningInterval = TimeAmount.seconds(30)
     private static let warningLimit = 64
-    /// How many snapshots may be sent at a time; each has a thread and pins pages of the database.
+    /// How many snapshots may be sent at a time; each has a thread and pins pages of the database. Raft repeats a further one.
     private static let senderLimit = 8
-    /// The maximum bytes of posts that are being gathered: two of the longest, or many of the usual size.
+    /// The maximum bytes of posts that are being gathered: two of the longest, or many of the usual size. Members post four
+    /// messages at a time, and only while a stream is missing; one beyond this is refused, which its sender counts and logs.
     private static let bodyBudget = 2 * PeerLimit.postedMessage
     /// The maximum bytes of snapshots' messages that are being gathered: one of the longest. They are short unless
     /// there is a large v2 store.
     private static let snapshotMessageBudget = PeerLimit.message + (1 << 20)
-    /// The longest response to a request other than Raft's traffic: the keys of a large lease, for example.
-    static let answerLimit = 64 << 20
+    /// The longest response to a request other than Raft's traffic: the keys of a large lease, for example. As in etcd.
+    static let answerLimit = 100 << 20
+    /// The round trips of a request on a new connection: TCP's, up to two of TLS, and its own.
+    private static let roundTripsPerRequest: Int64 = 4
     /// Reads of up to 64 KiB, as in etcd, on connections that anyone may open.
     private static let receiveBuffers = AdaptiveRecvByteBufferAllocator(minimum: 1024, initial: 16384, maximum: 65536)
 
@@ -39,7 +42,9 @@ final class TransportCore: @unchecked Sendable {
     let board = StatusBoard()
     /// Counts the posts that the owner has not taken, for all senders together, because a sender's id is only what it
     /// claims.
-    let posted: PeerBacklog
+    private(set) lazy var posted = PeerBacklog(byteLimit: settings.backlogBytes) { [weak self, loop] in
+        loop.execute { [weak self] in self?.passOnHeldMessages() }
+    }
     /// Threads that read and write databases.
     let diskThreads = NIOThreadPool(numberOfThreads: 2)
     let partialDatabase: PartialDatabase
@@ -51,11 +56,12 @@ final class TransportCore: @unchecked Sendable {
     var removed: Set<UInt64> = []
     private var served: [ObjectIdentifier: PeerServerConnection] = [:]
     private var listeners: [any Channel] = []
-    private var requests: [ObjectIdentifier: RequestConnection] = [:]
+    private var requests: [ServiceURL: RequestPool] = [:]
     private var senders: [ObjectIdentifier: SnapshotSender] = [:]
     private var serial: UInt64 = 0
     private var warnings: [String: NIODeadline] = [:]
     private var ticker: RepeatedTask?
+    private var lastTick = NIODeadline.now()
     private var gatheredBytes = 0
     private var gatheredSnapshotBytes = 0
     private var hasReportedRemoval = false
@@ -68,15 +74,16 @@ final class TransportCore: @unchecked Sendable {
         guard let version = ServerVersion(settings.serverVersion),
             let minimum = ServerVersion(settings.minimumClusterVersion)
         else { invariantFailure("the member's own versions have the form major.minor.patch") }
-        posted = PeerBacklog(byteLimit: settings.backlogBytes)
         partialDatabase = PartialDatabase(settings.snapshots, limits: settings.transferLimits)
         identity = PeerIdentity(
             memberID: settings.memberID, clusterID: settings.clusterID, serverVersion: version,
             minimumClusterVersion: minimum)
         // As in etcd: a second, and one election timeout.
-        dialer = Dialer(
+        var dialer = Dialer(
             loop: loop, names: HostNames(loop: loop), timeout: .milliseconds(1000 + settings.electionMilliseconds),
             tls: settings.dialler, localAddress: settings.localAddress)
+        dialer.handshakeTimeout = PeerTimeout.handshake
+        self.dialer = dialer
         diskThreads.start()
         do {
             for path in try settings.snapshots.removeUnfinishedDatabases() {
@@ -95,6 +102,14 @@ final class TransportCore: @unchecked Sendable {
 
     private func tick() {
         let now = NIODeadline.now()
+        // While this process did not run, no peer could be heard, and the peers may have been paused with it.
+        let pause = now - lastTick - Self.tickInterval
+        if pause > Self.tickInterval { for peer in peers.values { peer.discount(pause, now: now) } }
+        lastTick = now
+        for (url, pool) in requests {
+            pool.tick(now)
+            if pool.isEmpty { requests[url] = nil }
+        }
         for peer in peers.values { peer.tick(now) }
         for remote in remotes.values { remote.tick(now) }
         for sender in senders.values { sender.tick(now) }
@@ -245,6 +260,10 @@ final class TransportCore: @unchecked Sendable {
         if !admitted.isEmpty { events.received(backlog.add(admitted, bytes: bytes)) }
     }
 
+    private func passOnHeldMessages() {
+        for connection in served.values { connection.passOnHeldMessage() }
+    }
+
     /// Why `message` must not reach Raft by a stream or a post.
     func refusal(of message: Message) -> MessageRefusal? {
         if message.type == .snapshot { return .notForPeers(.snapshot) }
@@ -370,6 +389,15 @@ final class TransportCore: @unchecked Sendable {
 
     // MARK: Requests apart from Raft's traffic
 
+    /// The timeout of a post or a probe, which may have to connect first: no shorter than etcd would wait.
+    var setUpAndAnswerTimeout: TimeAmount { dialer.timeout + .milliseconds(settings.writeTimeout) }
+
+    /// What the way to `url` adds to a request. A round trip above the election timeout was a pause, or there is no cluster.
+    private func travelTime(to url: ServiceURL) -> TimeAmount {
+        let roundTrip = peers.values.first { $0.picker.urls.contains(url) }?.status.roundTripNanoseconds ?? 0
+        return Self.roundTripsPerRequest * min(.nanoseconds(roundTrip), .milliseconds(settings.electionMilliseconds))
+    }
+
     func request(
         _ request: PeerRequest, urls: ArraySlice<String>, timeout: TimeAmount,
         completion: @escaping @Sendable (Result<PeerResponse, any Error>) -> Void
@@ -387,18 +415,15 @@ final class TransportCore: @unchecked Sendable {
         } catch {
             return failed(TransportError.url(error.description))
         }
-        let connection = RequestConnection(dialer: dialer)
-        requests[ObjectIdentifier(connection)] = connection
+        let pool = requests[url] ?? RequestPool(url, dialer: dialer, limit: max(1, settings.connectionLimit / 2))
+        requests[url] = pool
         var headers = HTTPHeaders(to: url)
         for (name, value) in request.headers { headers.add(name: name, value: value) }
-        headers.add(name: "Connection", value: "close")
         let question = RequestConnection.Question(
             method: HTTPMethod(rawValue: request.method), path: request.target, headers: headers,
             body: request.body.isEmpty ? nil : ByteBuffer(bytes: request.body), answerLimit: Self.answerLimit,
-            timeout: timeout)
-        connection.ask(question, at: url) { result in
-            self.requests[ObjectIdentifier(connection)] = nil
-            connection.close()
+            timeout: timeout + travelTime(to: url))
+        pool.ask(question) { result in
             switch result {
             case .success(let answer):
                 completion(
@@ -423,7 +448,7 @@ final class TransportCore: @unchecked Sendable {
         for peer in peers.values { peer.stop() }
         for remote in remotes.values { remote.stop() }
         for sender in senders.values { sender.finish(.stopped) }
-        for request in requests.values { request.close() }
+        for pool in requests.values { pool.stop() }
         dialer.names.stop()
         (listeners, peers, remotes, requests) = ([], [:], [:], [:])
         return EventLoopFuture.andAllComplete(endings, on: loop).flatMap { [self] in

@@ -44,11 +44,11 @@ import Testing
     @Test func renewingAsksForTheCheckpointToBeCleared() throws {
         lessor.promote(extend: 0, now: 0)
         try lessor.grant(id: 1, ttl: 1000, now: 0)
-        #expect(try lessor.renew(id: 1, now: 1) == LeaseRenewal(ttl: 1000, clearsCheckpoint: false))
+        #expect(try lessor.renew(id: 1, now: 1) == LeaseRenewal(ttl: 1000, checkpointedTTL: nil))
         lessor.checkpoint(id: 1, remainingTTL: 400, now: 600_000)
-        #expect(try lessor.renew(id: 1, now: 600_001) == LeaseRenewal(ttl: 1000, clearsCheckpoint: true))
+        #expect(try lessor.renew(id: 1, now: 600_001) == LeaseRenewal(ttl: 1000, checkpointedTTL: 400))
         lessor.checkpoint(id: 1, remainingTTL: 0, now: 600_002)
-        #expect(try lessor.renew(id: 1, now: 600_003) == LeaseRenewal(ttl: 1000, clearsCheckpoint: false))
+        #expect(try lessor.renew(id: 1, now: 600_003) == LeaseRenewal(ttl: 1000, checkpointedTTL: nil))
     }
 
     /// The log has the checkpoint, even if it is not applied yet: the next primary would give the lease what was left then.

@@ -45,7 +45,7 @@ import Testing
 
         // A renewal counts only once the checkpoint is forgotten everywhere.
         let renewal = try second.core.applier.lessor.renew(id: 7, now: second.now)
-        #expect(renewal == LeaseRenewal(ttl: 300, clearsCheckpoint: true))
+        #expect(renewal.ttl == 300 && renewal.clearsCheckpoint)
         let id = second.core.clearCheckpoints(of: [7], now: second.now)
         trio.cut = []
         try pass(1, trio)

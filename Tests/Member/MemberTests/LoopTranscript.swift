@@ -21,6 +21,7 @@ import Testing
 /// | `b` | member b gets its messages, writes what they bring to its disk, and answers |
 /// | `wait 250` | milliseconds pass, and nobody answers; what the others are sent again meanwhile is not shown |
 /// | `pass 250` | milliseconds pass with everybody answering; what is ordered meanwhile is not shown |
+/// | `pause 250` | milliseconds pass in which the member does not run |
 /// | `behind` | the others write more than their log keeps, and a gets none of it; then their snapshot comes |
 /// | `elsewhere 100` | so many requests wait outside the loop |
 /// | `defragment x` | a client, called x, asks for a defragmentation |
@@ -124,6 +125,7 @@ final class LoopTranscript {
         case "log": try writeLog()
         case "backend": try workOnBackend()
         case "wait": try wait(try number(1))
+        case "pause": now += try number(1)
         case "pass":
             let shown = lines
             try pass(try number(1))
@@ -329,7 +331,12 @@ final class LoopTranscript {
             orders.append("answer \(names[renewal.ticket] ?? "") (\(renewal.outcome))")
         }
         for errand in given.errands {
-            if case .ask(_, let question, _) = errand.work { orders.append("ask for \(question)") }
+            switch errand.work {
+            case .ask(_, .leases(let questions), _):
+                orders.append("ask about leases " + questions.map { "\($0.lease)" }.joined(separator: " "))
+            case .ask(_, let question, _): orders.append("ask for \(question)")
+            default: break
+            }
         }
         errands += given.errands
         for body in given.replies + given.callbacks { body() }

@@ -84,7 +84,7 @@ import Testing
             renew 7
             ----
             advance: propose to b, readIndex to b
-            settle: ask for renewal(lease: 7)
+            settle: ask about leases 7
 
             b
             ----

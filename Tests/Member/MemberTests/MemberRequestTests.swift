@@ -19,16 +19,15 @@ import Testing
 
     // MARK: Forwarding
 
-    @Test func aFewRenewalsAreSentAtATimeAndTheUnsentShareOne() throws {
+    @Test func theRenewalsOfATurnGoToTheLeaderTogetherOrEachByItself() throws {
         let script = try LoopTranscript(leader: "b")
-        #expect(try script.play((1...17).map { "renew \($0)" } + ["renew 17", "renew 1"]).isEmpty)
-        #expect(script.errands.count == 16)
-        let answers = try script.finishErrands { _ in .renewal(.gone) }
-        #expect(answers.count { $0 == "answer renew 1 (gone)" } == 1)
-        #expect(script.errands.count == 2)
+        #expect(try script.play((1...100).map { "renew \($0)" }).isEmpty)
+        #expect(script.errands.count == 1)
+        #expect(try script.finishErrands { _ in .leases(nil) }.isEmpty)
+        #expect(script.errands.count == 100)
         #expect(
-            try script.finishErrands { _ in .renewal(.renewed(ttl: 5)) }
-                == [17, 17, 1].map { "answer renew \($0) (renewed(ttl: 5))" })
+            try script.finishErrands { _ in .leases([.renewed(ttl: 5)]) }
+                == (1...100).map { "answer renew \($0) (renewed(ttl: 5))" })
     }
 
     @Test func whatIsForwardedIsRepeatedUntilItsTimeIsUp() throws {
@@ -41,7 +40,7 @@ import Testing
         let start = script.loop.now
         var answers: [String] = []
         while script.loop.now < start + script.loop.core.settings.requestTimeout {
-            #expect(script.errands.count == 3 && answers.isEmpty && promoted.all.isEmpty && reported.all.isEmpty)
+            #expect(script.errands.count == 2 && answers.isEmpty && promoted.all.isEmpty && reported.all.isEmpty)
             answers += try script.finishErrands { _ in .failed }
             answers += try script.play(["b"])
             script.others.first { $0.core.isLeader }?.core.tick()
@@ -50,16 +49,6 @@ import Testing
         #expect(answers.contains("answer renew 7 (failed(etcdserver: request timed out))"))
         #expect(promoted.all.map(\.failure) == [.timedOut(.timeout)])
         #expect(reported.all.map(\.failure) == [.timeout])
-        #expect(script.errands.isEmpty)
-    }
-
-    @Test func renewalsThatTimedOutUnsentHoldNoOthersUp() throws {
-        let script = try LoopTranscript(leader: "b")
-        try script.play((1...100).map { "renew \($0)" })
-        try script.play(["wait \(script.loop.core.settings.requestTimeout)"])
-        let answers = try script.finishErrands { _ in .renewal(.gone) }
-        #expect(answers.count { $0.contains("(gone)") } == 16)
-        #expect(answers.count { $0.contains("(failed(") } == 84)
         #expect(script.errands.isEmpty)
     }
 
@@ -147,11 +136,11 @@ import Testing
         var readers = StoreV2Readers()
         let asked = [0, 1_000].map { readers.asks(2, connectedSince: 0, isNeeded: true, now: $0) }
         #expect(asked == [true, false])
-        #expect(readers.isWaiting(now: 1_999) && !readers.isWaiting(now: 2_000))
+        #expect(readers.isWaiting)
         readers.note(2, reads: nil)
         let askedAgain = [3_999, 4_000].map { readers.asks(2, connectedSince: 0, isNeeded: true, now: $0) }
         #expect(askedAgain == [false, true])
-        #expect(!readers.isWaiting(now: 4_000))
+        #expect(!readers.isWaiting)
     }
 }
 

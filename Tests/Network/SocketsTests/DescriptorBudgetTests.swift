@@ -8,7 +8,7 @@ import Testing
     func shares(descriptors: Int) {
         let budget = DescriptorBudget(descriptors: descriptors)
         #expect(descriptors - budget.clients - budget.peers == 75)
-        #expect(budget.peers >= 75 && budget.peers <= 1024)
+        #expect(budget.peers >= 75 && budget.peers <= 16_384)
     }
 
     @Test("With the usual limit clients have as many as with etcd")

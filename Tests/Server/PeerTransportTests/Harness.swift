@@ -66,7 +66,7 @@ final class Node: Sendable {
         _ id: UInt64, port: Int? = nil, cluster: UInt64 = Node.cluster, version: String = "3.7.0",
         answer: @escaping @Sendable (PeerCall) -> Void = { $0.respond(PeerResponse(status: 404, text: "no\n")) },
         takes: Bool = true, backlogBytes: Int? = nil, connectionLimit: Int? = nil, readTimeout: Int64? = nil,
-        writeTimeout: Int64? = nil, localAddress: String? = nil,
+        writeTimeout: Int64? = nil, localAddress: String? = nil, electionMilliseconds: Int64 = 1000,
         reply: @escaping @Sendable ([Message]) -> [Message] = { _ in [] }
     ) async throws {
         self.id = id
@@ -81,7 +81,7 @@ final class Node: Sendable {
         let holder = Holder()
         var settings = PeerTransport.Settings(
             memberID: id, clusterID: cluster, serverVersion: version,
-            advertisedPeerURLs: ["http://127.0.0.1:\(boundPort)"], electionMilliseconds: 1000,
+            advertisedPeerURLs: ["http://127.0.0.1:\(boundPort)"], electionMilliseconds: electionMilliseconds,
             snapshots: SnapshotDirectory(disk: POSIXDisk(), path: directory), logger: logger, metrics: metrics)
         if let connectionLimit { settings.connectionLimit = connectionLimit }
         if let backlogBytes { settings.backlogBytes = backlogBytes }

@@ -68,7 +68,7 @@ import Testing
         try await two.stop()
     }
 
-    @Test("Posts are refused while those before them wait, but not heartbeats")
+    @Test("Posts wait while those before them do, but not heartbeats")
     func posts() async throws {
         let two = try await Node(2, takes: false, backlogBytes: 1 << 20)
         let one = try await Node(1)
@@ -77,12 +77,12 @@ import Testing
         one.transport.send([peerAppend(1, 2, behind: 0, bytes: 1 << 20)])
         try await two.log.wait("the first is there") { $0.received.count == 1 }
         one.transport.send([peerAppend(1, 2, behind: 1, bytes: 1)])
-        try await one.log.wait("the second is refused") { $0.unreachable == [2] }
         one.transport.send([peerHeartbeat(1, 2)])
         try await two.log.wait("the heartbeat is there") { $0.received.last == peerHeartbeat(1, 2) }
+        #expect(two.log.now.received.count == 2)
         two.log.change { for part in $0.untaken { part.taken() } }
-        one.transport.send([peerAppend(1, 2, behind: 1, bytes: 1)])
-        try await two.log.wait("the next one is there") { $0.received.count == 3 }
+        try await two.log.wait("the second is there") { $0.received.count == 3 }
+        #expect(one.log.now.unreachable.isEmpty)
         try await one.stop()
         try await two.stop()
     }

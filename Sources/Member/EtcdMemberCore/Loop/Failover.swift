@@ -72,7 +72,6 @@ extension MemberLoop {
             }
             pending.timedOutRequests += lost.count
             for ticket in stranded.errands {
-                // Questions about leases can be repeated, and go to the new leader.
                 var outcome = Errand.Outcome.failed
                 if case .promotion = failover.questions[ticket] { outcome = .promotion(.failure(.timedOut(error))) }
                 finishErrand(ticket, outcome)

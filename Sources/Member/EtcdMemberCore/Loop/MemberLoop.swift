@@ -116,7 +116,8 @@ package final class MemberLoop {
     var renewals = RenewalWaiters()
     var errands = Errands()
     var logged = LoggedRequests()
-    var leaseForwarding = LeaseForwarding()
+    var leaseForwarding: LeaseForwarding<LeaseCaller>
+    var leaseClock: LeaseClock
     var hashChecks: HashChecks
     var storeV2: StoreV2Requests
     /// Whether ``finish()`` has given the last orders.
@@ -163,6 +164,9 @@ package final class MemberLoop {
         firstElection = FirstElection(mayBeAdvanced: configuration.advancesFirstElection, startedAt: now)
         autoCompactor = AutoCompactor(configuration.autoCompaction, checkInterval: pace.autoCompactionCheck)
         autopilot = AutopilotDuties(core, configuration)
+        let election = core.settings.electionMilliseconds
+        leaseForwarding = LeaseForwarding(timeout: core.settings.requestTimeout, resendInterval: 2 * election)
+        leaseClock = LeaseClock(heartbeat: intervals.heartbeat, election: election, now: now)
         hashChecks = HashChecks(configuration.corruptionChecks)
         storeV2 = StoreV2Requests(isServed: configuration.v2.isEnabled)
     }
@@ -173,6 +177,7 @@ package final class MemberLoop {
     package func wake(at now: Int64, stamp: Int64 = 0) {
         self.now = now
         self.stamp = stamp
+        leaseClock.wake(at: now)
         core.followRaft()
     }
 
@@ -304,6 +309,7 @@ package final class MemberLoop {
         requests.answerRefused(core, now: now, &pending.answers)
         finishReads(output)
         finishRenewals(output)
+        forwardLeaseQuestions()
         finishLogged(output)
         followStoreV2(output)
         attendToDamage()
@@ -345,7 +351,8 @@ package final class MemberLoop {
         if core.hasMoreToApply || wantsTurn || end == nil && schedule.mayRestore { return 0 }
         return min(
             timers.deadline(compacts: core.applier.store.compactionPending), schedule.deadline(of: core),
-            membership.stopsAt ?? .max, deferral.deadline, errands.deadline, failover.deadline)
+            membership.stopsAt ?? .max, deferral.deadline, errands.deadline, failover.deadline,
+            leaseForwarding.deadline)
     }
 
     /// The only voter need not wait out an election timeout to find that nobody else leads.
@@ -366,7 +373,7 @@ package final class MemberLoop {
             switch duty {
             case .tick(let due): tick(due: due)
             case .leases:
-                pending.expiredLeases += core.attendToLeases(now: now)
+                pending.expiredLeases += core.attendToLeases(now: now, settled: leaseClock.settled)
                 pending.attendsToLeases = true
                 expireStoreV2Keys()
             case .purge: pending.backendWork.append(.purge(snapshotIndex: core.savedSnapshotIndex))
@@ -449,7 +456,7 @@ package final class MemberLoop {
         requests.end(pace: pace, &pending.answers)
         // First the work that finishing an errand would trigger.
         endStoreV2()
-        endUnsentRenewals()
+        endLeaseForwarding()
         endErrands()
         endLogged()
         endReads()

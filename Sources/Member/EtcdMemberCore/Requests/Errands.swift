@@ -5,7 +5,8 @@ import EtcdMembership
 /// back exactly once, with ``MemberLoop/finishErrand(_:_:)``.
 package struct Errand: Sendable {
     package enum Work: Sendable {
-        /// Send a request to a peer, with a timeout of `timeout` milliseconds for each of its URLs.
+        /// Send a request to a peer, with a timeout of `timeout` milliseconds for each of its URLs. That is the time for the peer's
+        /// work: the owner adds what it has measured of the way there.
         case ask(Member, Question, timeout: Int64)
         /// Hash the published view at its revision.
         case hashStore
@@ -16,8 +17,9 @@ package struct Errand: Sendable {
     }
 
     package enum Question: Sendable {
-        case renewal(lease: Int64)
-        case timeToLive(lease: Int64, keys: Bool)
+        case lease(LeaseQuestion)
+        /// Only members of this project answer this. None of the questions is about keys.
+        case leases([LeaseQuestion])
         case promotion(UInt64, token: String? = nil)
         /// For the autopilot; a ticket makes it an order to defragment.
         case condition(defragmenting: UInt64?)
@@ -31,9 +33,8 @@ package struct Errand: Sendable {
     package enum Outcome: Sendable {
         /// There was no response, or no usable one.
         case failed
-        case renewal(RenewalOutcome)
-        /// Nil if there is no such lease.
-        case timeToLive(LeaseReport?)
+        /// One answer for each question; nil if the member knows no batches.
+        case leases([LeaseAnswer]?)
         case promotion(Result<[Member], MembershipChangeError>)
         /// Nil if the member does not know the question.
         case condition(MemberCondition?)

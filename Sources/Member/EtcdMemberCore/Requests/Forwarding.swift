@@ -11,8 +11,6 @@ struct Forwarding<Decision> {
     var deadline: Int64
     /// Between two attempts, in milliseconds.
     var pause: Int64
-    /// How long one attempt at another member may take, in milliseconds.
-    var attemptTimeout = Int64.max
     var question: Errand.Question
     /// Interprets another member's response.
     var read: (Errand.Outcome) -> Decision?
@@ -33,7 +31,6 @@ extension MemberLoop {
         }
         if core.isLeader { return work.here(attempted) }
         guard let leader else { return attempted(nil) }
-        let timeout = min(work.attemptTimeout, max(1, work.deadline - now))
-        ask(leader: leader, work.question, timeout: timeout) { attempted(work.read($0)) }
+        ask(leader: leader, work.question, timeout: max(1, work.deadline - now)) { attempted(work.read($0)) }
     }
 }

@@ -40,8 +40,7 @@ package enum MemberRequest: Sendable {
     case checkAttaching(leases: Set<Int64>, caller: Caller, Reply<EtcdError?>)
 
     /// What other members forward to the leader. None of it is forwarded again.
-    case renewForPeer(lease: Int64, Reply<RenewalOutcome>)
-    case timeToLiveForPeer(lease: Int64, keys: Bool, Reply<Result<LeaseReport?, LeaseQuestionFailure>>)
+    case leasesForPeer([LeaseQuestion], Reply<[LeaseAnswer]>)
     case promoteForPeer(UInt64, Reply<Result<[Member], MembershipChangeError>>)
 
     /// Another member compares its history with this one's. The reply is nil if this one is damaged.
@@ -114,8 +113,7 @@ extension MemberLoop {
             reportLease(lease, keys: keys, to: caller, answering(reply))
         case .leases(let caller, let reply): answer(reply, leases(for: caller))
         case .checkAttaching(let leases, let caller, let reply): answer(reply, refusal(of: caller, attachingTo: leases))
-        case .renewForPeer(let lease, let reply): renew(lease, reply)
-        case .timeToLiveForPeer(let lease, let keys, let reply): reportHere(lease, keys: keys, answering(reply))
+        case .leasesForPeer(let questions, let reply): answerAsLeader(questions, answering(reply))
         case .promoteForPeer(let id, let reply): promoteHere(id, answering(reply))
         case .reportHistory(let span, let reply): report(span, answering(reply))
         case .offerStore(let request, let reply): answer(reply, offerStore(for: request))

@@ -8,7 +8,7 @@ import EtcdStoreV2
 /// one dead member would block the API. So members are asked as soon as they connect, so that they are known when they
 /// are down.
 struct StoreV2Readers {
-    /// The timeout of a query, and so how long requests wait for it, in milliseconds.
+    /// The timeout of a query, in milliseconds. Requests wait until it has ended.
     static let timeout: Int64 = 2_000
     /// A connected member that did not answer is asked again after this many milliseconds. Nothing waits for that.
     private static let pause: Int64 = 4_000
@@ -52,9 +52,7 @@ struct StoreV2Readers {
     mutating func forget(_ id: UInt64) { peers[id] = nil }
 
     /// Whether a response is on its way that requests wait for.
-    func isWaiting(now: Int64) -> Bool {
-        peers.values.contains { $0.state == .awaited && now < $0.askedAt + Self.timeout }
-    }
+    var isWaiting: Bool { peers.values.contains { $0.state == .awaited } }
 
     /// Why no v2 request may be written with the members `others` in the cluster; nil if it may.
     func refusal(beside others: [Member]) -> StoreV2Error? {

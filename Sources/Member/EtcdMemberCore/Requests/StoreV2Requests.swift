@@ -80,7 +80,7 @@ extension MemberLoop {
     }
 
     private func releaseHeld() {
-        guard !storeV2.held.isEmpty, !storeV2.readers.isWaiting(now: now) else { return }
+        guard !storeV2.held.isEmpty, !storeV2.readers.isWaiting else { return }
         let held = storeV2.held
         storeV2.held = []
         if let refusal = storeV2.readers.refusal(beside: otherMembers) {
@@ -132,7 +132,7 @@ extension MemberLoop {
     func expireStoreV2Keys() {
         guard core.isLeader, core.applier.keyTree.hasExpiringNodes else { return }
         askReaders(isNeeded: true)
-        guard !storeV2.readers.isWaiting(now: now), storeV2.readers.refusal(beside: otherMembers) == nil else { return }
+        guard !storeV2.readers.isWaiting, storeV2.readers.refusal(beside: otherMembers) == nil else { return }
         core.expireKeys(at: timeOfDay())
     }
 

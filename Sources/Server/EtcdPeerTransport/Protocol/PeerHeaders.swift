@@ -67,7 +67,6 @@ package struct PeerRefusal: Equatable, Sendable {
     package static let methodNotAllowed = PeerRefusal(status: 405, text: "Method Not Allowed")
     package static let unreadable = PeerRefusal(status: 400, text: "error reading raft message")
     package static let undecodable = PeerRefusal(status: 400, text: "error unmarshalling raft message")
-    package static let notProcessed = PeerRefusal(status: 500, text: "error processing raft message")
     package static let wrongMessageType = PeerRefusal(status: 400, text: "wrong raft message type")
 
     /// The response to a removed member that posts a message. An etcd member that receives it stops.

@@ -24,24 +24,15 @@ struct ErrandRunner: Sendable {
     }
 
     private func ask(_ member: Member, _ question: Errand.Question, timeout: TimeAmount) async -> Errand.Outcome? {
-        func post(_ path: String, _ body: [UInt8]) async -> PeerResponse? {
-            let request = PeerRequest("POST", path, headers: [("content-type", "application/protobuf")], body: body)
-            return try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
-        }
         switch question {
-        case .renewal(let lease):
-            guard let response = await post(LeaseInternal.renewalPath, LeaseInternal.renewal(of: lease)) else {
-                return nil
-            }
-            if response.status == 404 { return .renewal(.gone) }
-            guard response.status == 200 else { return nil }
-            return LeaseInternal.renewedTTL(in: response.body, of: lease).map { .renewal(.renewed(ttl: $0)) }
-        case .timeToLive(let lease, let keys):
-            let body = LeaseInternal.request(lease: lease, keys: keys)
-            guard let response = await post(LeaseInternal.questionPath, body) else { return nil }
-            if response.status == 404 { return .timeToLive(nil) }
-            guard response.status == 200 else { return nil }
-            return LeaseInternal.timeToLive(in: response.body, of: lease).map { .timeToLive($0) }
+        case .lease(let question):
+            let response = try? await peers.request(
+                LeaseInternal.request(question), urls: member.peerURLs, timeout: timeout)
+            return response.flatMap { LeaseInternal.answer(in: $0, to: question) }.map { .leases([$0]) }
+        case .leases(let questions):
+            let request = LeaseBatch.request(questions, clusterID: status.clusterID)
+            let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
+            return response.flatMap { LeaseBatch.outcome($0, of: questions) }
         case .condition(let ticket):
             let request = ConditionRequest.request(defragmenting: ticket, clusterID: status.clusterID)
             let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)

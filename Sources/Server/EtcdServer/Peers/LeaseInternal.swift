@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdMemberCore
+import EtcdPeerTransport
 import EtcdWireFormat
 
 /// The messages by which members ask the leader about leases. A renewal is the client's own message. A time-to-live
@@ -8,6 +9,24 @@ import EtcdWireFormat
 enum LeaseInternal {
     static let renewalPath = "/leases"
     static let questionPath = "/leases/internal"
+
+    /// The request that asks `question` by itself.
+    static func request(_ question: LeaseQuestion) -> PeerRequest {
+        let (path, body) =
+            question.kind == .renewal
+            ? (renewalPath, renewal(of: question.lease))
+            : (questionPath, request(lease: question.lease, keys: question.kind == .keys))
+        return PeerRequest("POST", path, headers: [("content-type", "application/protobuf")], body: body)
+    }
+
+    /// Nil if the response is of no use.
+    static func answer(in response: PeerResponse, to question: LeaseQuestion) -> LeaseAnswer? {
+        if response.status == 404 { return .gone }
+        guard response.status == 200 else { return nil }
+        return question.kind == .renewal
+            ? renewedTTL(in: response.body, of: question.lease).map { .renewed(ttl: $0) }
+            : timeToLive(in: response.body, of: question.lease).map { .report($0) }
+    }
 
     static func renewal(of lease: Int64) -> [UInt8] {
         var writer = WireWriter()

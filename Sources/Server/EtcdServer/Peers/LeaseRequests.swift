@@ -9,34 +9,40 @@ extension PeerService {
     func renewLease(_ call: PeerCall) {
         if refuseAllBut(["POST"], call) { return }
         guard let lease = Self.renewedLease(call.request.body) else { return Self.refuseUnreadable(call) }
-        member.ask(
-            .renewForPeer(lease: lease) { outcome in
-                switch outcome {
-                case .renewed(let ttl):
-                    // etcd leaves the header out.
-                    var writer = WireWriter()
-                    writer.int64(2, lease)
-                    writer.int64(3, ttl)
-                    Self.respond(call, writer.bytes)
-                case .gone: call.respond(PeerResponse(status: 404, text: "lease not found\n"))
-                case .notPrimary: call.respond(PeerResponse(status: 400, text: "not a primary lessor\n"))
-                case .refused, .failed: Self.respondLate(call)
-                }
-            })
+        answer(LeaseQuestion(.renewal, lease), of: call)
     }
 
     /// Responds with the remaining TTL of the lease in `call`.
     func leaseTimeToLive(_ call: PeerCall) {
         if refuseAllBut(["POST"], call) { return }
         guard let question = LeaseInternal.question(in: call.request.body) else { return Self.refuseUnreadable(call) }
+        answer(LeaseQuestion(question.keys ? .keys : .timeToLive, question.lease), of: call)
+    }
+
+    /// Answers all questions of a ``LeaseBatch``.
+    func answerLeaseBatch(_ call: PeerCall) {
+        if refuseAllBut(["POST"], call) { return }
+        guard let batch = LeaseBatch.questions(in: call.request.body) else { return Self.refuseUnreadable(call) }
+        guard batch.clusterID == status.clusterID else {
+            return call.respond(PeerResponse(status: 412, text: "cluster ID mismatch\n"))
+        }
+        member.ask(.leasesForPeer(batch.questions) { call.respond(LeaseBatch.response($0)) })
+    }
+
+    private func answer(_ question: LeaseQuestion, of call: PeerCall) {
         member.ask(
-            .timeToLiveForPeer(lease: question.lease, keys: question.keys) { answer in
-                switch answer {
-                case .success(let found?):
-                    Self.respond(call, LeaseInternal.response(lease: question.lease, found))
-                case .success(nil): call.respond(PeerResponse(status: 404, text: "lease not found\n"))
-                case .failure(.notPrimary): call.respond(PeerResponse(status: 400, text: "not a primary lessor\n"))
-                case .failure(.timedOut): Self.respondLate(call)
+            .leasesForPeer([question]) { answers in
+                switch answers[0] {
+                case .renewed(let ttl):
+                    // etcd leaves the header out.
+                    var writer = WireWriter()
+                    writer.int64(2, question.lease)
+                    writer.int64(3, ttl)
+                    Self.respond(call, writer.bytes)
+                case .report(let found): Self.respond(call, LeaseInternal.response(lease: question.lease, found))
+                case .gone: call.respond(PeerResponse(status: 404, text: "lease not found\n"))
+                case .notPrimary: call.respond(PeerResponse(status: 400, text: "not a primary lessor\n"))
+                case .timedOut: Self.respondLate(call)
                 }
             })
     }

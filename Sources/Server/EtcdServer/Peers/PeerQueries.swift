@@ -20,7 +20,7 @@ struct PeerQueries {
         var readsStoreV2: Bool { isOurs || server.map { $0 < .storageVersions } ?? false }
     }
 
-    /// The timeout of one request: etcd's dial timeout plus an election timeout.
+    /// How long a member may take for an answer from memory. The transport adds the way there, and the leader asks again.
     static let timeout = TimeAmount.seconds(2)
 
     private let peers: PeerTransport
@@ -32,10 +32,10 @@ struct PeerQueries {
     }
 
     /// The versions that `members` report, in their order; nil for one that does not answer. All are asked at once.
-    func versions(of members: [Member]) async -> [Versions?] {
+    func versions(of members: [Member], timeout: TimeAmount = Self.timeout) async -> [Versions?] {
         await withTaskGroup(of: (Int, Versions?).self) { group in
             for (position, member) in members.enumerated() {
-                group.addTask { (position, await version(of: member)) }
+                group.addTask { (position, await version(of: member, timeout: timeout)) }
             }
             var versions = [Versions?](repeating: nil, count: members.count)
             for await (position, version) in group { versions[position] = version }
@@ -110,10 +110,10 @@ struct PeerQueries {
     }
 
     /// Whether the cluster of `members` is being downgraded, according to the first of them that answers.
-    func isDowngrading(_ members: [Member]) async -> Bool {
+    func isDowngrading(_ members: [Member], timeout: TimeAmount) async -> Bool {
         for member in members {
             // Members before 3.5 do not have this path.
-            guard let response = try? await get("/downgrade/enabled", at: member.peerURLs, timeout: Self.timeout) else {
+            guard let response = try? await get("/downgrade/enabled", at: member.peerURLs, timeout: timeout) else {
                 continue
             }
             return response.body == Array("true".utf8)

@@ -32,6 +32,7 @@ final class PeerService: Sendable {
         case RepairProtocol.storePath: offerStore(call)
         case LeaseInternal.renewalPath: renewLease(call)
         case LeaseInternal.questionPath: leaseTimeToLive(call)
+        case LeaseBatch.path: answerLeaseBatch(call)
         case let path where path.hasPrefix(Promotion.path): promote(call)
         case "/downgrade/enabled": downgradeEnabled(call)
         case ConditionRequest.path: ConditionRequest.answer(call, by: self)

@@ -133,9 +133,11 @@ struct RepairRun {
                 if Clock.milliseconds >= due { break }
                 try? await Task.sleep(for: .milliseconds(Self.pauseStep))
             }
+            // This transport has measured no round trips. A request takes up to four, each shorter than the election timeout.
+            let timeout = StoreRepair.timeout + 4 * Int64(configuration.electionMilliseconds)
             let offer: StoreOffer? = await RepairProtocol.ask(
                 step.request, at: RepairProtocol.storePath, of: step.urls, cluster: repair.directory.clusterID,
-                through: peers, timeout: .milliseconds(StoreRepair.timeout))
+                through: peers, timeout: .milliseconds(timeout))
             guard let obstacle = repair.take(offer) else { continue }
             let (reason, advice) = obstacle.explanation
             if Clock.milliseconds >= reminders[advice] ?? .min {

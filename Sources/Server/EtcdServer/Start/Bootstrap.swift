@@ -18,9 +18,10 @@ struct Bootstrap {
     /// The configuration from the flags, with the members that discovery has found.
     var configuration: MemberConfiguration
 
-    /// How long other members may take to say whether this one has been bootstrapped (etcd's BootstrapTimeout).
+    /// How long other members may take to say whether this one has been bootstrapped (etcd's BootstrapTimeout). Every new cluster
+    /// waits this long. Without an answer the member starts, and ends when its leader shows that it has lost a log.
     private static let bootstrapTimeout = TimeAmount.seconds(1)
-    /// How long the members of a running cluster may take to describe it.
+    /// How long the members of a running cluster may take to describe it, as in etcd.
     private static let joinTimeout = TimeAmount.seconds(10)
 
     /// Asks the members that `configuration` names, unless the data directory already contains a member, or all members are known to
@@ -124,8 +125,11 @@ struct Bootstrap {
         let own = try cluster.member(configuration.name, of: initial, by: comparison)
         // Only a member that has had a log can have published its client URLs.
         guard own.clientURLs.isEmpty else { throw Self.alreadyBootstrapped(own) }
-        let versions = await queries.versions(of: cluster.members.filter { $0.id != own.id }).compactMap { $0?.cluster }
-        let isDowngrading = await queries.isDowngrading(cluster.members.filter { $0.id != own.id })
+        // Nothing is known of the distance yet, and one of the answers needs a linearizable read: each gets etcd's request timeout.
+        let timeout = TimeAmount.milliseconds(5_000 + 2 * Int64(configuration.electionMilliseconds))
+        let peers = cluster.members.filter { $0.id != own.id }
+        let versions = await queries.versions(of: peers, timeout: timeout).compactMap { $0?.cluster }
+        let isDowngrading = await queries.isDowngrading(peers, timeout: timeout)
         guard RunningCluster.isCompatible(versions, isDowngrading: isDowngrading) else {
             let told = versions.map(\.series).joined(separator: ", ")
             let remedy =

@@ -1,0 +1,40 @@
+/// The time by which a leader judges whether leases have expired. It stays behind the member's own time while renewals may be waiting,
+/// so that no lease is lost because the leader was slow. Times are in milliseconds.
+struct LeaseClock {
+    private let longestSleep: Int64
+    private let grace: Int64
+    private var lastTurn: Int64
+    /// When the member last stopped running, and until when renewals may still arrive that were sent meanwhile.
+    private var pause = (start: Int64.min, heardUntil: Int64.min)
+    /// How many batches of renewals wait for their confirmation, by their arrival.
+    private var unconfirmed: [Int64: Int] = [:]
+
+    /// A member has a turn in every `heartbeat` interval. After a pause, clients get one `election` timeout, as from a new leader.
+    init(heartbeat: Int64, election: Int64, now: Int64) {
+        longestSleep = 2 * heartbeat
+        grace = election
+        lastTurn = now
+    }
+
+    /// A turn begins. Each pause starts later than the one before, so a member that pauses again and again still ends leases.
+    mutating func wake(at now: Int64) {
+        if now - lastTurn > longestSleep, now >= pause.heardUntil { pause = (lastTurn, now + grace) }
+        lastTurn = now
+    }
+
+    private var heard: Int64 { lastTurn < pause.heardUntil ? pause.start : lastTurn }
+
+    /// Renewals begin to wait. Returns the time that counts as their arrival.
+    mutating func beginRenewals() -> Int64 {
+        let arrival = heard
+        unconfirmed[arrival, default: 0] += 1
+        return arrival
+    }
+
+    mutating func endRenewals(arrival: Int64) {
+        unconfirmed[arrival] = unconfirmed[arrival].flatMap { $0 > 1 ? $0 - 1 : nil }
+    }
+
+    /// No renewal that waits or is yet to come arrives before this time. Leases that had expired by then may be revoked.
+    var settled: Int64 { min(heard, unconfirmed.keys.min() ?? .max) }
+}

@@ -1,0 +1,193 @@
+import EtcdAPI
+import EtcdInvariants
+
+/// Takes clients' questions about leases to the leader, and repeats them until one attempt is conclusive or the request times out.
+///
+/// No question waits for the answer to another. They leave in batches, several of which are under way at once; a leader that knows no
+/// batches gets each question by itself. The first conclusive answer wins, however late it comes and whichever attempt it belongs to.
+///
+/// A question that waits is in exactly one place: `unsent`, `retries`, or an attempt that is not superseded. Times are in
+/// milliseconds.
+struct LeaseForwarding<Client> {
+    struct Leader: Equatable {
+        var id: UInt64
+        var term: UInt64
+    }
+
+    /// Questions for the leader. The owner reports the result once, under `number`.
+    struct Request {
+        var number: UInt64
+        var questions: [LeaseQuestion]
+        /// If not, there is one question, for etcd's routes.
+        var isBatch: Bool
+        /// After this time no client waits for the answer any more.
+        var timeout: Int64
+    }
+
+    /// What a client is told: a conclusive answer, or an error.
+    struct Reply {
+        var client: Client
+        var lease: Int64
+        var result: Result<LeaseAnswer, EtcdError>
+    }
+
+    /// The questions of one request, which then has about 100 KB and takes the leader a few milliseconds. More make further requests.
+    static var batchSize: Int { 10_000 }
+    /// The pause after a batch is this fraction of the time that the oldest has been under way. So waiting adds at most an eighth to
+    /// a question's time, and a few dozen connections suffice at any rate and distance.
+    private static var spacing: Int64 { 8 }
+    /// The pause before a question that has failed is asked again, as in etcd.
+    private static var retryPause: Int64 { 50 }
+
+    private struct Waiting {
+        var question: LeaseQuestion
+        var client: Client
+        var deadline: Int64
+    }
+
+    private struct Attempt {
+        var questions: [UInt64]
+        /// Set when its questions were queued again, so that its failure changes nothing.
+        var isSuperseded = false
+    }
+
+    private let timeout: Int64
+    private let resendInterval: Int64
+    private var leader: Leader?
+    private var leaderTakesBatches = true
+    /// By their numbers, which are in the order of their deadlines.
+    private var waiting: [UInt64: Waiting] = [:]
+    private var numbers: Range<UInt64> = 0..<0
+    private var unsent: [UInt64] = []
+    private var retries: [UInt64] = []
+    private var retryAt = Int64.max
+    private var attempts: [UInt64: Attempt] = [:]
+    private var lastAttempt: UInt64 = 0
+    /// The batches that are under way and not superseded, the oldest first.
+    private var batches: [(number: UInt64, sentAt: Int64)] = []
+    private var nextBatchAt = Int64.min
+
+    /// - Parameter resendInterval: after this time without an answer a batch is sent again, since its connection may be dead.
+    init(timeout: Int64, resendInterval: Int64) {
+        self.timeout = timeout
+        self.resendInterval = resendInterval
+    }
+
+    var isEmpty: Bool { waiting.isEmpty }
+
+    /// When ``advance(leader:now:)`` has something to do, if nothing else happens.
+    var deadline: Int64 {
+        guard !waiting.isEmpty else { return .max }
+        var next = min(retryAt, waiting[numbers.lowerBound]?.deadline ?? 0)
+        if let oldest = batches.first { next = min(next, oldest.sentAt + resendInterval) }
+        if !unsent.isEmpty, leader != nil { next = min(next, batches.isEmpty ? 0 : nextBatchAt) }
+        return next
+    }
+
+    mutating func add(_ question: LeaseQuestion, for client: Client, now: Int64) {
+        waiting[numbers.upperBound] = Waiting(question: question, client: client, deadline: now + timeout)
+        unsent.append(numbers.upperBound)
+        numbers = numbers.lowerBound..<numbers.upperBound + 1
+    }
+
+    /// What to send now, and which clients have timed out. `leader` is nil while none is known.
+    mutating func advance(leader: Leader?, now: Int64) -> (requests: [Request], replies: [Reply]) {
+        if leader != self.leader {
+            self.leader = leader
+            leaderTakesBatches = true
+            for number in attempts.keys.sorted() { supersede(number) }
+            retryAt = now
+        }
+        while let oldest = batches.first, now >= oldest.sentAt + resendInterval { supersede(oldest.number) }
+        if now >= retryAt {
+            unsent += retries
+            (retries, retryAt) = ([], .max)
+        }
+        let expired = fail(until: now, with: leader == nil ? .noLeader : .timeout)
+        return (leader == nil ? [] : send(now: now), expired)
+    }
+
+    /// The request `number` has ended, with one answer for each of its questions or with none.
+    mutating func finish(_ number: UInt64, answers: [LeaseAnswer], now: Int64) -> [Reply] {
+        guard let attempt = attempts.removeValue(forKey: number) else { return [] }
+        batches.removeAll { $0.number == number }
+        let isAnswered = answers.count == attempt.questions.count
+        var replies: [Reply] = []
+        for (position, question) in attempt.questions.enumerated() {
+            if isAnswered, answers[position].isConclusive {
+                guard let done = waiting.removeValue(forKey: question) else { continue }
+                replies.append(
+                    Reply(client: done.client, lease: done.question.lease, result: .success(answers[position])))
+            } else if !attempt.isSuperseded, waiting[question] != nil {
+                retries.append(question)
+                retryAt = min(retryAt, now + Self.retryPause)
+            }
+        }
+        return replies
+    }
+
+    /// The request `number` was a batch, and its receiver knows none.
+    mutating func finishUnknown(_ number: UInt64) {
+        if attempts[number]?.isSuperseded == false {
+            leaderTakesBatches = false
+            for batch in batches { supersede(batch.number) }
+        }
+        attempts[number] = nil
+    }
+
+    /// The member stops.
+    mutating func end() -> [Reply] { fail(until: .max, with: .stopped) }
+
+    private mutating func supersede(_ number: UInt64) {
+        guard let attempt = attempts[number], !attempt.isSuperseded else { return }
+        attempts[number]?.isSuperseded = true
+        batches.removeAll { $0.number == number }
+        unsent += attempt.questions
+    }
+
+    private mutating func fail(until time: Int64, with error: EtcdError) -> [Reply] {
+        var replies: [Reply] = []
+        while let number = numbers.first, waiting[number].map({ time >= $0.deadline }) ?? true {
+            numbers.removeFirst()
+            guard let late = waiting.removeValue(forKey: number) else { continue }
+            replies.append(Reply(client: late.client, lease: late.question.lease, result: .failure(error)))
+        }
+        invariant(waiting.count <= numbers.count, "a question about a lease waits without a deadline")
+        // Without a leader nothing else empties the queue.
+        if !replies.isEmpty { unsent.removeAll { [first = numbers.lowerBound] in $0 < first } }
+        return replies
+    }
+
+    private mutating func send(now: Int64) -> [Request] {
+        guard !unsent.isEmpty, batches.isEmpty || now >= nextBatchAt else { return [] }
+        var requests: [Request] = []
+        var batch: [UInt64] = []
+        for number in unsent {
+            guard let question = waiting[number]?.question else { continue }
+            // The keys of one lease may be megabytes, which no renewal should wait for.
+            guard leaderTakesBatches, question.kind != .keys else {
+                requests.append(begin([number], isBatch: false, now: now))
+                continue
+            }
+            batch.append(number)
+            if batch.count == Self.batchSize {
+                requests.append(begin(batch, isBatch: true, now: now))
+                batch = []
+            }
+        }
+        unsent = []
+        if !batch.isEmpty { requests.append(begin(batch, isBatch: true, now: now)) }
+        if let oldest = batches.first { nextBatchAt = now + max(1, (now - oldest.sentAt) / Self.spacing) }
+        return requests
+    }
+
+    private mutating func begin(_ questions: [UInt64], isBatch: Bool, now: Int64) -> Request {
+        lastAttempt += 1
+        attempts[lastAttempt] = Attempt(questions: questions)
+        if isBatch { batches.append((lastAttempt, now)) }
+        let deadline = questions.max().flatMap { waiting[$0]?.deadline } ?? now
+        return Request(
+            number: lastAttempt, questions: questions.compactMap { waiting[$0]?.question }, isBatch: isBatch,
+            timeout: deadline - now)
+    }
+}

@@ -1,0 +1,100 @@
+import EtcdRaftMessages
+import NIOCore
+
+/// The messages to one member that neither a stream nor a post has taken yet. Those without entries, such as heartbeats and votes,
+/// overtake the others. Nothing is dropped for being many: a message waits for as long as its client would.
+struct Outbox {
+    /// A proposal is split into messages of about this size, unless one entry is larger. Other messages wait for one of them at most.
+    static let chunkSize = 64 << 10
+    /// What a waiting message takes in memory besides its entries.
+    static let messageCost = 256
+    /// A last bound on the bytes of each queue, above the largest windows within which members send proposals and appends.
+    static let byteLimit = 1 << 30
+
+    /// Messages that did not reach a member, and how many proposals were in them. Only those are not repeated by Raft.
+    struct Loss: Equatable {
+        var messages = 0
+        var proposals = 0
+
+        mutating func add(_ message: Message) {
+            messages += 1
+            if message.type == .propose { proposals += message.entries.count }
+        }
+    }
+
+    private struct Queue {
+        var items = CircularBuffer<(message: Message, bytes: Int, expiry: NIODeadline)>()
+        var bytes = 0
+
+        mutating func take() -> Message? {
+            guard let first = items.popFirst() else { return nil }
+            bytes -= first.bytes
+            return first.message
+        }
+
+        mutating func add(_ message: Message, expiry: NIODeadline, _ loss: inout Loss) {
+            guard bytes < Outbox.byteLimit else { return loss.add(message) }
+            let size = Outbox.messageCost + Outbox.entryBytes(of: message)
+            items.append((message, size, expiry))
+            bytes += size
+        }
+
+        mutating func expire(_ now: NIODeadline, _ loss: inout Loss) {
+            while let expiry = items.first?.expiry, expiry <= now, let message = take() { loss.add(message) }
+        }
+    }
+
+    private let lifetime: TimeAmount
+    private var control = Queue()
+    private var bulk = Queue()
+
+    /// - Parameter lifetime: the timeout of clients' requests.
+    init(lifetime: TimeAmount) {
+        self.lifetime = lifetime
+    }
+
+    var isEmpty: Bool { control.items.isEmpty && bulk.items.isEmpty }
+
+    static func entryBytes(of message: Message) -> Int { message.entries.reduce(0) { $0 + $1.encodedSize } }
+
+    /// Returns what did not fit.
+    mutating func add(_ message: Message, now: NIODeadline) -> Loss {
+        var loss = Loss()
+        let expiry = now + lifetime
+        if message.entries.isEmpty {
+            control.add(message, expiry: expiry, &loss)
+        } else if message.type == .propose {
+            for chunk in Self.chunks(of: message) { bulk.add(chunk, expiry: expiry, &loss) }
+        } else {
+            bulk.add(message, expiry: expiry, &loss)
+        }
+        return loss
+    }
+
+    private static func chunks(of proposal: Message) -> [Message] {
+        var empty = proposal
+        empty.entries = []
+        var chunks: [Message] = []
+        var room = 0
+        for entry in proposal.entries {
+            if chunks.isEmpty || entry.encodedSize > room {
+                chunks.append(empty)
+                room = chunkSize
+            }
+            chunks[chunks.count - 1].entries.append(entry)
+            room -= entry.encodedSize
+        }
+        return chunks
+    }
+
+    /// The next message; one with entries only if `withEntries` allows it.
+    mutating func take(withEntries: Bool) -> Message? { control.take() ?? (withEntries ? bulk.take() : nil) }
+
+    /// Drops what no client waits for any more.
+    mutating func expire(_ now: NIODeadline) -> Loss {
+        var loss = Loss()
+        control.expire(now, &loss)
+        bulk.expire(now, &loss)
+        return loss
+    }
+}

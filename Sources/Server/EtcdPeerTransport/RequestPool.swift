@@ -1,0 +1,96 @@
+import EtcdMembership
+import NIOCore
+
+/// The connections to one URL for requests other than Raft's traffic. Confined to the event loop.
+///
+/// Each carries one request at a time, since Go's server would answer pipelined ones one after the other, and is kept for the next.
+/// Their number follows the demand. A request takes the first that becomes free, or a new one.
+final class RequestPool: @unchecked Sendable {
+    /// How many connections are begun in one interval. A near member answers a burst on the first few before many more exist, and the
+    /// handshakes for a distant one leave the event loop time for heartbeats.
+    private static let dialsPerInterval = 8
+    private static let dialInterval = TimeAmount.milliseconds(10)
+
+    private struct Waiting {
+        var question: RequestConnection.Question
+        var expiry: NIODeadline
+        var completion: RequestConnection.Completion
+    }
+
+    private let url: ServiceURL
+    private let dialer: Dialer
+    private let limit: Int
+    private var connections: [ObjectIdentifier: RequestConnection] = [:]
+    /// The one that was used last comes last and is taken first, so that those which are too many time out.
+    private var idle: [RequestConnection] = []
+    private var waiting = CircularBuffer<Waiting>()
+    private var dials = 0
+    private var interval: Scheduled<Void>?
+
+    /// - Parameter limit: the maximum number of connections. Further requests wait, each for as long as its timeout.
+    init(_ url: ServiceURL, dialer: Dialer, limit: Int) {
+        self.url = url
+        self.dialer = dialer
+        self.limit = limit
+    }
+
+    var isEmpty: Bool { connections.isEmpty && waiting.isEmpty }
+
+    func ask(_ question: RequestConnection.Question, completion: @escaping RequestConnection.Completion) {
+        waiting.append(Waiting(question: question, expiry: .now() + question.timeout, completion: completion))
+        send()
+    }
+
+    private func send() {
+        while !waiting.isEmpty, let connection = freeConnection() {
+            let next = waiting.removeFirst()
+            connection.ask(next.question, at: url) { [self] result in
+                if connection.isConnected { idle.append(connection) } else { forget(connection) }
+                next.completion(result)
+                send()
+            }
+        }
+    }
+
+    private func freeConnection() -> RequestConnection? {
+        while let connection = idle.popLast() {
+            if connection.isConnected { return connection }
+            forget(connection)
+        }
+        guard connections.count < limit, dials < Self.dialsPerInterval else { return nil }
+        dials += 1
+        if interval == nil {
+            interval = dialer.loop.scheduleTask(in: Self.dialInterval) { [self] in
+                (dials, interval) = (0, nil)
+                send()
+            }
+        }
+        let connection = RequestConnection(dialer: dialer)
+        connections[ObjectIdentifier(connection)] = connection
+        return connection
+    }
+
+    private func forget(_ connection: RequestConnection) { connections[ObjectIdentifier(connection)] = nil }
+
+    func tick(_ now: NIODeadline) {
+        for connection in idle {
+            connection.closeIfIdle(now)
+            if !connection.isConnected { forget(connection) }
+        }
+        idle.removeAll { !$0.isConnected }
+        fail(with: .timedOut) { $0.expiry <= now }
+    }
+
+    func stop() {
+        interval?.cancel()
+        fail(with: .stopped) { _ in true }
+        for connection in connections.values { connection.close() }
+    }
+
+    private func fail(with error: TransportError, where isOver: (Waiting) -> Bool) {
+        let failed = Array(waiting).filter(isOver)
+        guard !failed.isEmpty else { return }
+        waiting = CircularBuffer(Array(waiting).filter { !isOver($0) })
+        for request in failed { request.completion(.failure(error)) }
+    }
+}

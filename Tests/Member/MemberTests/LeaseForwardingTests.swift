@@ -1,0 +1,183 @@
+import EtcdAPI
+import Testing
+
+@testable import EtcdMemberCore
+
+/// How a follower takes questions about leases to its leader. Requests time out after 7 s; a batch is sent again after 2 s.
+@Suite struct LeaseForwardingTests {
+    private typealias Forwarding = LeaseForwarding<Int64>
+
+    /// Runs lines of the form `TIME command → what follows`, and compares what follows. `renew`, `ttl` and `keys` are clients'
+    /// questions; `leader` changes it (0 for none); the other commands end the request with their number.
+    private func check(_ script: String, sourceLocation: SourceLocation = #_sourceLocation) throws {
+        var forwarding = Forwarding(timeout: 7_000, resendInterval: 2_000)
+        var leader: Forwarding.Leader? = .init(id: 1, term: 1)
+        var sizes: [UInt64: Int] = [:]
+        var actual: [String] = []
+        for line in script.split(separator: "\n") {
+            let words = line.split(separator: " ").prefix { $0 != "→" }
+            let now = try #require(Int64(words[0]))
+            let numbers = words.dropFirst(2).compactMap { Int64($0) }
+            let number = UInt64(numbers.first ?? 0)
+            let kinds: [Substring: LeaseQuestion.Kind] = ["renew": .renewal, "ttl": .timeToLive, "keys": .keys]
+            let answers: [Substring: LeaseAnswer] = ["answer": .gone, "notPrimary": .notPrimary]
+            var replies: [Forwarding.Reply] = []
+            if let kind = kinds[words[1]] {
+                for lease in numbers { forwarding.add(LeaseQuestion(kind, lease), for: lease, now: now) }
+            } else if let answer = answers[words[1]] {
+                replies = forwarding.finish(
+                    number, answers: Array(repeating: answer, count: sizes[number] ?? 0), now: now)
+            }
+            switch words[1] {
+            case "fail": replies = forwarding.finish(number, answers: [], now: now)
+            case "unknown": forwarding.finishUnknown(number)
+            case "leader": leader = number == 0 ? nil : .init(id: number, term: number)
+            case "due": #expect(forwarding.deadline == now, "\(line)", sourceLocation: sourceLocation)
+            default: break
+            }
+            let (requests, expired) = forwarding.advance(leader: leader, now: now)
+            var results: [String] = (replies + expired).map { reply in
+                guard case .failure(let error) = reply.result else { return "\(reply.client) answered" }
+                return "\(reply.client) \(error == .noLeader ? "no leader" : "timed out")"
+            }
+            for request in requests {
+                sizes[request.number] = request.questions.count
+                results.append(
+                    "\(request.isBatch ? "batch" : "single") \(request.number) \(request.questions.map(\.lease))")
+            }
+            actual.append(
+                words.joined(separator: " ") + (results.isEmpty ? "" : " → " + results.joined(separator: ", ")))
+        }
+        #expect(actual.joined(separator: "\n") == script, sourceLocation: sourceLocation)
+    }
+
+    @Test func questionsLeaveTogetherWithoutWaitingForEarlierAnswers() throws {
+        try check(
+            """
+            0 renew 11 12 → batch 1 [11, 12]
+            800 renew 13 → batch 2 [13]
+            810 ttl 14
+            820 renew 15
+            830 keys 16
+            900 due → single 3 [16], batch 4 [14, 15]
+            950 answer 4 → 14 answered, 15 answered
+            960 answer 1 → 11 answered, 12 answered
+            """)
+    }
+
+    @Test func aLeaderWithoutBatchesGetsEachQuestionAtOnce() throws {
+        try check(
+            """
+            0 renew 11 → batch 1 [11]
+            5 renew 12 → batch 2 [12]
+            600 unknown 1 → single 3 [11], single 4 [12]
+            605 unknown 2
+            606 renew 13 14 → single 5 [13], single 6 [14]
+            3000 answer 3 → 11 answered
+            3001 leader 2 → batch 7 [12, 13, 14]
+            """)
+    }
+
+    @Test func theFirstAnswerWinsHoweverLate() throws {
+        try check(
+            """
+            0 renew 11 → batch 1 [11]
+            2000 due → batch 2 [11]
+            4000 due → batch 3 [11]
+            4100 fail 2
+            5000 answer 1 → 11 answered
+            5100 answer 3
+            """)
+    }
+
+    @Test func whatFailsIsRepeatedUntilItsOwnTimeIsUp() throws {
+        try check(
+            """
+            0 renew 11 → batch 1 [11]
+            10 notPrimary 1
+            60 due → batch 2 [11]
+            70 leader 0
+            1000 renew 12
+            7000 due → 11 no leader
+            7500 leader 2 → batch 3 [12]
+            8000 due → 12 timed out
+            """)
+    }
+
+    /// Clients ask in every millisecond, and the leader answers after `latency`.
+    @Test(arguments: [2, 60, 600, 1_800] as [Int64], [1, 20])
+    func aQuestionTakesAboutOneAnswerAtAnyRateAndDistance(latency: Int64, perMillisecond: Int) {
+        var forwarding = Forwarding(timeout: 7_000, resendInterval: 2_000)
+        var flying: [(due: Int64, request: Forwarding.Request)] = []
+        var (answered, longest, mostFlying) = (0, Int64(0), 0)
+        for now in 0..<3 * latency {
+            for _ in 0..<perMillisecond { forwarding.add(LeaseQuestion(.renewal, 1), for: now, now: now) }
+            while let first = flying.first, first.due <= now {
+                flying.removeFirst()
+                let answers = first.request.questions.map { _ in LeaseAnswer.gone }
+                for reply in forwarding.finish(first.request.number, answers: answers, now: now) {
+                    answered += 1
+                    longest = max(longest, now - reply.client)
+                }
+            }
+            flying += forwarding.advance(leader: .init(id: 1, term: 1), now: now).requests.map { (now + latency, $0) }
+            mostFlying = max(mostFlying, flying.count)
+        }
+        #expect(answered >= Int(latency) * perMillisecond)
+        #expect(longest <= latency + latency / 8 + 1)
+        #expect(mostFlying < 80)
+    }
+}
+
+/// What a leader's slowness does to leases: nothing to those that are renewed, and little to those that are not.
+@Suite struct SlowLeaderLeaseTests {
+    /// A leader of three with the leases 7 and 8 of twenty seconds. Its followers may be silent for ten.
+    private func leader() throws -> LoopTranscript {
+        let script = try LoopTranscript(arguments: ["--election-timeout", "10000", "--heartbeat-interval", "100"])
+        try script.play(["grant 7 20", "grant 8 20", "pass 100"])
+        return script
+    }
+
+    private func leases(_ script: LoopTranscript) -> [Int64] { script.loop.core.applier.lessor.leases().sorted() }
+
+    @Test func aRenewalThatCameInTimeCountsWhenItIsConfirmed() throws {
+        let script = try leader()
+        try script.play(["pass 19000", "renew 7"])
+        try script.play(["wait 3000"])
+        #expect(try script.play(["b"]) == ["answer renew 7 (renewed(ttl: 20))"])
+        try script.play(["pass 1000"])
+        #expect(leases(script) == [7])
+    }
+
+    @Test func aRenewalThatCameTooLateDoesNot() throws {
+        let script = try leader()
+        try script.play(["pass 19000", "wait 1100", "renew 7"])
+        #expect(try script.play(["b"]) == ["answer renew 7 (gone)"])
+    }
+
+    @Test func afterAPauseRenewalsAreHeardBeforeLeasesEnd() throws {
+        let script = try leader()
+        try script.play(["pass 10000", "pause 15000"])
+        try script.play(["pass 1000", "renew 7"])
+        #expect(try script.play(["b"]) == ["answer renew 7 (renewed(ttl: 20))"])
+        try script.play(["pass 10000"])
+        #expect(leases(script) == [7])
+    }
+
+    @Test func timeGoesOnForALeaderThatPausesAllTheTime() {
+        var clock = LeaseClock(heartbeat: 100, election: 1_000, now: 0)
+        for now in stride(from: Int64(300), to: 60_000, by: 300) {
+            clock.wake(at: now)
+            #expect(clock.settled >= now - 1_300)
+        }
+    }
+
+    @Test func aSlowLogDoesNotHoldUpTheRenewalOfALeaseWithACheckpoint() throws {
+        let script = try LoopTranscript()
+        try script.play(["grant 7 300", "pass 70000", "renew 7"])
+        #expect(try script.play(["b"]).isEmpty)
+        // The followers get the entry that clears the checkpoint, and only one has it on disk.
+        let answers = try (0..<12).flatMap { _ in try script.play(["wait 100", "b"]) }
+        #expect(answers == ["answer renew 7 (renewed(ttl: 240))"])
+    }
+}

@@ -1,0 +1,120 @@
+import EtcdRaftMessages
+import Glibc
+import NIOCore
+import Synchronization
+import Testing
+
+@testable import EtcdPeerTransport
+
+/// A peer that is alive and merely slow loses nothing.
+@Suite(.serialized) struct SlowPeerTests {
+    private func proposal(_ numbers: Range<Int>, bytes: Int) -> Message {
+        Message(
+            type: .propose, to: 2, from: 1,
+            entries: numbers.map { Entry(term: 0, index: UInt64($0), data: Array(repeating: 1, count: bytes)) })
+    }
+
+    private func numbers(in messages: [Message]) -> [Int] { messages.flatMap(\.entries).map { Int($0.index) } }
+
+    @Test("Proposals wait for a receiver that does not read, and heartbeats overtake them")
+    func proposalsOnAStream() async throws {
+        let one = try await Node(1, writeTimeout: 3_600_000, electionMilliseconds: 60_000)
+        let two = try await Node(2, takes: false, backlogBytes: 1 << 20)
+        one.transport.setPeer(2, urls: [two.url])
+        two.transport.setPeer(1, urls: [one.url])
+        try await one.connected(to: two)
+        // More bytes, and more messages, than etcd queues.
+        one.transport.send([proposal(0..<600, bytes: 100_000)] + (600..<6_000).map { proposal($0..<$0 + 1, bytes: 1) })
+        try await two.log.wait("the receiver is full") { $0.received.count >= 10 }
+        one.transport.send([peerHeartbeat(1, 2)])
+        let seen = try await two.log.wait("everything is there") { contents in
+            var untaken: [ReceivedMessages] = []
+            two.log.change { swap(&untaken, &$0.untaken) }
+            for part in untaken { part.taken() }
+            return contents.received.count == 6_001
+        }
+        #expect(numbers(in: seen.received) == Array(0..<6_000))
+        #expect(try #require(seen.received.firstIndex(of: peerHeartbeat(1, 2))) < 300)
+        #expect(one.log.now.unreachable.isEmpty)
+        try await one.stop()
+        try await two.stop()
+    }
+
+    @Test("Without streams, any number of messages wait for their posts")
+    func proposalsByPost() async throws {
+        let (one, two) = (try await Node(1, electionMilliseconds: 60_000), try await Node(2))
+        one.transport.setPeer(2, urls: [two.url])
+        one.transport.send((0..<300).map { proposal($0..<$0 + 1, bytes: 1) })
+        let seen = try await two.log.wait("all are there") { $0.received.count == 300 }
+        #expect(numbers(in: seen.received).sorted() == Array(0..<300))
+        #expect(one.log.now.unreachable.isEmpty)
+        try await one.stop()
+        try await two.stop()
+    }
+
+    @Test("Members that were all paused for longer than the read timeout keep their streams")
+    func pause() async throws {
+        let (one, two) = try await pair()
+        let since = [one.transport.activeSince(2), two.transport.activeSince(1)]
+        let pauses = [one, two].map { $0.group.next().submit { sleep(6) } }
+        for pause in pauses { _ = try await pause.get() }
+        two.transport.send([peerHeartbeat(2, 1)])
+        try await one.log.wait("the heartbeat is there") { $0.received.count == 1 }
+        #expect([one.transport.activeSince(2), two.transport.activeSince(1)] == since)
+        try await one.stop()
+        try await two.stop()
+    }
+
+    @Test("The outbox gives up a message only when its client has")
+    func outbox() {
+        var outbox = Outbox(lifetime: .seconds(7))
+        let start = NIODeadline.now()
+        let losses = [
+            outbox.add(proposal(0..<5, bytes: 30_000), now: start),
+            outbox.add(proposal(5..<6, bytes: 1), now: start + .seconds(1)),
+            outbox.add(peerHeartbeat(1, 2), now: start + .seconds(1)), outbox.expire(start + .seconds(6)),
+        ]
+        #expect(losses.allSatisfy { $0 == Outbox.Loss() })
+        let taken = [false, false, true].map { outbox.take(withEntries: $0) }
+        #expect(taken == [peerHeartbeat(1, 2), nil, proposal(0..<2, bytes: 30_000)])
+        let expired = outbox.expire(start + .seconds(7))
+        #expect(expired == Outbox.Loss(messages: 2, proposals: 3))
+        let last = outbox.take(withEntries: true)
+        #expect(last == proposal(5..<6, bytes: 1))
+    }
+
+    @Test(
+        "Requests get as many connections as they need at once, and wait at the limit", arguments: [(1024, 40), (8, 4)])
+    func requests(connectionLimit: Int, atOnce: Int) async throws {
+        final class Calls: Sendable {
+            let held = Mutex<[PeerCall]>([])
+        }
+        let calls = Calls()
+        let one = try await Node(1, connectionLimit: connectionLimit)
+        // It takes no further connection, and answers only when all of them carry a request.
+        let answer: @Sendable (PeerCall) -> Void = { call in
+            let full: [PeerCall] = calls.held.withLock { held in
+                held.append(call)
+                guard held.count == atOnce else { return [] }
+                defer { held = [] }
+                return held
+            }
+            for call in full { call.respond(PeerResponse(status: 200)) }
+        }
+        let two = try await Node(2, answer: answer, connectionLimit: atOnce)
+        for _ in 0..<2 {
+            let answered = try await withThrowingTaskGroup(of: Int.self) { group in
+                for _ in 0..<40 {
+                    group.addTask {
+                        try await one.transport.request(PeerRequest("GET", "/"), urls: [two.url], timeout: .seconds(60))
+                            .status
+                    }
+                }
+                return try await group.reduce(0) { $0 + ($1 == 200 ? 1 : 0) }
+            }
+            #expect(answered == 40)
+        }
+        try await one.stop()
+        try await two.stop()
+    }
+}
