@@ -81,7 +81,7 @@ def connections_to(port: int) -> int:
 @pytest.mark.parametrize("kinds", [(OURS, OURS), (GO, OURS), (OURS, GO), ("3.5", OURS), (OURS, "3.5")], ids=" leads ".join)
 def test_no_renewal_waits_for_the_answer_to_another(cluster_with, kinds):
     """While the leader is silent, all renewals leave the follower: in batches if both know them, or else on a connection each."""
-    cluster = cluster_with(*kinds, election_timeout=10_000)
+    cluster = cluster_with(*kinds, election_timeout=4_000)
     leader, follower = cluster.members
     cluster.move_leader(leader)
     leases = range(1, 121)
