@@ -10,7 +10,7 @@ struct AutopilotMemory {
     /// The terms in which it gave its clients' requests to Raft, by their ids.
     var handed: [UInt64: UInt64] = [:]
     /// The terms of which it has applied an entry, with its ticks since then.
-    var ticks: [(term: UInt64, count: Int64)] = []
+    var ticks: [(term: UInt64, count: Int64, firstCommit: Int64)] = []
 }
 
 /// When a member last told the leader of each term that it was healthy, that it had room, and that no defragmentation was due, in
@@ -38,7 +38,9 @@ extension MemberProcess {
 
     /// Judges what the autopilot has done in a turn.
     func followAutopilot(_ orders: MemberLoop.Orders) {
-        if core.hasAppliedInTerm, autopilot.ticks.last?.term != core.term { autopilot.ticks.append((core.term, 0)) }
+        if core.hasAppliedInTerm, autopilot.ticks.last?.term != core.term {
+            autopilot.ticks.append((core.term, 0, now - core.followedSince))
+        }
         if orders.hasTicked { for index in autopilot.ticks.indices { autopilot.ticks[index].count += 1 } }
         for note in orders.notes {
             switch note {
@@ -121,14 +123,15 @@ extension MemberProcess {
         }
     }
 
-    /// A request that was with an earlier leader is answered within a second after a later one has committed.
+    /// A request that was with an earlier leader is answered within a second after a later one has committed, and twice
+    /// the time that this took.
     func judgeWait(of id: UInt64, _ reply: Reply) {
         guard let term = autopilot.handed.removeValue(forKey: id),
-            let ticks = autopilot.ticks.first(where: { $0.term > term })?.count
+            let (_, ticks, firstCommit) = autopilot.ticks.first(where: { $0.term > term })
         else { return }
         if reply == .failure(.timeoutDueToLeaderFailure) { world.recorder.note(.failedOver, machine.number, id) }
         world.recorder.check(
-            ticks <= max(1, 1_000 / Int64(machine.configuration.heartbeatMilliseconds)),
+            ticks <= max(1, (1_000 + 2 * firstCommit) / Int64(machine.configuration.heartbeatMilliseconds)),
             "m\(machine.number) has let request \(id) wait for \(ticks) ticks after a failover")
     }
 }

@@ -58,6 +58,9 @@ package final class Applier {
     /// Whether to make no responses to requests that clients sent to other members. A response can take far more time
     /// and memory than the change itself, and no client of this member waits for it.
     package var leavesOthersUnanswered = false
+    /// If false, only puts and updates that need nothing from the backend's file are applied. Any other entry stays
+    /// ``Progress/unfinished`` and changes nothing.
+    package var mayReadFile = true
     /// Whether the request that is being applied gets a response.
     var answers = true
 
@@ -196,7 +199,9 @@ package final class Applier {
         if !isWithinEntry { budget -= 1 }
         let progress = entry.data.span.withUnsafeBytes { (bytes) -> Progress in
             if bytes.isEmpty { return .applied(nil) }
+            guard mayReadFile || !isWithinEntry else { return .unfinished }
             guard let request = try? RaftRequestView(bytes), let kind = request.kind, kind != .v2 else {
+                guard mayReadFile else { return .unfinished }
                 defer { beginObserving() }
                 return .applied(applyV2(bytes, entry))
             }
@@ -275,15 +280,17 @@ package final class Applier {
     private func begin(
         _ request: RaftRequestView, _ kind: RaftRequestView.Kind, _ entry: Entry, now: Int64, _ budget: inout Int
     ) throws(EtcdError) -> Reply? {
+        guard mayReadFile || kind == .put || kind == .txn else { return nil }
         if alarms.isCorrupt { try refuseWhenCorrupt(kind) }
         if auth.state.isEnabled { try authorise(kind, request) }
         switch kind {
-        case .put: return .message(try put(request.request))
+        case .put: return try put(request.request).map { .message($0) }
         case .deleteRange:
             let deletion = try decode { () throws(WireError) in try DeleteRangeRequest(decoding: request.request) }
             return try step(DeleteRangeSteps(deletion), &budget)
         case .txn:
             if let response = update(request.request) { return .message(response) }
+            guard mayReadFile else { return nil }
             let txn = try transaction(request.request)
             if alarms.isOutOfSpace && RequestCost.appliedTxn(txn, seriesRules) > 0 { throw .noSpace }
             return try step(TxnSteps(txn), &budget)

@@ -5,8 +5,10 @@ import EtcdWireFormat
 /// Puts, deletes, transactions and compactions.
 extension Applier {
     /// A put that needs nothing from the previous version goes into the store straight from the entry's bytes.
-    func put(_ bytes: UnsafeRawBufferPointer) throws(EtcdError) -> [UInt8] {
+    /// Nil if it would read the file and may not.
+    func put(_ bytes: UnsafeRawBufferPointer) throws(EtcdError) -> [UInt8]? {
         let view = try decode { () throws(WireError) in try PutRequestView(bytes) }
+        guard mayWrite(view) else { return nil }
         guard view.isPlain else {
             return try put(try decode { () throws(WireError) in try PutRequest(decoding: bytes) })
         }
@@ -19,7 +21,7 @@ extension Applier {
     /// An update that succeeds goes into the store the same way, and the index has what it compares. Nil, with nothing
     /// changed, for any other transaction or outcome: those take the way of ``TxnSteps``.
     func update(_ bytes: UnsafeRawBufferPointer) -> [UInt8]? {
-        guard !alarms.isOutOfSpace, let update = UpdateRequestView(bytes),
+        guard !alarms.isOutOfSpace, let update = UpdateRequestView(bytes), mayWrite(update.put),
             update.put.lease == 0 || lessor.contains(update.put.lease),
             update.compare.holds(for: store.revisions(of: update.compare.key))
         else { return nil }
@@ -32,6 +34,11 @@ extension Applier {
         var response = TxnResponseWriter(header: header, succeeded: true, into: WireWriter(capacity: size))
         response.append(.put, response: put)
         return response.finish().bytes
+    }
+
+    /// A plain put reads the file only for the lease of the version that it replaces.
+    private func mayWrite(_ put: PutRequestView) -> Bool {
+        mayReadFile || put.isPlain && (lessor.count == 0 || !store.isLeased(put.key))
     }
 
     /// Makes a revision of a plain put.

@@ -167,6 +167,8 @@ package final class MemberCore {
     var lastAppliedTerm: UInt64 = 0
     /// The leader that was asked to confirm reads, and its term.
     private var followed: (leader: UInt64, term: UInt64) = (0, 0)
+    /// Since when this member has known that leader.
+    package private(set) var followedSince: Int64 = 0
     /// When this member last became the leader.
     var electedAt: Int64?
     /// When the last message from the leader arrived.
@@ -367,7 +369,8 @@ package final class MemberCore {
         releaseHeld(now: now)
         superviseDisk()
         applier.keepsCompactedViews = settings.keepsCompactedViews
-        var budget = mayUseStore ? workPerTurn : 0
+        applier.mayReadFile = mayUseStore
+        var budget = workPerTurn
         repeat {
             noteLeader(now: now)
             askForReads(now: now)
@@ -504,6 +507,7 @@ package final class MemberCore {
         let current = (leader: leader, term: term)
         guard followed != current else { return }
         followed = current
+        followedSince = now
         hasNewLeader = true
         if isLeader { electedAt = now }
         membershipChanges.noteLeaderLost()
@@ -540,6 +544,7 @@ package final class MemberCore {
     /// Returns whether the whole entry is applied.
     private func apply(_ entry: Entry, now: Int64, _ budget: inout Int) -> Bool {
         invariant(entry.index == appliedIndex + 1, "Raft handed out an entry out of order")
+        guard mayUseStore || entry.type == .normal else { return false }
         let isNew = entry.index > applier.backend.consistentIndex
         switch entry.type {
         case .normal:

@@ -10,9 +10,9 @@ package struct MemberThresholds: Sendable {
     /// Raft's bytes of entries in one message, bytes handed out to be applied, and messages in flight; nil for its
     /// defaults.
     package var raft: (messageBytes: UInt64, committedBytes: UInt64, inflightMessages: Int)?
-    /// The bytes of entries in flight to one follower. With a last message of up to 10 MiB this fits the 50 MiB that the transport
-    /// queues, so a far or slow follower is waited for, and no append is dropped and sent again.
-    package var inflightBytes: UInt64 = 40 << 20
+    /// The bytes of entries in flight to one follower: the largest window of proposals, so that it is that which decides. A follower
+    /// keeps them in memory until its disk has them.
+    package var inflightBytes = UInt64(MemberLoop.Pace().maximumUncommittedBytes)
 
     package init() {}
 

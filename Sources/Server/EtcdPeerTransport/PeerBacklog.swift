@@ -17,7 +17,7 @@ package struct ReceivedMessages: Sendable {
 final class PeerBacklog: Sendable {
     /// How many messages may wait, as in etcd. Beyond either limit the sender waits; nothing is dropped.
     static let messageLimit = 4096
-    /// How many bytes may wait. This is more than a sender, ours or etcd's, queues for a stream (50 MiB), so that one
+    /// How many bytes may wait. This is more than etcd queues for a stream (50 MiB), so that one
     /// such burst fits.
     static let byteLimit = 64 << 20
     /// What a message and an entry take in memory besides their bytes.

@@ -5,9 +5,8 @@ import NIOCore
 
 /// Writes one of the streams that a peer has opened. Confined to the event loop.
 final class StreamWriter: @unchecked Sendable {
-    /// No message is added once this many bytes wait for the network. That is more than Raft has in flight, and proposals wait in
-    /// the ``Outbox``: so it is reached only when Raft repeats itself to a peer that reads nothing, and Raft repeats what is dropped.
-    private static let byteLimit = 50 << 20
+    /// Further messages stay unencoded once this many bytes wait for the network: until then they share their entries with the log.
+    private static let encodedLimit = 8 << 20
     /// A batch is written out at this size, so that the socket does not wait for the end of a long one.
     private static let batchSize = 1 << 20
     /// Room for eight hexadecimal digits and a line break.
@@ -20,6 +19,9 @@ final class StreamWriter: @unchecked Sendable {
     /// A chunk of the response, whose length is filled in when it is written.
     private var batch = ByteBuffer()
     private var batchedMessages = 0
+    /// The messages behind the batch, and what they would take.
+    private var held = CircularBuffer<Message>()
+    private var heldBytes = 0
     /// What has been written and not yet been taken by the network.
     private var waitingMessages = 0
     private var waitingBytes = 0
@@ -60,11 +62,26 @@ final class StreamWriter: @unchecked Sendable {
     private var unsentBytes: Int { waitingBytes + (batchedMessages > 0 ? batch.readableBytes : 0) }
 
     /// Whether the entries of `message` would not hold up what follows them.
-    func hasRoom(for message: Message) -> Bool { unsentBytes + Outbox.entryBytes(of: message) <= Outbox.chunkSize }
+    func hasRoom(for message: Message) -> Bool {
+        held.isEmpty && unsentBytes + Outbox.entryBytes(of: message) <= Outbox.chunkSize
+    }
 
-    /// Adds `message` to the batch.
+    private var isFull: Bool { unsentBytes + waitingMessages * Outbox.messageCost >= Self.encodedLimit }
+
+    /// Adds `message` to the batch, or holds it until the network has taken more.
     func send(_ message: Message) {
-        guard unsentBytes + waitingMessages * Outbox.messageCost < Self.byteLimit else { return drop(message) }
+        guard isFull || !held.isEmpty else { return encode(message) }
+        // Raft has gone back to earlier entries, or leads in another term, and sends again what is still of use.
+        if kind == .appends, let last = held.last, message.term != last.term || message.index < last.index {
+            (held, heldBytes) = ([], 0)
+        }
+        // Raft has far less in flight, and repeats what is dropped.
+        guard heldBytes < Outbox.byteLimit else { return drop(message) }
+        held.append(message)
+        heldBytes += Outbox.messageCost + Outbox.entryBytes(of: message)
+    }
+
+    private func encode(_ message: Message) {
         let size = encoder.size(of: message)
         if batchedMessages == 0 { batch.writeRepeatingByte(0, count: Self.chunkHeadSize) }
         batch.writeWithUnsafeMutableBytes(minimumWritableBytes: size) { memory in
@@ -89,6 +106,14 @@ final class StreamWriter: @unchecked Sendable {
         isFlushing = true
         defer { isFlushing = false }
         write()
+        // The network may take a write at once, and then no completion follows that would go on here.
+        while isOpen, !isFull, !held.isEmpty {
+            while !isFull, let message = held.popFirst() {
+                heldBytes -= Outbox.messageCost + Outbox.entryBytes(of: message)
+                encode(message)
+            }
+            write()
+        }
         guard kind == .messages, let pipeline = peer?.pipeline else { return }
         while isOpen, let message = pipeline.outbox.take(withEntries: waitingBytes == 0) {
             send(message)
@@ -116,9 +141,8 @@ final class StreamWriter: @unchecked Sendable {
             waitingMessages -= messages
             waitingBytes -= bytes
             peer?.sent(bytes)
-            guard waitingBytes == 0 else { return }
-            hasWarned = false
-            if kind == .messages { flush() }
+            if waitingBytes == 0 { hasWarned = false }
+            if !held.isEmpty || waitingBytes == 0 && kind == .messages { flush() }
         }
     }
 
@@ -178,6 +202,8 @@ final class StreamWriter: @unchecked Sendable {
         } else {
             old.close()
         }
+        lost += held.count
+        (held, heldBytes) = ([], 0)
         if lost > 0 { peer?.lost(lost) }
         batchedMessages = 0
         batch.clear()

@@ -265,6 +265,11 @@ public final class Store {
         return KeyRevisions(createRevision: state.created, modRevision: state.main, version: state.version)
     }
 
+    /// Whether `key` is attached to a lease now, which the index knows.
+    package func isLeased(_ key: UnsafeRawBufferPointer) -> Bool {
+        index.reader.state(of: key, at: .max)?.isLeased ?? false
+    }
+
     /// The lease that `key` is attached to now, 0 for none or when the key does not exist.
     public func lease(of key: [UInt8]) throws(StoreError) -> Int64 {
         let state = key.withUnsafeBytes { index.reader.record(of: $0)?.pointee.current }

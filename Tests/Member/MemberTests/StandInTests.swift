@@ -1,3 +1,4 @@
+import EtcdAPI
 import EtcdRaftMessages
 import Testing
 
@@ -60,6 +61,36 @@ import Testing
         #expect(file.body == nil && file.failure == nil)
         #expect(leader.core.isLeader && leader.core.term == term)
         #expect(try leader.contents() == ["a": "1", "b": "2"])
+    }
+
+    /// The requests that a turn applies which must not read the file; "leased" has a lease.
+    @Test(
+        arguments: [
+            (.put, Requests.put("plain", "2"), true), (.put, Requests.put("new", "2"), true),
+            (.put, Requests.put("leased", "2"), false), (.leaseGrant, Requests.grant(8, ttl: 60), false),
+            (.compaction, Requests.compaction(2, physical: false), false),
+        ] as [(RaftRequestView.Kind, [UInt8], Bool)])
+    func aTurnOfRaftsThreadsAppliesOnlyWhatReadsNothing(
+        kind: RaftRequestView.Kind, request: [UInt8], isApplied: Bool
+    ) throws {
+        let member = try SimulatedMember()
+        try member.elect()
+        member.propose(.leaseGrant, Requests.grant(7, ttl: 60))
+        member.propose(.put, Requests.put("leased", "1", lease: 7))
+        member.put("plain", "1")
+        try member.settle()
+        member.propose(kind, request)
+        member.core.mayUseStore = false
+        for _ in 0..<3 {
+            member.turn()
+            try member.writeLog()
+            try member.synchronizeLog()
+        }
+        #expect((member.core.appliedIndex == member.core.committedIndex) == isApplied)
+        #expect(member.core.hasMoreToApply != isApplied)
+        member.core.mayUseStore = true
+        try member.settle()
+        #expect(member.core.appliedIndex == member.core.committedIndex)
     }
 
     @Test func aLeaderThatWasReplacedMeanwhileKeepsNoLeases() throws {

@@ -56,7 +56,8 @@ extension MemberLoop {
         guard !failover.stranded.isEmpty else { return }
         for index in failover.stranded.indices
         where failover.stranded[index].deadline == nil && failover.stranded[index].term < core.lastAppliedTerm {
-            failover.stranded[index].deadline = now + pace.failoverGrace
+            // What the old leader passes on may miss that entry's sync, and then takes as long again as it did.
+            failover.stranded[index].deadline = now + max(pace.failoverGrace, 2 * (now - core.followedSince))
         }
         while now >= failover.deadline {
             let stranded = failover.stranded.removeFirst()

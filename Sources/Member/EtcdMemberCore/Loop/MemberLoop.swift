@@ -76,7 +76,7 @@ package final class MemberLoop {
         package var steadyBatches = CommitDeferral.steadyStream.batches
         /// The pause between two comparisons of hashes, in milliseconds.
         package var comparisonPause = HashComparisons.usualPause
-        /// How long a request that was with the last leader may still take once the next one commits, in milliseconds. A leader that
+        /// How long a request that was with the last leader may at least still take once the next one commits, in milliseconds. A leader that
         /// steps down forwards what reaches it late, and that usually succeeds.
         package var failoverGrace: Int64 = 500
         package var autopilot = AutopilotPace()
