@@ -518,7 +518,7 @@ let toolTargets = place(
         library(
             "Simulation",
             [
-                "EtcdSnapshotTransfer", "EtcdZstd",
+                "EtcdBudget", "EtcdSnapshotTransfer", "EtcdZstd",
                 "EtcdBackup", "EtcdObjectStore", "EtcdUsage",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdClient", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMessages",

@@ -19,7 +19,7 @@ def outcomes(calls: list) -> Counter:
 
 
 def test_large_puts_on_one_connection(member_with):
-    """They are more than the connection is granted at a time. A small put passes those that wait."""
+    """Together they are more than one connection is granted at a time."""
     client = Client(member_with(None).start().endpoint)
     calls = at_once(client, "KV.Put", [{"key": b"large", "value": bytes(1_000_000)}] * 200)
     assert not isinstance(client.call("KV.Put", key=b"small", timeout=300), Failure)

@@ -52,6 +52,7 @@ final class MemberProcess {
     private var calls: [UInt32: WaitingCall] = [:]
     private var reads: [UInt32: (EtcdError?) -> Void] = [:]
     private var lastTicket: UInt32 = 0
+    var requests: RequestBudget
     var logWork = LogWork()
     var backendWork: BackendQueue
     var watch: WatchWork
@@ -68,6 +69,7 @@ final class MemberProcess {
         simulator = world.simulator
         self.random = random
         startedAt = simulator.now
+        requests = RequestBudget(world.settings, random: random)
         var raftRandom = self.random.fork()
         // Different from run to run, as the time is; what an earlier run gave must not come again.
         let unixMilliseconds = UInt64(simulator.now / 1_000) + machine.runs
@@ -169,11 +171,14 @@ final class MemberProcess {
             return id
         }
         let entry = request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: id, caller: caller(login)) }
-        let ticket = nextTicket()
-        calls[ticket] = WaitingCall(id: id, reply: reply)
-        let proposal = MemberLoop.Proposal(
-            id: id, kind: kind, entry: entry, cost: cost, ticket: ticket, sender: .init(connection: UInt64(connection)))
-        send(.loop(.proposals(.init(origin: 0, proposals: [proposal], arrival: 0))))
+        let sender = MemberLoop.Sender(connection: UInt64(connection))
+        admit(kind, bytes: entry.count, connection: sender.connection, reply: reply) { [unowned self] reply in
+            let ticket = nextTicket()
+            calls[ticket] = WaitingCall(id: id, reply: reply)
+            let proposal = MemberLoop.Proposal(
+                id: id, kind: kind, entry: entry, cost: cost, ticket: ticket, sender: sender)
+            send(.loop(.proposals(.init(origin: 0, proposals: [proposal], arrival: 0))))
+        }
         return id
     }
 
@@ -398,6 +403,7 @@ final class MemberProcess {
         mailbox = []
         calls = [:]
         reads = [:]
+        requests.waiting = [:]
         // Lets go of whatever waits for the loop.
         _ = loop.finish()
         closeWatchStreams()

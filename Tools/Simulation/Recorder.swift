@@ -19,7 +19,7 @@ final class Recorder {
         case listed, readInChunks, watchRevoked, watchEnded, autoCompacted
         case injured, historyCompared, repairBegan, repaired
         case autopilotCompacted, autopilotDefragments, autopilotDisarms, autopilotPromoted, autopilotThrottled
-        case failedOver
+        case failedOver, waitedForMemory
         case transferResumed, transferExpired
         case clientLog, lockTaken
         case backupLineBegun, backupDutyTaken, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed

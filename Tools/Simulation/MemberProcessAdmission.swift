@@ -1,0 +1,54 @@
+import EtcdAPI
+import EtcdBudget
+
+/// The memory for clients' writes, in the budget that the server uses.
+struct RequestBudget {
+    /// How long a write waits before its caller gives up, in microseconds.
+    static let deadline: Int64 = 2_000_000
+
+    var budget: ByteBudget
+    var waiting: [ByteBudget.Ticket: () -> Void] = [:]
+    var largestClaim = 0
+
+    /// Often so small that a few writes fill it. Under lasting conditions it is the server's, for which the bounds of
+    /// progress hold.
+    init(_ settings: SimulationSettings, random: SimulationRandom) {
+        var random = random
+        let isSmall = !settings.hasLastingConditions && random.one(in: 3)
+        budget = ByteBudget(limit: isSmall ? random.pick([200, 2_000, 20_000]) : 256 << 20)
+    }
+}
+
+extension MemberProcess {
+    /// Runs `propose` once the memory for a write is granted. It is held until the reply. Only requests with values ask,
+    /// since the server lets small ones pass.
+    func admit(
+        _ kind: RaftRequestView.Kind, bytes: Int, connection: UInt64, reply: @escaping (Reply) -> Void,
+        _ propose: @escaping (_ reply: @escaping (Reply) -> Void) -> Void
+    ) {
+        guard kind == .put || kind == .txn else { return propose(reply) }
+        requests.largestClaim = max(requests.largestClaim, bytes)
+        let proceed = { [unowned self] in
+            world.recorder.check(
+                requests.budget.used < requests.budget.limit + requests.largestClaim,
+                "m\(machine.number) has granted \(requests.budget.used) bytes of \(requests.budget.limit)")
+            propose { [unowned self] outcome in
+                for ticket in requests.budget.release(bytes, of: connection) {
+                    if let next = requests.waiting.removeValue(forKey: ticket) { later(0, next) }
+                }
+                reply(outcome)
+            }
+        }
+        if requests.budget.take(bytes, for: connection) { return proceed() }
+        let ticket = requests.budget.enqueue(bytes, for: connection, user: 0)
+        requests.waiting[ticket] = { [unowned self] in
+            world.recorder.note(.waitedForMemory, machine.number, UInt64(bytes))
+            proceed()
+        }
+        later(RequestBudget.deadline) { [self] in
+            guard requests.budget.cancel(ticket, of: connection, user: 0) else { return }
+            requests.waiting[ticket] = nil
+            reply(.failure(.timeout))
+        }
+    }
+}
