@@ -1,10 +1,17 @@
 """Crowds of callers that etcd serves: none of them is refused, however their requests or responses add up."""
 
+import socket
+import sys
 from collections import Counter
+from pathlib import Path
 
 import pytest
 
-from harness.api import Client, Failure, api
+from harness.api import Client, api
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Benchmarks"))
+
+from attacks import DATA, END_HEADERS, HEADERS, PREFACE, PUT, SETTINGS, frame, head  # noqa: E402
 
 pytestmark = pytest.mark.ours_only
 
@@ -18,21 +25,29 @@ def outcomes(calls: list) -> Counter:
     return Counter(call.details() or call.code().name for call in calls)
 
 
-def test_large_puts_on_one_connection(member_with):
-    """Together they are more than one connection is granted at a time."""
-    client = Client(member_with(None).start().endpoint)
-    calls = at_once(client, "KV.Put", [{"key": b"large", "value": bytes(1_000_000)}] * 200)
-    assert not isinstance(client.call("KV.Put", key=b"small", timeout=300), Failure)
-    assert outcomes(calls) == {"OK": 200}
-    client.close()
+def test_large_puts_wait_beside_a_client_that_sends_nothing(member_with):
+    """That client is granted half of the memory, so these wait in flow control, with windows that change under them."""
+    member = member_with(None).start()
+    announcement = b"\0" + (2_000_000).to_bytes(4, "big")
+    with socket.create_connection(("127.0.0.1", member.port)) as silent:
+        silent.sendall(PREFACE + frame(SETTINGS, 0, 0) + b"".join(
+            frame(HEADERS, END_HEADERS, stream, head(PUT)) + frame(DATA, 0, stream, announcement) for stream in range(1, 200, 2)))
+        silent.recv(1)
+        client = Client(member.endpoint)
+        calls = at_once(client, "KV.Put", [{"key": b"k", "value": bytes(size)} for size in (1_000_000, 100_000, 9_000, 1) * 40])
+        assert outcomes(calls) == {"OK": 160}
+        client.close()
 
 
 def test_a_herd_of_lists(member_with):
+    """Each is sorted, so they come faster than the readers answer them."""
     client = Client(member_with(None).start().endpoint)
-    assert outcomes(at_once(client, "KV.Put", [{"key": b"service/%d" % number} for number in range(300)])) == {"OK": 300}
-    calls = at_once(client, "KV.Range", [{"key": b"service/", "range_end": b"service0"}] * 1000)
-    assert outcomes(calls) == {"OK": 1000}
-    assert {len(call.result().kvs) for call in calls} == {300}
+    for start in range(0, 1000, 100):
+        client.call("KV.Txn", success=[{"request_put": {"key": b"service/%d" % (start + number)}} for number in range(100)])
+    request = {"key": b"service/", "range_end": b"service0", "limit": 1, "sort_order": "DESCEND", "sort_target": "VALUE"}
+    calls = at_once(client, "KV.Range", [request] * 1500)
+    assert outcomes(calls) == {"OK": 1500}
+    assert {call.result().count for call in calls} == {1000}
     client.close()
 
 
@@ -41,8 +56,9 @@ def test_contenders_for_a_lock_beside_history(member_with):
     client = Client(member_with(None).start().endpoint)
     assert outcomes(at_once(client, "KV.Put", [{"key": b"status", "value": bytes(1_000_000)}] * 30)) == {"OK": 30}
     client.call("KV.Put", key=b"lock/holder")
-    owner = {"request_range": {"key": b"lock/", "range_end": b"lock0", "limit": 1, "sort_order": "ASCEND", "sort_target": "CREATE"}}
-    calls = at_once(client, "KV.Txn", [{"success": [{"request_put": {"key": b"lock/%d" % number}}, owner]} for number in range(300)])
+    owner = {"key": b"lock/", "range_end": b"lock0", "limit": 1, "sort_order": "ASCEND", "sort_target": "CREATE"}
+    calls = at_once(client, "KV.Txn", [
+        {"success": [{"request_put": {"key": b"lock/%d" % number}}, {"request_range": owner}]} for number in range(300)])
     assert outcomes(calls) == {"OK": 300}
     assert {call.result().responses[1].response_range.kvs[0].key for call in calls} == {b"lock/holder"}
     client.close()
