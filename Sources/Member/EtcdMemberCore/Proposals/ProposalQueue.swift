@@ -51,7 +51,7 @@ struct ProposalQueue {
         /// The position of the last of them in their batch, and its id.
         var last: Int
         var lastID: UInt64?
-        /// Set for the last flight of a batch, whose latency is measured: all bytes that were in flight with it.
+        /// Set for a batch's last flight in the fullest lane, whose latency is measured: all bytes that were in flight with it.
         var probe: (sentAt: Int64, bytes: Int, isAlone: Bool)?
     }
 
@@ -132,8 +132,12 @@ struct ProposalQueue {
             largest = max(largest, bytes)
         }
         let inFlight = taken.wrappedSum()
-        // Small entries beside a large one hardly change its time.
-        launched[0].probe = (now, inFlight, inFlight - largest <= largest / 8)
+        // The others may overtake the fullest lane in a leader's queue, so their latency says nothing about its bytes.
+        let fullest = taken.max()
+        if let place = launched.firstIndex(where: { taken[$0.lane.rawValue] == fullest }) {
+            // Small entries beside a large one hardly change its time.
+            launched[place].probe = (now, inFlight, inFlight - largest <= largest / 8)
+        }
         launched.reverse()
         batch.removeAll(keepingCapacity: batch.capacity <= 1_024)
         batchBytes = 0

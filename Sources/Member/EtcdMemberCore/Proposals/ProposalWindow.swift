@@ -15,14 +15,14 @@ struct ProposalWindow {
     static let tolerance: Int64 = 20
     /// How much the window may grow by one measurement, which may have been lucky.
     private static let maximumGrowth = 8
-    /// The bytes that disks write in a millisecond. What the slowest would need of a write's time says nothing about its sync, and
-    /// what a usual one writes in the time of a sync is worth waiting for.
-    private static let diskRate = (slowest: 10_000, usual: 100_000)
+    /// The milliseconds in which disks write the minimum window. What the slowest would need of a write's time says nothing about
+    /// its sync, and what a usual one writes in the time of a sync is worth waiting for.
+    private static let diskTime = (slowest: 100, usual: 10)
 
     let bounds: Bounds
     private var measured: Int
-    /// The last measurement of a light load.
-    private var base: (bytes: Int, latency: Int64) = (0, 0)
+    /// The last latency of a light load.
+    private var base: Int64 = 0
     /// The last measurement of a heavy load, until one of a light load has followed it.
     private var heavy: (bytes: Int, latency: Int64)?
     /// How long a sync of this member's log takes, in milliseconds.
@@ -34,11 +34,14 @@ struct ProposalWindow {
     }
 
     /// Where syncs take seconds there is no time to grow step by step, so the time of a sync sets a floor.
-    var size: Int { min(bounds.maximum, max(bounds.minimum, measured, Int(sync) * Self.diskRate.usual)) }
+    var size: Int {
+        min(bounds.maximum, max(bounds.minimum, measured, Int(sync) * bounds.minimum / Self.diskTime.usual))
+    }
 
     /// This member's log took `milliseconds` to write and sync `bytes`.
     mutating func noteWrite(bytes: Int, milliseconds: Int64) {
-        sync = max(0, min(milliseconds, max(sync, milliseconds - Int64(bytes / Self.diskRate.slowest))))
+        let writing = Int64(bytes * Self.diskTime.slowest / bounds.minimum)
+        sync = max(0, min(milliseconds, max(sync, milliseconds - writing)))
     }
 
     /// A proposal took `latency` milliseconds, with `bytes` in flight including its own. `isAlone` if those were all its own.
@@ -47,7 +50,7 @@ struct ProposalWindow {
             heavy = (bytes, latency)
             return judge(latency, bytes: bytes)
         }
-        base = (bytes, latency)
+        base = latency
         // The heavy load may have been slow only because everything has become slower.
         if let heavy = heavy.take() { judge(heavy.latency, bytes: heavy.bytes) }
         // Only more bytes can show whether the time went into these.
@@ -55,12 +58,12 @@ struct ProposalWindow {
     }
 
     private mutating func judge(_ latency: Int64, bytes: Int) {
-        base.latency = min(base.latency, latency)
-        let fixed = max(base.latency, sync)
-        let (allowed, added) = (max(2 * fixed, Self.tolerance), max(1, latency - fixed))
-        let fitting = min(
-            base.bytes + max(0, bytes - base.bytes) * Int(allowed) / Int(added), bytes * Self.maximumGrowth)
+        base = min(base, latency)
+        let fixed = max(base, sync)
+        let allowed = fixed + max(2 * fixed, Self.tolerance)
+        // By the rate that was seen, which is no more than the link's. A full link adds no time until the bytes exceed what it holds.
+        let fitting = min(bytes * Int(allowed) / Int(max(1, latency)), bytes * Self.maximumGrowth)
         // A load that did not fill the window and was quick says nothing against it.
-        measured = added <= allowed ? max(min(measured, bytes * Self.maximumGrowth), fitting) : fitting
+        measured = latency <= allowed ? max(min(measured, bytes * Self.maximumGrowth), fitting) : fitting
     }
 }
