@@ -52,6 +52,8 @@ final class Faults {
         case pause
         /// The leader stands still and then goes on.
         case pauseOfLeader
+        /// A member waits for its store, and runs only Raft meanwhile.
+        case slowRead
         /// The leadership is handed on.
         case transfer
         /// A database file is rewritten.
@@ -134,6 +136,7 @@ final class Faults {
         case .stall, .slowDisk, .fullDisk, .diskError: troubleDisk(kind, machine)
         case .pause: machine.process?.pause(for: random.within(50_000...4_000_000))
         case .pauseOfLeader: leading?.process?.pause(for: random.within(50_000...4_000_000))
+        case .slowRead: machine.process?.store.blocksUntil = world.simulator.now + random.within(50_000...4_000_000)
         case .transfer: transfer()
         case .defragmentation: machine.process?.send(.perform { $0.defragment() })
         case .brokenDefragmentation: breakDefragmentation(machine)

@@ -34,9 +34,8 @@ final class MemberProcess {
     /// In microseconds of the simulator.
     let startedAt: Int64
     private(set) var pausedUntil: Int64 = 0
-    /// For how many microseconds the next turn that applies an entry waits for the store.
-    var nextReadTakes: Int64?
-    private var mailbox: [Event] = []
+    let store = SlowStore()
+    var mailbox: [Event] = []
     private var wakesAt: Int64?
     private var requestIDs: RequestIDs
     /// A client's call that waits for the loop.
@@ -107,8 +106,8 @@ final class MemberProcess {
         world.recorder.note(.paused, machine.number, UInt64(duration))
     }
 
-    /// Ends a pause.
-    func resume() { pausedUntil = 0 }
+    /// Ends a pause, or a wait for the store.
+    func resume() { (pausedUntil, store.blocksUntil) = (0, 0) }
 
     /// Runs `body` in this process after `delay` microseconds, later when it is paused then, never when it has ended.
     func later(_ delay: Int64, _ body: @escaping () -> Void) {
@@ -251,18 +250,23 @@ final class MemberProcess {
         loop.pace.maximumWaiting = world.maximumWaiting
         loop.timeOfDay = { [unowned self] in timeOfDay }
         core.peerActiveSince = { [unowned self] in world.activeSince($0, on: self) }
+        beginStoreUse()
         beginLog()
         world.backup?.attach(to: self)
         turn()
     }
 
     private func turn() {
-        let events = mailbox
+        let takesTurns = stopStage == .running || stopStage == .handingOver
+        if takesTurns && isBlocked { return standIn() }
+        var events = mailbox
         mailbox = []
-        guard stopStage == .running || stopStage == .handingOver else { return awaitCommit(events) }
+        guard takesTurns else { return awaitCommit(events) }
+        core.mayUseStore = !isVisit(for: events)
+        defer { core.mayUseStore = true }
         loop.wake(at: now)
         if world.lasting == nil { loop.pace.compactionStep = 1 + random.below(20) }
-        let applied = core.appliedIndex
+        keepSomeForStandIn(of: &events)
         for event in events {
             switch event {
             case .loop(let event):
@@ -276,13 +280,10 @@ final class MemberProcess {
         carryOut(loop.settle())
         guard isAlive else { return }
         if let commit = nextCommit() { order(.commit(commit.job, commit.plan)) }
-        if loop.compactIfDue() { loop.compactionStepped(until: now) }
-        if core.appliedIndex > applied, let duration = nextReadTakes.take() {
-            world.progress?.holdUp(for: duration)
-            pause(for: duration)
-        }
+        if core.mayUseStore, loop.compactIfDue() { loop.compactionStepped(until: now) }
+        mailbox.insert(contentsOf: takeLate().map(Event.loop), at: 0)
         let next = loop.deadline
-        if next == 0 { return wake(at: simulator.now + random.delay(around: 20)) }
+        if next == 0 || !mailbox.isEmpty { return wake(at: simulator.now + random.delay(around: 20)) }
         wake(at: max(simulator.now + 1, (next - machine.clockOffset) * 1_000))
     }
 
@@ -301,7 +302,7 @@ final class MemberProcess {
             "m\(machine.number) has left a request without an answer for \(now - oldest) ms")
     }
 
-    private func carryOut(_ dispatch: MemberLoop.Dispatch) {
+    func carryOut(_ dispatch: MemberLoop.Dispatch) {
         world.observer.turned(self, dispatch.appends)
         noteHanded(dispatch)
         for message in dispatch.messages { world.send(message, from: machine) }

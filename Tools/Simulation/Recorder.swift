@@ -25,7 +25,7 @@ final class Recorder {
         case backupLineBegun, backupDutyTaken, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed
         case backupReplayed, backupVerified, standbyCompared, backupClusterRestored, backupBaseWasLate
         case majorityLost
-        case disturbed, leaderStalled
+        case disturbed, leaderStalled, waitedForStore
     }
 
     /// One happening; the numbers mean what the kind says.

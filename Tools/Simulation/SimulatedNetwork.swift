@@ -68,8 +68,12 @@ final class SimulatedNetwork {
     // MARK: Messages
 
     func send(_ message: Message, from: Int, to: Int) {
-        if let arrival = lasting?.arrival(of: message, link: link(from, to), now: simulator.now, &random) {
-            return simulator.at(arrival) { [self] in hand(message, from, to) }
+        if let chunks = lasting?.chunks(of: message) {
+            for chunk in chunks {
+                let arrival = lasting?.arrival(of: chunk, link: link(from, to), now: simulator.now, &random)
+                simulator.at(arrival ?? 0) { [self] in hand(chunk, from, to) }
+            }
+            return
         }
         let bytes = message.entries.reduce(0) { $0 + $1.data.count }
         if bytes > Self.pipelineBytes || (message.type == .append && random.one(in: 10)) {

@@ -62,7 +62,7 @@ final class BadDay {
     func end() {
         isOver = true
         world.progress = nil
-        world.network.lasting = nil
+        world.network.lasting?.heal()
         for machine in world.members { machine.diskSpeed.lasting = nil }
     }
 
@@ -148,7 +148,7 @@ final class BadDay {
             switch disturbance {
             case .hiccup: machine.diskSpeed.stalledUntil = world.simulator.now + own
             case .pause: machine.process?.pause(for: own)
-            case .slowRead: if random.one(in: 2), progress.serves(machine) { machine.process?.nextReadTakes = own }
+            case .slowRead: if random.one(in: 2) { machine.process?.store.readsEndAt = world.simulator.now + length }
             }
         }
     }

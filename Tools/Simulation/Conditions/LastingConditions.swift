@@ -21,9 +21,9 @@ struct LastingConditions {
     /// The longest that a sync takes; the quickest takes three quarters of it.
     let synchronization: Int64
     /// The longest round trip between two members; the quickest takes nine tenths of it.
-    let roundTrip: Int64
+    var roundTrip: Int64
     /// The bytes of entries that each direction of a link carries in a second; nil for any number.
-    let bandwidth: Int?
+    var bandwidth: Int?
     let disturbances: [Disturbance]
     let longestDisturbance: Int64
     /// Whether the leader's disk stops for good at some time.
@@ -37,14 +37,15 @@ struct LastingConditions {
         members = random.pick([3, 3, 3, 5])
         synchronization = random.pick([1, 5, 5, 20, 20, 200, 600, 1_200, 2_000]) * 1_000
         roundTrip = random.pick([300, 2_000, 2_000, 60_000, 200_000, 600_000, 1_200_000])
-        bandwidth = random.one(in: 4) ? random.pick([200_000, 1_000_000]) : nil
+        let thinLink = random.one(in: 4) ? random.pick([200_000, 1_000_000]) : nil
         disturbances = Disturbance.allCases.filter { _ in random.one(in: 4) }
         hasFlood = random.one(in: 4)
+        // A flood is felt where its bytes take time.
+        bandwidth = thinLink ?? (hasFlood && seed.isMultiple(of: 2) ? 200_000 : nil)
         segmentSize = !hasFlood && random.one(in: 3) ? 64 << 10 : 2 << 20
         let electionTimeout = 10 * Self.heartbeat(suiting: roundTrip)
         longestDisturbance = disturbances.isEmpty ? 0 : random.pick([1, 3, 6]) * electionTimeout / 2
-        // With Raft, nobody can be elected unless the votes come within the election timeout.
-        stallsLeader = random.one(in: 3) && 4 * synchronization + roundTrip < electionTimeout
+        stallsLeader = random.one(in: 4)
     }
 
     /// The default as long as it will do, and then the round trip, as the manual advises.
@@ -52,6 +53,9 @@ struct LastingConditions {
 
     var heartbeat: Int64 { Self.heartbeat(suiting: roundTrip) }
     var electionTimeout: Int64 { 10 * heartbeat }
+
+    /// For how long so many bytes occupy a link.
+    func transfer(_ bytes: Int) -> Int64 { bandwidth.map { Int64(bytes * 1_000_000 / $0) } ?? 0 }
 
     /// All other flags have their defaults.
     var flags: [String] {
@@ -63,7 +67,9 @@ struct LastingConditions {
         var thresholds = DrawnThresholds(segmentSize: segmentSize)
         guard hasFlood else { return thresholds }
         thresholds.pace.uncommittedBytes /= Self.floodScale
+        thresholds.pace.minimumWindow /= Self.floodScale
         thresholds.member.inflightBytes /= UInt64(Self.floodScale)
+        thresholds.member.raft = (UInt64((512 << 10) / Self.floodScale), UInt64((64 << 20) / Self.floodScale), 512)
         return thresholds
     }
 }

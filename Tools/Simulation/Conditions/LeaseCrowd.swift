@@ -10,6 +10,8 @@ final class LeaseCrowd: SimulatedClient {
     private let ttl: Int64
     private var gone = 0
     private var renewedAt: [Int64: Int64] = [:]
+    /// For how long the cluster had been held up when each lease was last asked for. A leader that is held up counts no time against it.
+    private var heldUp: [Int64: Int64] = [:]
 
     init(number: Int, world: World, _ progress: ProgressObserver, on machines: [SimulatedMachine], ttl: Int64) {
         (self.progress, self.machines, self.ttl) = (progress, machines, ttl)
@@ -37,6 +39,7 @@ final class LeaseCrowd: SimulatedClient {
         let lease = lease(of: holder)
         let request = Requests.grant(lease, ttl: ttl)
         let sent = progress.mark
+        heldUp[lease] = sent.heldUp
         progress.ask(.smallWrite, bytes: Crowd.smallEntry, on: machine(of: holder)) { process, reply in
             process.propose(.leaseGrant, request, connection: Int(lease), reply: reply)
         } completion: { [self] reply in
@@ -61,6 +64,7 @@ final class LeaseCrowd: SimulatedClient {
 
     private func renew(_ holder: Int) {
         let (lease, sent, machine) = (lease(of: holder), world.simulator.now, machine(of: holder))
+        heldUp[lease] = progress.mark.heldUp
         var isOver = false
         func next(at time: Int64) {
             if !isOver { renew(holder, at: isStopped ? 0 : time) }
@@ -88,7 +92,7 @@ final class LeaseCrowd: SimulatedClient {
     }
 
     private func awaitEnd(of lease: Int64, at time: Int64) {
-        world.simulator.at(time) { [self] in checkEnd(of: lease, since: progress.mark) }
+        world.simulator.at(time) { [self] in checkEnd(of: lease, since: .init(time: time, heldUp: heldUp[lease] ?? 0)) }
     }
 
     private func checkEnd(of lease: Int64, since end: ProgressObserver.Mark) {
@@ -102,7 +106,8 @@ final class LeaseCrowd: SimulatedClient {
         }
         let due = max(extended ?? 0, renewedAt[lease] ?? 0) + ttl * 1_000_000
         guard due <= end.time else { return awaitEnd(of: lease, at: due) }
-        let bound = progress.bounds.revocation(among: machines.count, progress.backlog(since: end))
+        let bound = progress.bounds.revocation(
+            among: machines.count, wasHeldUp: progress.mark.heldUp > end.heldUp, progress.backlog(since: end))
         progress.check(.revocation, took: progress.time(since: end), of: bound, "(\(lease))")
         world.simulator.after(bound / 10) { [self] in checkEnd(of: lease, since: end) }
     }

@@ -14,63 +14,80 @@ struct ProgressBounds {
     private static let leaseCheck: Int64 = 500_000
 
     private let conditions: LastingConditions
-    /// The bytes that a leader proposes at once.
-    let batch: Int
+    /// The bytes that may always be on their way through the log.
+    private let window: Int
+    private let failoverGrace: Int64
 
     init(_ conditions: LastingConditions) {
         self.conditions = conditions
-        batch = conditions.thresholds.pace.uncommittedBytes / 4
+        let pace = conditions.thresholds.pace
+        (window, failoverGrace) = (pace.minimumWindow, pace.failoverGrace * 1_000)
     }
 
     private var sync: Int64 { conditions.synchronization }
     private var roundTrip: Int64 { conditions.roundTrip }
-
-    private func transfer(_ bytes: Int) -> Int64 { conditions.bandwidth.map { Int64(bytes * 1_000_000 / $0) } ?? 0 }
+    private var newSegment: Int64 { Int64(LogWork.syncsOfNewSegment) * sync }
 
     /// A write waits for the sync that the leader has under way, for the one that a follower has under way, and for its own. It
     /// travels to the leader and to the followers, and word of it travels the same ways back.
     private var loneWrite: Int64 { 3 * sync + 2 * roundTrip + Self.turns }
 
-    /// What `bytes` that are ahead of a write add: they cross two links, and each full batch is a write of its own.
-    private func wait(behind bytes: Int) -> Int64 { Int64(bytes / batch) * loneWrite + 2 * transfer(bytes) }
+    /// Entries queue on the way to the leader, on that to the followers, and there again ahead of the word that they are committed.
+    private func queueing(_ bytes: Int) -> Int64 { 3 * conditions.transfer(bytes) }
 
-    /// However large a flood is, only a batch of it is ahead of a small write, and the value that has filled the batch.
-    private func share(of flood: Int) -> Int { min(flood, batch + LastingConditions.largeValue) }
+    /// What `bytes` that are ahead of a write add. Each full window may be a write of its own.
+    private func wait(behind bytes: Int) -> Int64 { Int64(bytes / window) * loneWrite + queueing(bytes) }
 
-    func smallWrite(_ backlog: Backlog) -> Int64 {
-        loneWrite + wait(behind: backlog.small + share(of: backlog.large))
+    /// However large a flood is, it adds two lone writes or 20 ms to a small request, and one batch on the links. A batch is four
+    /// minimum windows, or what a usual disk writes in the time of a sync: a minimum window in 10 ms.
+    private func wait(beside flood: Int) -> Int64 {
+        guard flood > 0 else { return 0 }
+        let batch = max(4, Int(sync / 10_000)) * window + LastingConditions.largeValue
+        return max(2 * loneWrite, 20_000) + queueing(min(flood, batch))
     }
 
-    /// Members take turns, so each of the others may be served as much as the one that has the backlog.
+    func smallWrite(_ backlog: Backlog) -> Int64 {
+        loneWrite + wait(behind: backlog.small) + wait(beside: backlog.large)
+    }
+
+    /// Values of a flood go four at a time at least.
     func largeWrite(_ backlog: Backlog) -> Int64 {
-        loneWrite + wait(behind: backlog.small + backlog.large + conditions.members * batch)
+        smallWrite(backlog) + Int64(backlog.large / (4 * window)) * loneWrite + queueing(backlog.large)
     }
 
     /// A read waits for a round that is under way and then for its own: to the leader, from there to a quorum, and back. Then its
     /// member must have the entries that were committed, for which it finishes the sync that is under way and makes another.
     func read(_ backlog: Backlog) -> Int64 {
-        4 * roundTrip + 2 * sync + 2 * transfer(backlog.small + share(of: backlog.large)) + Self.turns
+        4 * roundTrip + 2 * sync + Self.turns + queueing(backlog.small) + wait(beside: backlog.large)
     }
 
-    /// A renewal is a read at the leader.
-    func renewal(_ backlog: Backlog) -> Int64 { read(backlog) }
+    /// A renewal is a read at the leader, and may wait an eighth of that for others to share its batch.
+    func renewal(_ backlog: Backlog) -> Int64 { read(backlog) * 9 / 8 + Self.turns }
 
-    /// From a stall of the leader's disk until another leader has committed. A write comes within a heartbeat or two. The leader
-    /// gives its disk an election timeout, and needs as long to see that a follower does better. The election takes the
+    /// From a stall of the leader's disk until another leader has committed. A write comes within two heartbeats. The leader gives
+    /// its disk an election timeout, or eight times what the quorum takes, counted in heartbeats and with a new segment. The election takes the
     /// candidate's and a voter's syncs, each after one that is under way, and the new leader writes an entry.
     func replacement(_ backlog: Backlog) -> Int64 {
-        2 * conditions.heartbeat + 2 * conditions.electionTimeout + 4 * sync + 2 * roundTrip + 2 * smallWrite(backlog)
+        let quorum = smallWrite(backlog) - sync - roundTrip + newSegment + conditions.heartbeat
+        let evidence = max(conditions.electionTimeout, 8 * quorum) + conditions.heartbeat
+        return 2 * conditions.heartbeat + evidence + 4 * sync + 2 * roundTrip + 2 * smallWrite(backlog)
     }
 
-    /// From the end of a lease's time until it is gone, if `count` leases may end with it.
-    func revocation(among count: Int, _ backlog: Backlog) -> Int64 {
-        Self.leaseCheck * Int64(1 + 2 * count / Lessor.revokesPerSecond) + smallWrite(backlog)
+    /// How long a request that was with a lost leader is waited for once the next one has committed.
+    func failover(_ backlog: Backlog) -> Int64 { max(failoverGrace, 2 * smallWrite(backlog)) }
+
+    /// From the end of a lease's time until it is gone, if `count` leases may end with it. The leader may have applied its grant two
+    /// syncs after the member that responded. It waits for renewals that it is confirming, and after a hold-up it waits an election
+    /// timeout for those that were sent meanwhile.
+    func revocation(among count: Int, wasHeldUp: Bool, _ backlog: Backlog) -> Int64 {
+        let renewals = read(backlog) + (wasHeldUp ? conditions.electionTimeout : 0)
+        let checks = Self.leaseCheck * Int64(1 + 2 * count / Lessor.revokesPerSecond)
+        return 2 * sync + renewals + checks + smallWrite(backlog)
     }
 
     /// The shortest TTL, in seconds, with which a lease must survive if it is renewed after each third of it. Its first renewal
     /// follows the response to its grant, and a disturbance may strike each of the two.
     func safeTTL(_ backlog: Backlog) -> Int64 {
-        let newSegment = Int64(LogWork.syncsOfNewSegment) * sync
         let longest = smallWrite(backlog) + renewal(backlog) + 2 * conditions.longestDisturbance + newSegment
         let replacement = conditions.stallsLeader ? replacement(backlog) : 0
         return max(3, 3 * max(longest, replacement, conditions.electionTimeout) / 2 / 1_000_000 + 1)

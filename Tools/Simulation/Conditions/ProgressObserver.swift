@@ -100,7 +100,9 @@ final class ProgressObserver {
         process.later(0) { [self] in
             request(process) { [self] reply in
                 judge(reply, to: demand, by: process, since: start)
-                count(demand, -bytes)
+                // A write that has timed out may still be on its way.
+                let lingers = (try? reply.get()) == nil ? process.core.settings.requestTimeout * 1_000 : 0
+                world.simulator.after(lingers) { [self] in count(demand, -bytes) }
                 waiting -= 1
                 completion(reply)
             }
@@ -123,13 +125,17 @@ final class ProgressObserver {
             default: bounds.smallWrite(backlog)
             }
         let place = { "on m\(process.machine.number) (\(process.core.isLeader ? "leader" : "follower"))" }
+        let metFailover = stall != nil && start.time <= stall?.replaced?.time ?? .max
         guard case .failure(let error) = reply else {
             world.recorder.note(.completed, process.machine.number)
-            return check(demand, took: time(since: start), of: bound, place())
+            // What was with the last leader begins anew.
+            let time =
+                metFailover ? time(since: stall?.replaced ?? mark) - bounds.failover(backlog) : time(since: start)
+            return check(demand, took: time, of: bound, place())
         }
         world.recorder.note(.failed, process.machine.number, 0, 0, 0, "\(error)")
-        // What was with a leader that had to go may be lost with it.
-        if let stall, start.time <= stall.replaced?.time ?? .max { return }
+        // Or it is lost with that leader.
+        if metFailover { return }
         let allowed = bound + mark.heldUp - start.heldUp
         world.recorder.check(
             Self.timeouts.contains(error) && allowed >= process.core.settings.requestTimeout * 1_000,
