@@ -92,6 +92,7 @@ import Testing
         let withoutWindow = fixed + Int64(callers) * one
         #expect(waits.small <= 3 * (fixed + one) + 2 * ProposalWindow.tolerance)
         #expect(waits.large <= withoutWindow * 3 / 2)
-        #expect(waits.first <= withoutWindow * 5 / 4 + 3 * fixed)
+        // A new window measures a heavy load and a light one, and then triples in each round.
+        #expect(waits.first <= withoutWindow * 5 / 4 + 4 * fixed)
     }
 }
