@@ -183,7 +183,7 @@ def test_a_leader_whose_disk_stalls_hands_over(trouble):
     cluster.assert_equal_hashes()
 
 
-def test_a_leader_without_a_successor_steps_down(trouble):
+def test_a_leader_without_a_successor_stays(trouble):
     cluster, mount = trouble(frozen_image)
     first, second, third = cluster.members
     second.kill()
@@ -191,12 +191,15 @@ def test_a_leader_without_a_successor_steps_down(trouble):
     answers: list = []
     writer = threading.Thread(target=lambda: answers.append(first.call("KV.Put", key=b"a", value=b"1", timeout=60.0)))
     writer.start()
-    wait_until(lambda: first.ask("Maintenance.Status").leader != first.id, "the leader to step down")
-    # Two of three cannot elect anyone while one of them cannot write its vote.
-    assert third.ask("Maintenance.Status").leader == 0 or first.ask("Maintenance.Status").leader == 0
-    mount.thaw()
+    term = first.ask("Maintenance.Status").raftTerm
     writer.join()
-    assert isinstance(answers[0], Failure) or first.get("a") == "1"
+    # Two of three could elect nobody while one of them cannot write its vote.
+    assert isinstance(answers[0], Failure), "acknowledged by a member that could not write it"
+    assert "the disk of the write-ahead log is stalled" in first.log()
+    for member in (first, third):
+        status = member.ask("Maintenance.Status")
+        assert (status.leader, status.raftTerm) == (first.id, term)
+    mount.thaw()
     third.put("b", "1")
     assert first.get("b") == "1"
 

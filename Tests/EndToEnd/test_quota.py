@@ -17,7 +17,6 @@ from harness.waiting import halt, wait_until
 from test_disk_trouble import Mount, frozen_image
 
 NO_SPACE = Failure("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded")
-TOO_MANY = Failure("RESOURCE_EXHAUSTED", "etcdserver: too many requests")
 QUOTA = 4 << 20
 # What etcd counts a put with besides its key and value.
 PUT_OVERHEAD = 256
@@ -251,7 +250,7 @@ def unread(port: int) -> int:
 
 @pytest.mark.ours_only
 @pytest.mark.xdist_group("frozen disks")
-def test_a_member_that_is_behind_takes_no_requests(slow_disk):
+def test_requests_wait_for_a_member_that_is_behind(slow_disk):
     """It knows of more than 5000 committed entries that it cannot apply, since its own disk does not take them."""
     cluster, mount = slow_disk
     leader, _, follower = cluster.members
@@ -276,20 +275,16 @@ def test_a_member_that_is_behind_takes_no_requests(slow_disk):
         return status.raftIndex - status.raftAppliedIndex
 
     wait_until(lambda: behind() > 5000, "the follower to be behind")
-    for method, fields in (
-        ("KV.Put", {"key": b"a"}), ("KV.DeleteRange", {"key": b"a"}), ("KV.Txn", {"success": [{"request_put": {"key": b"a"}}]}),
-        ("KV.Compact", {"revision": 1}), ("Lease.LeaseGrant", {"TTL": 10}),
-    ):
-        assert follower.call(method, timeout=5.0, **fields) == TOO_MANY, method
-    v2 = V2(follower)
-    for answer in (v2.put("/a", "1"), v2.post("/q", "1"), v2.delete("/a"), v2.get("/a", quorum="true")):
-        assert answer.status == 500
-        assert answer.json() == {"errorCode": 300, "message": "Raft Internal Error", "cause": "etcdserver: too many requests", "index": 0}
-    assert v2.get("/").status == 200
+    waiting = follower.client.method("KV.Put").future(api().messages.PutRequest(key=b"a", value=b"1"), timeout=60)
+    wait_until(lambda: leader.get("a") == "1", "the put to be committed")
+    assert not waiting.done()
+    assert V2(follower).get("/").status == 200
     # What asks nothing of the log is answered as before.
     assert follower.get("before", serializable=True) == "1"
     assert leader.get("k") == "6999"
     mount.thaw()
-    wait_until(lambda: behind() < 100, "the follower to catch up", 60.0)
-    wait_until(lambda: not isinstance(follower.call("KV.Put", key=b"a"), Failure), "the follower to take requests")
+    wait_until(lambda: behind() == 0, "the follower to catch up", 60.0)
+    # A busy machine may have needed the request timeout for that.
+    assert waiting.exception() is None or "timed out" in waiting.exception().details()
+    follower.put("after", "1")
     cluster.assert_equal_hashes()
