@@ -23,10 +23,10 @@ struct DiskWatchdog {
         }
     }
 
-    /// A disk is worse than the quorum's if it takes this many times as long. Equal disks differ by less: a write may wait for the
-    /// one before it, for a snapshot's record, and for the three syncs of a new segment.
-    private static let outpacedFactor = 8
-    /// An election waits for the disks of others for at most this many election timeouts; slower ones serve no request anyway.
+    /// A disk is worse than the quorum's if it is behind by this many of their commits. Equal disks differ by less: a write may wait
+    /// for the one before it, and for the three syncs of a new segment.
+    private static let outpacedFactor = 4
+    /// Elections and quorum checks wait for the disks of others for at most this many election timeouts; slower ones serve no request anyway.
     private static let maximumElectionDelay = 5
 
     private let electionTicks: Int
@@ -39,7 +39,7 @@ struct DiskWatchdog {
     /// The last step of an election that was waited for, and until which tick.
     private var election = (term: UInt64(0), step: 0, until: 0)
     private(set) var hasFailed = false
-    /// Whether the disk is stalled, and a quorum has meanwhile committed, in a fraction of that time, what it has not written.
+    /// Whether the disk is stalled, and has for as long not written what a quorum that is far quicker has committed.
     private(set) var isOutpaced = false
 
     init(electionTicks: Int) {
@@ -51,6 +51,9 @@ struct DiskWatchdog {
 
     /// Whether no write has finished for an election timeout. A disk that is slow but makes progress is not stalled.
     var isStalled: Bool { silence >= electionTicks }
+
+    /// Whether a write has taken more than a whole heartbeat interval, and is not hopeless yet.
+    var isInSlowWrite: Bool { silence > 1 && silence <= Self.maximumElectionDelay * electionTicks }
 
     mutating func ordered(_ order: Message, now: Int64) {
         guard filters.ordered.needsSync(order) else { return }
@@ -91,13 +94,20 @@ struct DiskWatchdog {
     /// a member whose writes are not done could not write its vote either.
     mutating func tick(committed: UInt64) -> Bool {
         ticks += 1
-        var (quorumTicks, isAnyCommitted) = (0, false)
+        // How long the oldest committed write has been so, and how long the quorum takes by the newest evidence.
+        var (lead, lastCommit, nextCommit) = (0, 0, 0)
         for place in outstanding.indices {
             guard let index = outstanding[place].index else { continue }
-            if index <= committed { isAnyCommitted = true } else { outstanding[place].uncommittedTicks += 1 }
-            quorumTicks = max(quorumTicks, outstanding[place].uncommittedTicks)
+            if index <= committed {
+                lastCommit = outstanding[place].uncommittedTicks
+                lead = max(lead, ticks - outstanding[place].orderedAt.tick - lastCommit)
+            } else {
+                outstanding[place].uncommittedTicks += 1
+                nextCommit = max(nextCommit, outstanding[place].uncommittedTicks)
+            }
         }
-        isOutpaced = isStalled && isAnyCommitted && silence >= Self.outpacedFactor * quorumTicks
+        let quorumTicks = max(lastCommit, nextCommit) + 1
+        isOutpaced = min(lead, silence) >= max(electionTicks, Self.outpacedFactor * quorumTicks)
         return hasFailed || !outstanding.isEmpty || ticks <= election.until
     }
 }

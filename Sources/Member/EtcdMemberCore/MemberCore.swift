@@ -265,7 +265,12 @@ package final class MemberCore {
     /// One heartbeat interval has passed.
     package func tick() {
         let awaitsDisks = watchdog.tick(committed: committedIndex)
-        if isLeader || !awaitsDisks { raft.tick() }
+        if isLeader {
+            // Followers of etcd answer no heartbeat while they sync, which takes them about as long as it takes here.
+            if watchdog.isInSlowWrite { raft.beat() } else { raft.tick() }
+        } else if !awaitsDisks {
+            raft.tick()
+        }
     }
 
     /// Shortens the wait for a leader, so that at least two heartbeat intervals are left. A member that has just

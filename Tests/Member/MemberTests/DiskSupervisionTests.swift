@@ -55,6 +55,19 @@ import Testing
         #expect(first.takeReply(request) != nil)
     }
 
+    /// Followers of etcd are silent while they sync. A silence that outlasts any write is a lost quorum all the same.
+    @Test(arguments: [(30, true), (80, false)])
+    func silentFollowersGetTheTimeOfTheLeadersOwnWrite(ticks: Int, stillLeads: Bool) throws {
+        var trio = try Trio(seed: 7)
+        let first = try trio.elect()
+        trio.cut = Set(trio.members.map { id($0) }).subtracting([id(first)])
+        first.diskStalls = true
+        first.put("a", "1")
+        try trio.settle()
+        for _ in 0..<ticks { try trio.tick() }
+        #expect(first.core.isLeader == stillLeads)
+    }
+
     @Test func aLeaderThatNobodyReplacesStepsDown() throws {
         var trio = try Trio(seed: 7)
         let first = try trio.elect()

@@ -35,7 +35,7 @@ import Testing
     @Test(
         arguments: [
             (1_000, 0, true), (15, 0, true), (1_000, 5, true), (9, 0, false), (12, 12, false), (20, 20, false),
-            (20, 5, false), (1_000, 1_000, false),
+            (20, 6, false), (50, 7, true), (1_000, 1_000, false),
         ] as [(Int, Int, Bool)])
     func onlyADiskThatIsFarWorseThanTheQuorumsIsOutpaced(ownSync: Int, quorumSync: Int, isOutpaced: Bool) {
         for phase in 0..<20 {
@@ -45,6 +45,17 @@ import Testing
 
     @Test func aStalledDiskBesideFastOnesIsOutpacedAfterAnElectionTimeout() {
         #expect(firstOutpaced(ownSync: 1_000, quorumSync: 0, phase: 0) == 10)
+    }
+
+    @Test(arguments: [5, 40, 300])
+    func aStallThatAllSharedDoesNotExcuseTheDiskThatStays(sharedTicks: Int) {
+        var watchdog = DiskWatchdog(electionTicks: 10)
+        while !watchdog.isOutpaced, watchdog.ticks < 1_000 {
+            let index = UInt64(watchdog.ticks + 1)
+            watchdog.ordered(append(index), now: 0)
+            _ = watchdog.tick(committed: watchdog.ticks < sharedTicks ? 0 : index)
+        }
+        #expect(watchdog.ticks == sharedTicks + 10)
     }
 
     @Test func aPauseIsNoStall() {

@@ -50,9 +50,12 @@ import Testing
         file.body = {
             let applied = leader.core.appliedIndex
             for _ in 0..<50 { try tick(trio, blocked: leader) }
-            let request = follower.put("b", "2")
-            try tick(trio, blocked: leader)
-            #expect(follower.takeReply(request) != nil)
+            // Far more than a window.
+            for value in Array(repeating: String(repeating: "v", count: 1_000_000), count: 10) + ["2"] {
+                let request = follower.put("b", value)
+                try tick(trio, blocked: leader)
+                #expect(follower.takeReply(request) != nil)
+            }
             #expect(leader.core.appliedIndex == applied)
         }
         leader.core.storeUse = file

@@ -70,6 +70,9 @@ struct ProposalQueue {
     private(set) var queuedBytes = 0
     /// By lane, the bytes of the batch and of the flights.
     private var taken = SIMD3<Int>()
+    /// The bytes that a quorum has committed and this leader has yet to apply. They take no room in the log any more, but they are on
+    /// their way into the backend.
+    var unapplied = 0
 
     init(_ bounds: ProposalWindow.Bounds) { window = ProposalWindow(bounds) }
 
@@ -104,8 +107,10 @@ struct ProposalQueue {
         // An entry that is larger than the window goes alone.
         guard inLane == 0 || inLane + item.data.count <= window.size else { return false }
         let uncommitted = limits.uncommitted
-        guard uncommitted.bytes < (item.lane == .large ? uncommitted.large : uncommitted.all) else { return false }
-        return item.lane == .control || taken.wrappedSum() - taken[Lane.control.rawValue] < limits.allowance
+        guard uncommitted.bytes + unapplied < (item.lane == .large ? uncommitted.large : uncommitted.all) else {
+            return false
+        }
+        return item.lane == .control || taken.wrappedSum() - taken[Lane.control.rawValue] + unapplied < limits.allowance
     }
 
     private mutating func join(_ item: consuming Item) {

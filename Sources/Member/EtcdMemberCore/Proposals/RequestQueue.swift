@@ -30,11 +30,13 @@ struct RequestQueue {
     /// asks for the alarms after its refusal finds it, as it does with etcd.
     private var refusedForSpace: [Waiter] = []
 
-    /// What Raft has got and this member has not applied, by number. A follower knows that of its own requests only.
+    /// What Raft has got and is not committed, by number. A follower learns that when it applies its own requests.
     private var flights: [UInt64: ProposalQueue.Flight] = [:]
     private var lastFlight: UInt64 = 0
     /// The index at which each flight of a leader ends, in order.
     private var ends: [(index: UInt64, flight: UInt64)] = []
+    /// The same for those that have landed and are not applied, with their bytes.
+    private var unappliedEnds: [(index: UInt64, bytes: Int)] = []
     /// Whom the flights went to.
     private var destination: (leader: UInt64, term: UInt64) = (0, 0)
     /// Since when the batch has waited for more, and since when the backend has had too much to commit.
@@ -123,7 +125,7 @@ struct RequestQueue {
     /// Large entries wait while the backend has too much to commit. A slow commit costs memory before it costs timeouts, and the
     /// other entries have room beyond what the large ones can fill.
     private mutating func noteBackend(_ bytes: Int, now: Int64, pace: MemberLoop.Pace) {
-        backendFullSince = bytes < pace.uncommittedBytes ? nil : backendFullSince ?? now
+        backendFullSince = bytes + queue.unapplied < pace.uncommittedBytes ? nil : backendFullSince ?? now
         let isSlow = now - (backendFullSince ?? now) >= pace.longestHold
         let maximum = pace.maximumUncommittedBytes
         queue.limits.uncommitted = (
@@ -156,6 +158,7 @@ struct RequestQueue {
         if let write = core.watchdog.takeLastWrite() {
             queue.window.noteWrite(bytes: write.bytes, milliseconds: write.milliseconds)
         }
+        landCommitted(upTo: core.committedIndex, now: now)
         queue.fill()
         guard !queue.batch.isEmpty, core.takesProposals, !gathers(core, now: now) else { return }
         for item in queue.batch where item.stamp != stamp { if let id = item.id { proposed[id]?.proposed = stamp } }
@@ -176,6 +179,19 @@ struct RequestQueue {
         }
     }
 
+    /// The followers' clients must not wait for this leader's disk or store.
+    private mutating func landCommitted(upTo index: UInt64, now: Int64) {
+        let count = ends.prefix { $0.index <= index }.count
+        for position in 0..<count {
+            let end = ends[position]
+            let bytes = flights[end.flight]?.bytes ?? 0
+            land(end.flight, now: now)
+            unappliedEnds.append((end.index, bytes))
+            queue.unapplied += bytes
+        }
+        ends.removeFirst(count)
+    }
+
     /// What is in flight may be lost, and must not keep others waiting until it times out.
     mutating func forgetFlights() {
         for flight in flights.values { queue.land(flight, now: nil) }
@@ -194,9 +210,9 @@ struct RequestQueue {
         _ output: MemberCore.Output, appliedIndex: UInt64, now: Int64, _ answers: inout MemberLoop.Answers
     ) -> Bool {
         let before = flights.count
-        let applied = ends.prefix { $0.index <= appliedIndex }.count
-        for position in 0..<applied { land(ends[position].flight, now: now) }
-        ends.removeFirst(applied)
+        let applied = unappliedEnds.prefix { $0.index <= appliedIndex }.count
+        for position in 0..<applied { queue.unapplied -= unappliedEnds[position].bytes }
+        unappliedEnds.removeFirst(applied)
         for outcome in output.outcomes {
             guard let waiter = proposed.removeValue(forKey: outcome.requestID) else { continue }
             if let flight = waiter.flight { land(flight, now: now) }
@@ -210,7 +226,7 @@ struct RequestQueue {
             proposed[id]?.deadline = .max
             if let flight = proposed[id]?.flight { land(flight, now: now) }
         }
-        return flights.count < before && isHeldBack
+        return (flights.count < before || applied > 0) && isHeldBack
     }
 
     /// Answers the requests refused for lack of space, once the alarm is raised or has timed out.
