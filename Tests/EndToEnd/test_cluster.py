@@ -45,7 +45,7 @@ def test_the_member_list_is_genuine_etcds(directory):
 def test_members_have_the_event_loops_that_they_are_given(cluster_with):
     for member in cluster_with(*THREE).members:
         names = [(task / "comm").read_text() for task in Path(f"/proc/{member.process.pid}/task").iterdir()]
-        assert len({name for name in names if name.startswith("NIO-ELT")}) == member.event_loops, names
+        assert len({name for name in names if name.startswith("NIO-ELT")}) == member.event_loops + 1, f"one is for the peers: {names}"
 
 
 def test_status_and_health_of_all(cluster_with):

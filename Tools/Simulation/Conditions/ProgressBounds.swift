@@ -64,12 +64,13 @@ struct ProgressBounds {
     /// A renewal is a read at the leader, and may wait an eighth of that for others to share its batch.
     func renewal(_ backlog: Backlog) -> Int64 { read(backlog) * 9 / 8 + Self.turns }
 
-    /// From a stall of the leader's disk until another leader has committed. A write comes within two heartbeats. The leader gives
-    /// its disk an election timeout, or eight times what the quorum takes, counted in heartbeats and with a new segment. The election takes the
-    /// candidate's and a voter's syncs, each after one that is under way, and the new leader writes an entry.
+    /// From a stall of the leader's disk until another leader has committed. A write comes within two heartbeats. Once a quorum
+    /// has it, the leader gives its disk an election timeout, or four times what that took, counted in heartbeats and with a new segment.
+    /// The election takes the candidate's and a voter's syncs, each after one that is under way, and the new leader writes an entry.
     func replacement(_ backlog: Backlog) -> Int64 {
         let quorum = smallWrite(backlog) - sync - roundTrip + newSegment + conditions.heartbeat
-        let evidence = max(conditions.electionTimeout, 8 * quorum) + conditions.heartbeat
+        let evidence =
+            quorum + max(conditions.electionTimeout, 4 * (quorum + conditions.heartbeat)) + conditions.heartbeat
         return 2 * conditions.heartbeat + evidence + 4 * sync + 2 * roundTrip + 2 * smallWrite(backlog)
     }
 
