@@ -14,9 +14,9 @@ package struct HashingQueue<Job: AnyObject> {
     /// How long a job waits for an idle thread, or is in progress on one, before the rescuer may take it: about what a
     /// hash of the usual cost takes on a thread that gets to run. Clients give up after two seconds.
     private let rescueDelay: Int64 = 100
-    /// The rescuer's allowance grows by this many microseconds a millisecond: a fifth of one core, some three logins a
-    /// second.
-    private let growth: Int64 = 200
+    /// The rescuer's allowance grows by this many microseconds a millisecond: a tenth of the cores. At least that is a fifth
+    /// of one, some three logins a second; at most it is the one core that a thread can use.
+    private let growth: Int64
     /// It grows to this many microseconds: some fifteen logins at a time.
     private let largestAllowance: Int64 = 1_000_000
 
@@ -27,8 +27,11 @@ package struct HashingQueue<Job: AnyObject> {
     private var allowance: Int64
     private var allowanceTime: Int64 = 0
 
-    /// An empty queue.
-    package init() { allowance = largestAllowance }
+    /// An empty queue on a machine with that many cores.
+    package init(cores: Int = 1) {
+        growth = 100 * Int64(min(max(cores, 2), 10))
+        allowance = largestAllowance
+    }
 
     /// How many jobs wait for a thread.
     package var count: Int { waiting.count }

@@ -13,7 +13,7 @@ package struct ElectionService: Sendable {
     package var methods: [String: Method] {
         [
             EtcdMethod.campaign.path: .unary { [waiting] call, message in
-                waiting.run(call, message) { try await Self.campaign($0, $1) }
+                waiting.run(call, message, waits: true) { try await Self.campaign($0, $1) }
             },
             EtcdMethod.proclaim.path: .unary { [waiting] call, message in
                 waiting.run(call, message) { try await Self.proclaim($0, $1) }

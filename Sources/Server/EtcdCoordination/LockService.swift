@@ -13,7 +13,7 @@ package struct LockService: Sendable {
     package var methods: [String: Method] {
         [
             EtcdMethod.lock.path: .unary { [waiting] call, message in
-                waiting.run(call, message) { try await Self.lock($0, $1) }
+                waiting.run(call, message, waits: true) { try await Self.lock($0, $1) }
             },
             EtcdMethod.unlock.path: .unary { [waiting] call, message in
                 waiting.run(call, message) { try await Self.unlock($0, $1) }

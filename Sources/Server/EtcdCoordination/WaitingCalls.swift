@@ -17,8 +17,10 @@ package final class WaitingCalls: Sendable {
 
     /// Answers `call` with what `body` makes of its request. The task is cancelled with the call, but it counts until
     /// `body` has cleaned up.
+    /// - Parameter waits: whether it waits for other clients. If not, it takes no place here, so that holders can
+    ///   always let go; it counts as a request like any other.
     func run<Request: SwiftProtobuf.Message & Sendable, Response: SwiftProtobuf.Message>(
-        _ call: UnaryCall, _ message: [UInt8],
+        _ call: UnaryCall, _ message: [UInt8], waits: Bool = false,
         _ body: @escaping @Sendable (Request, CoordinationCalls) async throws -> Response
     ) {
         let request: Request
@@ -27,11 +29,13 @@ package final class WaitingCalls: Sendable {
         } catch {
             return call.fail(Status(.internal, "grpc: error unmarshalling request: \(error)"))
         }
-        guard enter() else { return call.fail(Self.tooMany) }
-        call.releaseRequest()
+        if waits {
+            guard enter() else { return call.fail(Self.tooMany) }
+            call.releaseRequest()
+        }
         let calls = CoordinationCalls(caller: call.caller)
         let task = Task { [self] in
-            defer { leave() }
+            defer { if waits { leave() } }
             do {
                 call.respond(try await body(request, calls).serializedBytes())
             } catch {

@@ -98,7 +98,7 @@ final class GatewayCall: HTTPStreamHandler, LocalCallReceiver {
             call?.halfClose()
         } else if !isOver, call == nil {
             begin()
-            call?.send(request ?? [])
+            if let call { http.handOver(request.take() ?? [], to: call) }
             call?.halfClose()
         }
     }

@@ -55,6 +55,14 @@ import Testing
         #expect(queue.nextRescue == nil)
     }
 
+    @Test(arguments: [(1, 5_000), (4, 2_500), (64, 1_000)] as [(Int, Int64)])
+    func theAllowanceGrowsWithTheCores(cores: Int, nextRescue: Int64) {
+        var queue = HashingQueue<Job>(cores: cores)
+        queue.add(Job(), now: 0)
+        queue.rescued(microseconds: 2_000_000, now: 0)
+        #expect(queue.nextRescue == nextRescue)
+    }
+
     /// A flood of logins takes a second of processor time at first, and a fifth of one core from then on.
     @Test(arguments: [1, 50, 3_000])
     func theRescuerKeepsToItsAllowance(_ milliseconds: Int64) {

@@ -1,5 +1,6 @@
 import NIOCore
 import NIOEmbedded
+import Synchronization
 import Testing
 
 @testable import EtcdRPC
@@ -63,7 +64,8 @@ import Testing
     }
 
     private func connectRaw(_ memory: RequestMemory) throws -> RawClient {
-        let client = try RawClient(methods: ["/t.T/Later": .unary { _, _ in }]) { $0.requestMemory = memory }
+        let later = Method.unary { [calls] call, _ in calls.value.append(call) }
+        let client = try RawClient(methods: ["/t.T/Later": later]) { $0.requestMemory = memory }
         try client.open()
         try client.write(Frame(.settings, flags: Frame.acknowledgement))
         _ = try client.readFrames()
@@ -219,6 +221,122 @@ import Testing
         stalled.loop.advanceTime(by: .seconds(1))
         try other.run()
         #expect(!stalled.serverChannel.isActive && ended.value == [.ok])
+    }
+
+    @Test func aFrozenReaderCannotKeepHalfOfTheMemory() throws {
+        let (requests, memory) = (RequestMemory(limit: .max), ResponseMemory(limit: 4_000_000))
+        let (frozen, other) = (try connect(requests, memory), try connect(requests, memory))
+        for wire in [frozen, other] {
+            wire.serverChannel.isWritable = false
+            try call("Read", times: 10, on: wire)
+        }
+        #expect(!memory.isUsedUp)
+        frozen.loop.advanceTime(by: .seconds(Int64(UnreadResponses.stallSeconds + 1)))
+        #expect(!frozen.serverChannel.isActive)
+    }
+
+    @Test func aBodyThatManyStreamsSendCountsOnce() throws {
+        let (memory, event) = (ResponseMemory(limit: 1_000_000), [UInt8](repeating: 1, count: 400_000))
+        let method = Method.stream { call in
+            call.send(parts: [[1], event])
+            return Idle()
+        }
+        let clients = try (0..<3).map { _ in
+            try RawClient(methods: ["/t.T/Watch": method]) {
+                ($0.responseMemory, $0.connectionPendingLimit) = (memory, 1_000_000)
+            }
+        }
+        for client in clients {
+            try client.open()
+            for index in 0..<10 { try client.write(Frame.call("/t.T/Watch", stream: UInt32(2 * index + 1))) }
+        }
+        #expect(clients.map(\.channel.isActive) == [true, true, true])
+        #expect((400_000..<401_000).contains(memory.used))
+        for client in clients { client.channel.close(promise: nil) }
+        for client in clients { client.loop.run() }
+        #expect(memory.used == 0)
+    }
+
+    private final class Idle: StreamHandler {
+        func received(_ message: [UInt8]) {}
+        func halfClosed() {}
+        func writable() {}
+        func cancelled(_ reason: CancelReason) {}
+    }
+
+    @Test func slowSendersKeepTheirGrantsWhileTheLinkIsBusy() throws {
+        let memory = RequestMemory(limit: 1 << 20)
+        let (slow, waiting) = (try connectRaw(memory), try connectRaw(memory))
+        try Self.announce(2_000_000, stream: 1, on: slow)
+        try Self.announce(500_000, stream: 1, on: waiting)
+        for _ in 0..<10 {
+            memory.granted.arrived.wrappingAdd(1 << 20, ordering: .relaxed)
+            slow.loop.advanceTime(by: .seconds(1))
+        }
+        #expect(memory.granted.used == 2_000_000)
+        slow.loop.advanceTime(by: .seconds(3))
+        #expect(memory.granted.used == 500_000)
+    }
+
+    @Test func compressedRequestsWaitForWhatTheyInflateTo() throws {
+        let memory = RequestMemory(limit: 1 << 20)
+        let client = try connectRaw(memory)
+        let packed = Gzip.compress([UInt8](repeating: 1, count: 600_000))
+        for stream in stride(from: UInt32(1), to: 20, by: 2) {
+            try client.write(Frame.call("/t.T/Later", stream: stream, [("grpc-encoding", "gzip")]))
+            let message = [1] + Frame.word(UInt32(packed.count)) + packed
+            try client.write(Frame(.data, flags: Frame.endStream, stream: stream, message))
+        }
+        for _ in 0..<10 {
+            try #require(calls.value.count == 1)
+            calls.value.removeFirst().respond([])
+            client.loop.run()
+        }
+        #expect(try client.frames(.data).count == 10)
+        #expect(memory.used == 0)
+    }
+
+    @Test func aBodyOverHTTP2WaitsInFlowControl() throws {
+        let memory = RequestMemory(limit: 1 << 20)
+        let client = try RawClient({ $0.requestMemory = memory }, http: { $0.respond(HTTPResponse(status: 200)) })
+        try client.open()
+        let head = [(":method", "POST"), (":scheme", "http"), (":path", "/a"), (":authority", "a")]
+        for stream in [1, 3] as [UInt32] {
+            try client.write(Frame.headers(head + [("content-length", "600000")], stream: stream))
+            try client.write(Frame(.data, stream: stream, [UInt8](repeating: 1, count: 10_000)))
+        }
+        #expect(memory.granted.used == 600_000 && memory.granted.isWanted(byOthersThan: 0))
+        try client.write(Frame(.reset, stream: 1, Frame.word(8)))
+        client.loop.run()
+        #expect(memory.granted.used == 600_000 && !memory.granted.isWanted(byOthersThan: 0))
+        try client.write(Frame(.data, flags: Frame.endStream, stream: 3, []))
+        #expect(try client.frames(.headers).map(\.stream) == [3])
+        #expect(memory.used == 0)
+    }
+
+    @Test func aBodyOfUnknownLengthKeepsOnlyWhatItTakes() throws {
+        let (memory, requests) = (RequestMemory(limit: 8 << 20), Box<[HTTPCall]>([]))
+        let client = try RawClient({ $0.requestMemory = memory }, http: { requests.value.append($0) })
+        let head = "POST /a HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n2710\r\n"
+        try client.write(Array((head + String(repeating: "a", count: 10_000) + "\r\n0\r\n\r\n").utf8))
+        #expect(requests.value.count == 1 && memory.used == 10_000)
+    }
+
+    /// The stream sends nothing here, like one that is queued behind the others.
+    @Test func aResponseIsNotTooSlowWhileItsConnectionIsRead() throws {
+        let (wire, isTooSlow) = (try connect(), Box(false))
+        try call("Later", on: wire)
+        let timeout = ResponseTimeout(wire.loop, .init(chunk: .seconds(60)), link: calls.value[0].followLink()) {
+            isTooSlow.value = true
+        }
+        for _ in 0..<3 {
+            try call("Read", on: wire)
+            wire.loop.advanceTime(by: .seconds(60))
+        }
+        #expect(!isTooSlow.value)
+        wire.loop.advanceTime(by: .seconds(60))
+        #expect(isTooSlow.value)
+        timeout.end()
     }
 
     /// Thousands of callers on one connection time out again and again while a disk is slow.

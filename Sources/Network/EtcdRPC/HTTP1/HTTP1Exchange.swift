@@ -104,6 +104,8 @@ final class HTTP1Exchange: HTTPExchange {
 
     func keeps(_ count: Int) -> Bool { connection?.intake.keeps(count) ?? true }
 
+    func takeGrant() -> SharedBudget.Claim? { connection?.intake.takeGrant() }
+
     func receivedEnd() {
         isWhole = true
         if isStreaming {

@@ -34,6 +34,7 @@ final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
         self.context = context
         stall = StallDetector(
             server.configuration.requestMemory.granted, connection: number, seconds: IncomingMessage.stallSeconds,
+            isSending: true,
             on: context.eventLoop)
         stall?.start { [self] in
             incoming.claim = nil
@@ -61,11 +62,19 @@ final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
     /// A body of `length` bytes follows; nil if its length is not known, as for the messages of a WebSocket.
     func expect(_ length: Int?) { expected = min(length ?? .max, server.configuration.maximumHTTPBody) }
 
-    /// The body is whole. Its memory stays granted until the response.
+    /// The body is whole. What is kept of it stays granted until the response.
     func endBody() {
         expected = 0
         incoming.complete()
+        incoming.claim?.resize(to: collected + kept)
         update()
+    }
+
+    /// The handler has passed the request on, and its memory goes with it.
+    func takeGrant() -> SharedBudget.Claim? {
+        (undecoded, kept) = (0, 0)
+        defer { update() }
+        return incoming.takeGrant()
     }
 
     func endRequest() {

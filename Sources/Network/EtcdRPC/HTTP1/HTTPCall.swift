@@ -169,6 +169,8 @@ protocol HTTPExchange: ClaimHolder {
     func resumeReading()
     /// Sets how many bytes of the request its handler keeps. Returns false if there is no room for them.
     func keeps(_ count: Int) -> Bool
+    /// The handler keeps nothing any more. Returns the memory that was granted for the request, if any.
+    func takeGrant() -> SharedBudget.Claim?
 }
 
 /// A request awaiting its response. Send that whole with `respond`, now or later, on any thread; or in chunks with
@@ -197,6 +199,9 @@ public final class HTTPCall: @unchecked Sendable {
         eventLoop.preconditionInEventLoop()
         return exchange.keeps(count)
     }
+
+    /// Sends `call` the message that the handler has kept. From now on the call counts it, and not this request.
+    package func handOver(_ message: [UInt8], to call: LocalCall) { call.send(message, grant: exchange.takeGrant()) }
 
     /// Fields that the response carries besides its own.
     private var addedHeaders: [(name: String, value: String)] = []
@@ -272,9 +277,11 @@ public final class HTTPCall: @unchecked Sendable {
     public func call(
         _ path: String, metadata: Metadata, timeout: TimeAmount?, receiver: any LocalCallReceiver
     ) -> LocalCall? {
-        server.makeCall(
+        let call = server.makeCall(
             path, metadata: metadata, peer: request.peer, shownIdentity: request.peerIdentity, eventLoop: eventLoop,
             timeout: timeout, receiver: receiver)
+        call?.link = exchange as? ServerStream
+        return call
     }
 }
 

@@ -218,6 +218,8 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
 
     func keeps(_ count: Int) -> Bool { intake.keeps(count) }
 
+    func takeGrant() -> SharedBudget.Claim? { intake.takeGrant() }
+
     private func close(_ context: ChannelHandlerContext) {
         context.flush()
         context.close(promise: nil)

@@ -34,8 +34,10 @@ final class HTTP2Session: @unchecked Sendable {
     private(set) var isInside = false
     /// The queued bytes of all streams.
     private(set) var pendingBytes = 0
-    /// The bytes of DATA that went out; the owner resets it.
-    var sentBytes = 0
+    /// How many of them ``SharedBodies`` counts.
+    var sharedBytes = 0
+    /// The bytes of DATA that went out so far.
+    private(set) var sentBytes = 0
     /// Whether the peer sent a GOAWAY that is against the protocol but harmless.
     private var hasPeerLeft = false
     /// Whether HEADERS or DATA went out; the owner resets it.
@@ -289,6 +291,12 @@ final class HTTP2Session: @unchecked Sendable {
         nghttp2_submit_window_update(raw, Self.noFlags, stream.id, Int32(increment))
     }
 
+    /// Whether the peer's window for `stream` has room.
+    func maySend(on stream: HTTP2Stream) -> Bool {
+        guard let raw, stream.session != nil else { return false }
+        return nghttp2_session_get_stream_remote_window_size(raw, stream.id) > 0
+    }
+
     /// Half of what HTTP/2 allows, which leaves room for the initial window to grow.
     private static let largestWindow = 1 << 30
 
@@ -323,6 +331,7 @@ final class HTTP2Session: @unchecked Sendable {
         streams.removeLast()
         stream.session = nil
         pendingBytes -= stream.outbound.pendingBytes
+        sharedBytes -= stream.outbound.sharedBytes
         stream.outbound.removeAll()
     }
 
@@ -608,7 +617,9 @@ extension HTTP2Session {
         }
         stream.packedBytes = 0
         append(UnsafeRawBufferPointer(start: header, count: frameHeader))
+        let shared = stream.outbound.sharedBytes
         stream.outbound.take(count, into: base + outputCount)
+        if shared > 0 { sharedBytes -= shared - stream.outbound.sharedBytes }
         outputCount += count
         pendingBytes -= count
         sentBytes += count

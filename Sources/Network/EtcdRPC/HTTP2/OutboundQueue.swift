@@ -11,6 +11,8 @@ struct OutboundQueue {
         var isCompressed = false
         /// Whether `bytes` belong to the message that an earlier segment began.
         var continues = false
+        /// Counts `bytes`, if other streams may send them too.
+        var use: SharedBodies.Use?
 
         var prefixLength: Int { announced < 0 ? 0 : MessageReader.prefixLength }
         var count: Int { prefixLength + bytes.count }
@@ -23,16 +25,23 @@ struct OutboundQueue {
     private var taken = 0
     /// How many bytes, prefixes included, are waiting.
     private(set) var pendingBytes = 0
+    /// How many of them ``SharedBodies`` counts.
+    private(set) var sharedBytes = 0
+    /// How many bytes have been taken so far.
+    private(set) var takenBytes = 0
 
     /// Whether what waits may begin in the middle of a message.
     var beginsWithinMessage: Bool { taken > 0 || head?.continues == true }
 
-    /// Adds a message of several parts that the receiver sees as one.
-    mutating func append(parts: [[UInt8]]) {
-        let length = parts.reduce(0) { $0 + $1.count }
+    /// Adds a message of several parts that the receiver sees as one, and that ends with `body` if there is one.
+    mutating func append(parts: [[UInt8]], body: SharedBodies.Use? = nil) {
+        let length = parts.reduce(body?.bytes.count ?? 0) { $0 + $1.count }
         guard let first = parts.first else { return append(message: []) }
         append(Segment(bytes: first, announced: length))
         for part in parts.dropFirst() { append(continuation: part) }
+        guard let body else { return }
+        append(Segment(bytes: body.bytes, announced: -1, continues: true, use: body))
+        sharedBytes += body.bytes.count
     }
 
     /// Adds a message.
@@ -69,9 +78,12 @@ struct OutboundQueue {
     mutating func take(_ count: Int, into destination: UnsafeMutableRawPointer) {
         invariant(count <= pendingBytes, "OutboundQueue: more bytes asked for than are waiting")
         pendingBytes -= count
+        takenBytes &+= count
         var written = 0
         while written < count, let segment = head {
-            written += Self.copy(segment, from: taken, limit: count - written, to: destination + written, &taken)
+            let copied = Self.copy(segment, from: taken, limit: count - written, to: destination + written, &taken)
+            written += copied
+            if segment.use != nil { sharedBytes -= copied }
             if taken == segment.count { advance() }
         }
     }
@@ -85,6 +97,7 @@ struct OutboundQueue {
             kept += tail[end].count
             end += 1
         }
+        for segment in tail[end...] where segment.use != nil { sharedBytes -= segment.count }
         tail.removeSubrange(end...)
         defer { pendingBytes = kept }
         return pendingBytes - kept
@@ -129,6 +142,7 @@ struct OutboundQueue {
         }
         head = tail[tailStart]
         tail[tailStart].bytes = []
+        tail[tailStart].use = nil
         tailStart += 1
         // Moving the rest down only when half is used keeps the cost per segment constant.
         if tailStart * 2 >= tail.count {

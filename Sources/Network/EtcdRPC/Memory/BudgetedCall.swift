@@ -5,6 +5,9 @@ package protocol BudgetedCall: Sendable {
     /// A number for the connection that the call came on.
     var connectionNumber: UInt64 { get }
 
+    /// Follows the response on a link that it shares with other streams; nil if it has its link to itself.
+    func followLink() -> LinkProgress?
+
     /// Calls `body` on the call's event loop when `count` bytes of `budget` are granted; at once if there is room, and
     /// never if the call ends first. Only on that event loop, and for one claim at a time.
     func wait(for count: Int, of budget: SharedBudget, _ body: @escaping (SharedBudget.Claim) -> Void)
@@ -35,6 +38,13 @@ extension CallCarrier {
         }
     }
 
+    fileprivate func followLink() -> LinkProgress? {
+        switch self {
+        case .stream(let stream): LinkProgress(stream)
+        case .local(let call): call.link.map(LinkProgress.init)
+        }
+    }
+
     var user: UInt64 { server.configuration.user?(UnaryCall(carrier: self)) ?? 0 }
 
     fileprivate func wait(for count: Int, of budget: SharedBudget, _ body: @escaping (SharedBudget.Claim) -> Void) {
@@ -57,6 +67,8 @@ extension CallCarrier {
 }
 
 extension UnaryCall: BudgetedCall {
+    package func followLink() -> LinkProgress? { carrier.followLink() }
+
     package var connectionNumber: UInt64 { carrier.connectionNumber }
 
     package func wait(for count: Int, of budget: SharedBudget, _ body: @escaping (SharedBudget.Claim) -> Void) {
@@ -80,6 +92,8 @@ extension UnaryCall: BudgetedCall {
 }
 
 extension StreamCall: BudgetedCall {
+    package func followLink() -> LinkProgress? { carrier.followLink() }
+
     package var connectionNumber: UInt64 { carrier.connectionNumber }
 
     package func wait(for count: Int, of budget: SharedBudget, _ body: @escaping (SharedBudget.Claim) -> Void) {
@@ -88,6 +102,8 @@ extension StreamCall: BudgetedCall {
 }
 
 extension HTTPCall: BudgetedCall {
+    package func followLink() -> LinkProgress? { (exchange as? ServerStream).map(LinkProgress.init) }
+
     package var connectionNumber: UInt64 { Server.connectionNumber(of: request.peer) }
 
     package func wait(for count: Int, of budget: SharedBudget, _ body: @escaping (SharedBudget.Claim) -> Void) {

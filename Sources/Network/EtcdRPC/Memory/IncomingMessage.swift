@@ -22,6 +22,12 @@ struct IncomingMessage {
     /// How many of `count` bytes of the message the grant does not cover.
     func uncovered(_ count: Int) -> Int { phase == .waiting ? count : max(0, count - (claim?.bytes ?? 0)) }
 
+    /// The granted memory, which somebody else holds from now on.
+    mutating func takeGrant() -> SharedBudget.Claim? {
+        complete()
+        return claim.take()
+    }
+
     /// The message is whole. If it fitted into the first window, it has nothing to wait for any more.
     mutating func complete() {
         if phase == .waiting { claim = nil }

@@ -14,10 +14,12 @@ public final class ResponseMemory: Sendable {
     /// The limit in bytes. One response may exceed it, and so may each connection, by its allowance.
     public var limit: Int { budget.limit }
     package let budget: SharedBudget
+    let bodies: SharedBodies
 
     /// A budget of `limit` bytes.
     public init(limit: Int) {
         budget = SharedBudget(limit: limit)
+        bodies = SharedBodies(in: budget)
     }
 
     /// The bytes in use.
@@ -53,20 +55,22 @@ final class UnreadResponses {
     init(of memory: ResponseMemory, connection: UInt64, on eventLoop: any EventLoop) {
         budget = memory.budget
         self.connection = connection
-        stall = StallDetector(budget, connection: connection, seconds: Self.stallSeconds, on: eventLoop)
+        stall = StallDetector(
+            budget, connection: connection, seconds: Self.stallSeconds, isSending: false, on: eventLoop)
     }
 
-    /// Sets how the connection of a stalled client is closed. That happens only while the whole budget is used up: until
-    /// then, whoever waits has responses of their own to read.
+    /// Sets how the connection of a stalled client is closed. One that holds no more than its share, such as a paused
+    /// watcher, is spared until the whole budget is used up.
     func onStall(_ close: @escaping () -> Void) {
-        stall.start { [budget] in if budget.used >= budget.limit { close() } }
+        stall.start { [budget, connection] in if !budget.hasRoom(for: connection) { close() } }
     }
 
-    /// Sets how many bytes are unread.
-    func note(_ unread: Int) {
-        guard unread != count else { return }
-        budget.note(unread - count, for: connection)
-        count = unread
-        stall.isHolding = unread > ResponseMemory.connectionAllowance
+    /// Sets how many bytes are unread, and how many of those ``SharedBodies`` counts.
+    func note(_ unread: Int, shared: Int = 0) {
+        let isHolding = unread > ResponseMemory.connectionAllowance
+        if isHolding != stall.isHolding { stall.isHolding = isHolding }
+        guard unread - shared != count else { return }
+        budget.note(unread - shared - count, for: connection)
+        count = unread - shared
     }
 }

@@ -14,6 +14,9 @@ package final class SharedBudget: Sendable {
     /// A copy of the budget's count, so that asking costs no lock.
     private let bytes = Atomic<Int>(0)
 
+    /// How many bytes of granted requests have arrived so far, over all connections.
+    let arrived = Atomic<Int>(0)
+
     package init(limit: Int) {
         self.limit = limit
         state = Mutex(State(budget: ByteBudget(limit: limit)))
@@ -31,6 +34,8 @@ package final class SharedBudget: Sendable {
     func hasRoom(for connection: UInt64) -> Bool {
         used < limit / 2 || state.withLock { $0.budget.hasRoom(for: connection) }
     }
+
+    func held(by connection: UInt64) -> Int { state.withLock { $0.budget.held(by: connection) } }
 
     func isWanted(byOthersThan connection: UInt64) -> Bool {
         state.withLock { $0.budget.isWanted(byOthersThan: connection) }

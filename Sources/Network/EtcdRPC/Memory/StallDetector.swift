@@ -1,4 +1,5 @@
 import NIOCore
+import Synchronization
 
 /// Notices a client that holds memory for which others wait, and neither sends nor reads what it is for. While nobody
 /// waits, a client may be as slow as it likes.
@@ -6,9 +7,16 @@ import NIOCore
 /// Confined to its event loop.
 final class StallDetector: @unchecked Sendable {
     /// Moving this many bytes is progress; a trickle is not.
-    private static let progress = 64 << 10
+    static let progress = 64 << 10
+
+    /// The same for all senders together. Clients that share a thin link are each slow, but the memory is of no more use
+    /// to others, who would send through that link too.
+    private static let jointProgress = 2 << 20
 
     private let budget: SharedBudget
+    private let isSending: Bool
+    /// The budget's count of arrived bytes at the last joint progress.
+    private var arrived = 0
     private let connection: UInt64
     private let seconds: Int
     private let eventLoop: any EventLoop
@@ -18,7 +26,9 @@ final class StallDetector: @unchecked Sendable {
     private var idleSeconds = 0
     private var onStall: (() -> Void)?
 
-    init(_ budget: SharedBudget, connection: UInt64, seconds: Int, on eventLoop: any EventLoop) {
+    /// - Parameter isSending: whether the memory is for requests. Then the progress of all senders counts for each.
+    init(_ budget: SharedBudget, connection: UInt64, seconds: Int, isSending: Bool, on eventLoop: any EventLoop) {
+        self.isSending = isSending
         self.budget = budget
         self.connection = connection
         self.seconds = seconds
@@ -37,11 +47,14 @@ final class StallDetector: @unchecked Sendable {
     var isHolding = false {
         didSet {
             if !isHolding { (moved, idleSeconds) = (0, 0) }
+            if isHolding, !oldValue { arrived = budget.arrived.load(ordering: .relaxed) }
             schedule()
         }
     }
 
     func note(moved count: Int) {
+        guard isHolding else { return }
+        if isSending { budget.arrived.wrappingAdd(count, ordering: .relaxed) }
         moved += count
         if moved >= Self.progress { (moved, idleSeconds) = (0, 0) }
     }
@@ -52,6 +65,8 @@ final class StallDetector: @unchecked Sendable {
             timer = nil
             guard isHolding else { return }
             idleSeconds += 1
+            let total = budget.arrived.load(ordering: .relaxed)
+            if total &- arrived >= Self.jointProgress { (arrived, idleSeconds) = (total, 0) }
             if idleSeconds > seconds, budget.isWanted(byOthersThan: connection) { onStall?() }
             schedule()
         }

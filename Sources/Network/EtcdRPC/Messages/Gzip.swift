@@ -11,6 +11,8 @@ package enum Gzip {
         case corrupt
     }
 
+    /// No stream inflates to more than this many times its length.
+    static let highestRatio = 1032
     /// The window of 32 KiB, plus 16, which makes zlib read and write the gzip form.
     private static let gzipWindowBits: Int32 = 15 + 16
     private static let chunk = 32 * 1024

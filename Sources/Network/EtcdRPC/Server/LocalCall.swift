@@ -61,6 +61,8 @@ public final class LocalCall: ClaimHolder, @unchecked Sendable {
     /// waits on its behalf.
     var request: SharedBudget.Claim?
     var awaited: SharedBudget.Claim?
+    /// The HTTP/2 stream that carries the responses to a client, if one does.
+    var link: ServerStream?
     private var hasAnswered = false
     private var hasDispatched = false
     private var producerWaits = false
@@ -117,7 +119,10 @@ public final class LocalCall: ClaimHolder, @unchecked Sendable {
     // MARK: The caller's side
 
     /// Sends a request.
-    public func send(_ message: [UInt8]) {
+    public func send(_ message: [UInt8]) { send(message, grant: nil) }
+
+    /// - Parameter grant: the memory that the request was granted on its way here.
+    func send(_ message: [UInt8], grant: SharedBudget.Claim?) {
         eventLoop.preconditionInEventLoop()
         guard !isFinished else { return }
         guard isReading else { return held.append(message) }
@@ -135,7 +140,8 @@ public final class LocalCall: ClaimHolder, @unchecked Sendable {
         case .unary(let body):
             guard !hasDispatched else { return }
             hasDispatched = true
-            request = server.configuration.requestMemory.keep(message.count)
+            grant?.resize(to: message.count + RequestMemory.callOverhead)
+            request = grant ?? server.configuration.requestMemory.keep(message.count)
             let refusal = server.configuration.overloadRefusal
             guard request != nil else { return fail(refusal, reason: .refused(refusal)) }
             body(UnaryCall(carrier: .local(self)), message)
@@ -295,6 +301,7 @@ public final class LocalCall: ClaimHolder, @unchecked Sendable {
         held = []
         gathered = []
         gatheredMemory = nil
+        link = nil
         awaited = nil
         gatheredLength = 0
         replyRest = 0

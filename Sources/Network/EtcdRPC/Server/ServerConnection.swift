@@ -28,6 +28,8 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     private let unread: UnreadResponses
     /// The longest response since the queues were last empty.
     private var longestResponse = 0
+    /// How many bytes the session had sent at the last flush.
+    private var sentBytes = 0
     private let backlog: Backlog
     private let backlogLimit: Int
     /// Watches the client while it has been granted memory for messages that are still arriving.
@@ -62,6 +64,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         backlogLimit = configuration.maximumRequestBytes
         sending = StallDetector(
             configuration.requestMemory.granted, connection: number, seconds: IncomingMessage.stallSeconds,
+            isSending: true,
             on: loop.eventLoop)
         streamWindow = Int(configuration.streamWindow)
         maximumMessageSize = configuration.maximumMessageSize
@@ -176,22 +179,25 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     }
 
     override func flushed(_ session: HTTP2Session) {
-        if unread.count > 0 { unread.stall.note(moved: session.sentBytes) }
-        session.sentBytes = 0
+        unread.stall.note(moved: session.sentBytes - sentBytes)
+        sentBytes = session.sentBytes
         if session.pendingBytes == 0 { longestResponse = 0 }
-        unread.note(session.pendingBytes)
+        unread.note(session.pendingBytes, shared: session.sharedBytes)
     }
 
     /// Counts a response of `length` bytes that was queued, and closes the connection of a client that makes calls but
     /// does not read the responses.
     func checkQueued(_ length: Int = 0) {
-        guard let pending = sessionIfOpen?.pendingBytes, pending > ResponseMemory.connectionAllowance else { return }
+        guard let session = sessionIfOpen, session.pendingBytes > ResponseMemory.connectionAllowance else { return }
+        let (pending, shared) = (session.pendingBytes, session.sharedBytes)
         // Smaller changes are noted when the turn ends.
-        if pending - unread.count > ResponseMemory.connectionAllowance { unread.note(pending) }
+        if pending - shared - unread.count > ResponseMemory.connectionAllowance { unread.note(pending, shared: shared) }
         // One huge response is not the client's fault; many that wait together are.
         longestResponse = max(longestResponse, length)
         let limit = memory.isOverrun ? ResponseMemory.connectionAllowance : server.configuration.connectionPendingLimit
-        if pending - longestResponse > limit { rejectUnread() }
+        guard pending - longestResponse > limit else { return }
+        // What many streams share takes its memory once.
+        if shared == 0 || memory.budget.held(by: number) - longestResponse > limit { rejectUnread() }
     }
 
     private func rejectUnread() {

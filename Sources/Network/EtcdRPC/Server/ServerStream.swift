@@ -49,6 +49,8 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     private var heldBytes = 0
     /// How many bytes of a plain HTTP request its handler keeps.
     private var handlerBytes = 0
+    /// The most that the body of that request can take.
+    private var bodyLength = 0
     private var isPaused = false
     private var httpRequest: HTTPRequest?
     /// Receives a streamed plain HTTP request.
@@ -215,9 +217,10 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
 
     /// Asks for the memory of the large message that is arriving.
     private func admitMessage() {
-        guard incoming.phase == .none, !isFinished, !hasDispatched else { return }
+        guard incoming.phase == .none, !isFinished, !hasDispatched, !waitsToInflate else { return }
+        let inflated = encoding == .gzip ? min(incoming.length * Gzip.highestRatio, connection.maximumMessageSize) : 0
         let claim = configuration.requestMemory.granted.claim(
-            incoming.length, for: connection.number, user: { CallCarrier.stream(self).user },
+            max(incoming.length, inflated), for: connection.number, user: { CallCarrier.stream(self).user },
             on: connection.loop.eventLoop
         ) { [self] in
             beginGranted()
@@ -247,24 +250,27 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         guard isReceivingGranted else { return }
         connection.grantedMessages -= 1
         incoming.claim = nil
-        if let refusal = noteHeld() { refuseCall(refusal) }
+        guard let refusal = noteHeld() else { return }
+        // A streamed body's handler learns of it when it next keeps more.
+        if kind != .http { refuseCall(refusal) }
     }
 
     /// Lets the client send all of an admitted message, and a window beyond what has been read.
     func openWindow() {
         guard incoming.phase != .waiting else { return }
         // Streams of small messages, such as renewals, keep their wide window on a crowded connection.
-        let window = kind == .unary ? connection.streamWindow : Int(configuration.streamWindow)
-        let rest = incoming.phase == .open ? incoming.length - reader.bufferedBytes : 0
+        let mayBeNarrow = kind == .unary || kind == .http && incoming.phase != .open
+        let window = mayBeNarrow ? connection.streamWindow : Int(configuration.streamWindow)
+        let rest = incoming.phase == .open && kind != .http ? incoming.length - reader.bufferedBytes : 0
         session?.openWindow(
             of: self, ahead: window - connection.streamWindow + rest - held.count - heldBytes, window: window)
     }
 
     /// Updates how many bytes the connection counts for this request. Returns the refusal if that is too much.
     private func noteHeld() -> Status? {
-        let body = handlerBytes + (httpRequest?.body.count ?? 0)
         let waiting = incoming.phase == .waiting ? RequestMemory.callOverhead : 0
-        let growth = headBytes + incoming.uncovered(reader.bufferedBytes) + waiting + held.count + body - reservedBytes
+        let growth =
+            headBytes + incoming.uncovered(reader.bufferedBytes + bodyBytes) + waiting + held.count - reservedBytes
         guard growth != 0, session != nil else { return nil }
         reservedBytes += growth
         return connection.keep(growth) ? nil : configuration.overloadRefusal
@@ -272,7 +278,56 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
 
     func keeps(_ count: Int) -> Bool {
         handlerBytes = count
+        return admitBody()
+    }
+
+    private var bodyBytes: Int { handlerBytes + (httpRequest?.body.count ?? 0) }
+
+    /// Admits the body of a plain HTTP request like a message, for as long as much of it is kept. Returns false if the
+    /// request must be refused.
+    private func admitBody() -> Bool {
+        if bodyBytes <= RequestMemory.smallMessage {
+            completeMessage()
+            incoming.claim = nil
+        } else if incoming.phase == .none, !remoteEnded {
+            incoming.length = max(bodyBytes, bodyLength)
+            admitMessage()
+        }
         return noteHeld() == nil
+    }
+
+    func takeGrant() -> SharedBudget.Claim? {
+        completeMessage()
+        defer { dropBody() }
+        return incoming.takeGrant()
+    }
+
+    private func dropBody() {
+        httpRequest = nil
+        _ = keeps(0)
+    }
+
+    private var waitsToInflate: Bool { awaited != nil && kind == .unary && !hasDispatched }
+
+    /// Keeps a request compressed, as backlog, until there is memory for the `length` bytes that it inflates to.
+    private func waitToInflate(_ message: MessageReader.Message, length: Int) throws {
+        try keepRequest(message.bytes.count)
+        wait(
+            for: length, of: configuration.requestMemory.granted, connection: connection.number,
+            user: { CallCarrier.stream(self).user }, on: connection.loop.eventLoop
+        ) { [self] claim in
+            releaseRequest()
+            incoming.claim = claim
+            do { try deliver(message) } catch { refuseCall(error as? Status ?? Status(.internal, "\(error)")) }
+        }
+    }
+
+    /// Counts a whole request, of which no grant covers `count` bytes.
+    private func keepRequest(_ count: Int) throws {
+        requestBytes = RequestMemory.callOverhead + count
+        if connection.keep(requestBytes, isWhole: true) { return }
+        releaseRequest()
+        throw configuration.overloadRefusal
     }
 
     /// The handler has done with the request.
@@ -302,11 +357,16 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         if incoming.length > 0 { completeMessage() }
         if reservedBytes > 0 { _ = noteHeld() }
         defer { if !hasDispatched { incoming.claim = nil } }
+        if waitsToInflate { return }
         if message.isCompressed {
             guard encoding == .gzip else {
                 throw Status(.internal, "grpc: compressed flag set with identity or empty encoding")
             }
             bytes = try decompress(bytes)
+            if kind == .unary, !hasDispatched, incoming.claim == nil, bytes.count > RequestMemory.smallMessage {
+                incoming.claim = configuration.requestMemory.granted.take(bytes.count, for: connection.number)
+                if incoming.claim == nil { return try waitToInflate(message, length: bytes.count) }
+            }
         }
         traffic.messagesReceived += 1
         traffic.bytesReceived += bytes.count
@@ -314,11 +374,8 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         switch kind {
         case .unary:
             guard !hasDispatched, case .unary(let method) = entry?.method else { return }
-            requestBytes = RequestMemory.callOverhead + incoming.uncovered(bytes.count)
-            guard connection.keep(requestBytes, isWhole: true) else {
-                releaseRequest()
-                throw configuration.overloadRefusal
-            }
+            incoming.claim?.resize(to: bytes.count)
+            try keepRequest(incoming.uncovered(bytes.count))
             hasDispatched = true
             connection.loop.noteDispatch()
             method(UnaryCall(carrier: .stream(self)), bytes)
@@ -347,13 +404,15 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         guard !isFinished else { return }
         switch kind {
         case .http:
+            completeMessage()
+            incoming.claim?.resize(to: bodyBytes)
+            _ = noteHeld()
             if let httpHandler { return httpHandler.ended() }
             guard let request = httpRequest else { return }
-            httpRequest = nil
-            _ = noteHeld()
+            dropBody()
             connection.endpoint.http?.answer(makeHTTPCall(request))
         case .unary:
-            guard !hasDispatched else { return }
+            guard !hasDispatched, !waitsToInflate else { return }
             let text =
                 reader.isBetweenMessages
                 ? "cardinality violation: received no request message from non-client-streaming RPC"
@@ -371,6 +430,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         if reservedBytes > 0 { connection.keep(-reservedBytes) }
         reservedBytes = 0
         awaited = nil
+        if kind == .http { dropBody() }
         guard !isFinished else { return }
         isFinished = true
         let gone = connection.sessionIfOpen == nil
@@ -563,7 +623,9 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         guard replyRest == 0, reason != .deadlineExceeded, reason != .unread else {
             return session.abandon(self, code: Self.resetCode(for: status.code))
         }
+        let shared = outbound.sharedBytes
         session.queued(-outbound.dropMessages(after: packedBytes))
+        session.sharedBytes -= shared - outbound.sharedBytes
         isEnding = true
         session.resume(self)
     }
@@ -607,7 +669,13 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
 
     private func queue(_ parts: [[UInt8]]) {
         let before = outbound.pendingBytes
-        outbound.append(parts: parts)
+        if parts.count > 1, let last = parts.last, last.count > RequestMemory.smallMessage {
+            let body = configuration.responseMemory.bodies.use(last, for: connection.number)
+            outbound.append(parts: Array(parts.dropLast()), body: body)
+            session?.sharedBytes += last.count
+        } else {
+            outbound.append(parts: parts)
+        }
         noteQueued(outbound.pendingBytes - before)
     }
 
@@ -644,6 +712,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         wantsHeadOnly = request.method == "HEAD"
         if let fault = request.fault { return respond(HTTPResponse(status: 400, text: fault)) }
         httpRequest = request
+        bodyLength = min(request.header("content-length").flatMap { Int($0) } ?? .max, configuration.maximumHTTPBody)
         headBytes = head.excessBytes
         if headBytes > 0, noteHeld() != nil { return refuseForMemory() }
         guard let stream = handlers.stream, let handler = stream(makeHTTPCall(request)) else { return }
@@ -657,23 +726,22 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
 
     private func receivedBody(_ bytes: UnsafeRawBufferPointer) {
         if let httpHandler {
-            if isPaused { heldBytes += bytes.count } else { openWindow() }
-            return httpHandler.received(Array(bytes))
+            if isPaused { heldBytes += bytes.count }
+            httpHandler.received(Array(bytes))
+            return openWindow()
         }
         guard let count = httpRequest?.body.count, count + bytes.count <= configuration.maximumHTTPBody else {
-            httpRequest = nil
-            _ = noteHeld()
+            dropBody()
             return respond(HTTPResponse(status: 413, text: "request body too large\n"))
         }
         httpRequest?.body.append(contentsOf: bytes)
-        if noteHeld() != nil { return refuseForMemory() }
+        guard admitBody() else { return refuseForMemory() }
         openWindow()
     }
 
     private func refuseForMemory() {
-        httpRequest = nil
+        dropBody()
         respond(.overloaded)
-        _ = noteHeld()
     }
 
     var pendingBytes: Int { outbound.pendingBytes }
@@ -720,6 +788,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         isFinished = true
         isEnding = true
         httpHandler = nil
+        dropBody()
         session?.resume(self)
         connection.setDirty()
     }

@@ -1,6 +1,7 @@
 import EtcdPassword
 import EtcdThreads
 import Glibc
+import NIOCore
 import Synchronization
 
 /// The threads that a `HashingQueue` describes: several of idle priority that only hash, and one of ordinary priority
@@ -41,7 +42,7 @@ final class HashingThreads: @unchecked Sendable {
     private let workerLimit: Int
     /// Used only by the dispatcher.
     private var workers: [Worker] = []
-    private var queue = HashingQueue<Job>()
+    private var queue = HashingQueue<Job>(cores: System.coreCount)
     private var dispatcher: ServiceThread?
 
     /// Starts the dispatcher, which starts up to `count` threads of idle priority.

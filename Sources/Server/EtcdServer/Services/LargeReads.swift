@@ -143,7 +143,9 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         guard !isOver.load(ordering: .relaxed) else { return }
         // Queued chunks are counted separately.
         claim?.resize(to: reads.claimed(for: LargeReads.chunkBytes / 2 + answer.heldBytes))
-        progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts) { [weak self] in self?.giveUp() }
+        progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts, link: call.followLink()) { [weak self] in
+            self?.giveUp()
+        }
         call.beginReply(length: answer.length, source: self)
         call.continueReply(chunk)
         readNext()

@@ -82,7 +82,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
             return finish(Status(error))
         }
         source = (request, view)
-        progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts) { [weak self] in
+        progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts, link: call.followLink()) { [weak self] in
             self?.end()
             self?.call.finish(LargeReads.tooSlow)
         }

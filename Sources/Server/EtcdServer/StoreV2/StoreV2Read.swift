@@ -103,7 +103,9 @@ final class StoreV2Read: HTTPStreamHandler, @unchecked Sendable {
         if !hasBegun {
             hasBegun = true
             call.begin(status: 200, headers: headers)
-            progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts) { [weak self] in self?.giveUp() }
+            progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts, link: call.followLink()) { [weak self] in
+                self?.giveUp()
+            }
         }
         progress?.note()
         // A connection that accepts everything at once asks for the next chunk reentrantly.

@@ -1,0 +1,21 @@
+/// Tells a response that is slow because many streams share its connection from one whose client does not read it.
+///
+/// Confined to the connection's event loop.
+package struct LinkProgress {
+    private let stream: ServerStream
+    private var sentByStream = 0
+    private var sentByConnection = 0
+
+    init(_ stream: ServerStream) {
+        self.stream = stream
+        _ = check()
+    }
+
+    /// Whether the client has read on since the last check, and has not held this stream back.
+    mutating func check() -> Bool {
+        guard let session = stream.session else { return false }
+        defer { (sentByStream, sentByConnection) = (stream.outbound.takenBytes, session.sentBytes) }
+        return session.sentBytes - sentByConnection >= StallDetector.progress
+            && (stream.outbound.takenBytes != sentByStream || session.maySend(on: stream))
+    }
+}
