@@ -104,6 +104,9 @@ def test_users_of_one_member_are_users_of_all(cluster):
     members = cluster.members
     calls = UserCalls(members[0])
     set_up(calls)
+    # A member of either kind ignores tokens until it has applied the entry that enables auth.
+    for member in members:
+        wait_until(lambda member=member: isinstance(member.call("KV.Range", key=b"k"), Failure), "auth to be enabled")
     for number, writer in enumerate(members):
         root = user(writer, "root", "root")
         name = f"user{number}"
