@@ -39,9 +39,11 @@ extension MemberCore {
                 output.handovers.append((handover.token, nil))
                 return true
             }
-            // Raft gives up on a transfer after an election timeout. A transfer that a newer one has replaced is over
-            // as well.
-            let isOver = isLeader && transferee != handover.target
+            // Raft gives up on a transfer after an election timeout, but a target that is connected may still be writing its vote.
+            // A transfer that a newer one has replaced is over.
+            let isOver =
+                isLeader && transferee != handover.target
+                && (transferee != 0 || peerActiveSince(handover.target) == nil)
             guard isOver || now >= handover.deadline else { return false }
             output.handovers.append((handover.token, .timeoutLeaderTransfer))
             return true

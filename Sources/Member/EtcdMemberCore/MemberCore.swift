@@ -287,7 +287,7 @@ package final class MemberCore {
 
     /// A message from another member arrived.
     package func step(_ message: Message) {
-        if message.type == .timeoutNow && (diskIsStalled || diskHasFailed) { return }
+        if message.type == .timeoutNow && diskHasFailed { return }
         if message.type == .propose && keepsForLater(message) { return }
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }

@@ -437,11 +437,24 @@ extension SimulatedMember {
         #expect(other.handovers.map(\.token) == [7])
     }
 
+    @Test func aTransferCountsHoweverLongTheTargetWritesItsVote() throws {
+        let group = try Group()
+        let (leader, other) = (group.leader, group.followers[0])
+        other.diskStalls = true
+        try leader.core.moveLeader(to: other.id, token: 5, now: leader.now)
+        try group.tick(25)
+        #expect(leader.handovers.isEmpty)
+        other.diskStalls = false
+        try group.tick(2)
+        #expect(leader.handovers.map(\.error) == [nil])
+    }
+
     @Test func aMemberThatIsAwayDoesNotBecomeTheLeader() throws {
         let group = try Group()
         let leader = group.leader
         let other = group.followers[0]
         group.trio.cut = [other.id]
+        leader.core.peerActiveSince = { [away = other.id] in $0 == away ? nil : .min }
         try leader.core.moveLeader(to: other.id, token: 5, now: leader.now)
         let id = leader.put("a", "1")
         try group.tick(12)

@@ -22,6 +22,35 @@ import Testing
         #expect(left.joined(separator: " ") == departures)
     }
 
+    @Test func aFlowIsNotChargedForWhatHasTimedOut() {
+        var queue = FairQueue<Int>()
+        for number in 0..<10 { queue.add(number, bytes: 9, from: .init(user: 1)) }
+        for number in 10..<20 { queue.add(number, bytes: 9, from: .init(user: 2)) }
+        #expect(queue.remove { $0 < 8 }.count == 8)
+        #expect((0..<4).map { _ in queue.removeFirst() } == [8, 10, 9, 11])
+    }
+
+    /// Two lanes want 8 MB in each round trip, and the round trip rises from 100 ms. Bytes cost no time.
+    @Test(arguments: [320, 400, 600, 2_000] as [Int64])
+    func theWindowReopensWhenEverythingHasBecomeSlower(roundTrip: Int64) {
+        var queue = ProposalQueue(.init(minimum: 1 << 20, maximum: 256 << 20))
+        let (small, large) = ([UInt8](repeating: 0, count: 16_000), [UInt8](repeating: 0, count: 100_000))
+        var (now, sent) = (Int64(0), [Int]())
+        for latency in Array(repeating: 100, count: 4) + Array(repeating: roundTrip, count: 10) {
+            let load = now == 0 ? [small] : Array(repeating: small, count: 500) + Array(repeating: large, count: 80)
+            for data in load {
+                let lane = data.count == small.count ? ProposalQueue.Lane.small : .large
+                queue.add(.init(id: 1, data: data, lane: lane, deadline: now + 1, stamp: now), from: .init())
+            }
+            sent.append(queue.batchBytes)
+            queue.launch(now: now)
+            now += latency
+            _ = queue.expire(now: now)
+            for flight in queue.launched { queue.land(flight, now: now) }
+        }
+        #expect(sent.suffix(10).count { $0 < 10_000_000 } <= 2, "\(sent)")
+    }
+
     /// A leader's log in milliseconds: one link, and then a disk that syncs what has arrived.
     struct World: CustomTestStringConvertible {
         var sync: Int64

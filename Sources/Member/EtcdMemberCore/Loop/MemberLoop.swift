@@ -389,11 +389,9 @@ package final class MemberLoop {
         if core.isLeader, now - due > interval, core.confState.voters.count > 1 {
             note(.lateHeartbeat(interval: interval, exceededBy: now - due - interval))
         }
-        core.tick()
+        tickRaft()
         advanceFirstElection()
-        let expired = requests.expire(core, now: now, &pending.answers)
-        pending.timedOutRequests += expired.own
-        if expired.forwarded > 0 { note(.forwardedProposalsExpired(expired.forwarded)) }
+        pending.timedOutRequests += requests.expire(core, now: now, &pending.answers)
         expireReads()
         expireRenewals()
         expireLogged()
@@ -404,6 +402,13 @@ package final class MemberLoop {
         guard let revision else { return }
         note(.startsAutoCompaction(revision: revision))
         core.compact(at: revision, now: now)
+    }
+
+    /// The part of a tick that a stand-in does too.
+    func tickRaft() {
+        core.tick()
+        let forwarded = requests.expireQueued(now: now)
+        if forwarded > 0 { note(.forwardedProposalsExpired(forwarded)) }
     }
 
     /// A member that starts while its peers are already running need not wait a whole election timeout.

@@ -32,7 +32,8 @@ extension MemberLoop {
             invariant(event.concernsRaftAlone, "a stand-in was given an event for the state machine")
             take(event)
         }
-        if timers.takeTick(now: now) { core.tick() }
+        if timers.takeTick(now: now) { tickRaft() }
+        requests.limitUncommitted(now: now, pace: pace)
         // What goes to a new leader must be told from what went to the old one, which a whole turn does.
         if core.term == failover.term { requests.propose(to: core, now: now, stamp: stamp) }
         let (messages, appends) = core.processRaft(now: now)

@@ -14,6 +14,7 @@ struct FairQueue<Element> {
 
     private struct Waiting {
         var tag: UInt64
+        var cost: UInt64
         var arrival: UInt64
         var flow: Flow
         var element: Element
@@ -45,7 +46,7 @@ struct FairQueue<Element> {
         let tag = max(virtualTime, known?.lastTag ?? 0) + cost
         flows[flow] = ((known?.count ?? 0) + 1, tag)
         arrivals += 1
-        insert(Waiting(tag: tag, arrival: arrivals, flow: flow, element: element))
+        insert(Waiting(tag: tag, cost: cost, arrival: arrivals, flow: flow, element: element))
     }
 
     @discardableResult
@@ -58,21 +59,21 @@ struct FairQueue<Element> {
         return first.element
     }
 
-    /// Takes out those that `isGone`, in no particular order.
+    /// Takes out those that `isGone`, which are the oldest of their flows. The rest is not charged for them.
     mutating func remove(where isGone: (Element) -> Bool) -> [Element] {
-        guard heap.contains(where: { isGone($0.element) }) else { return [] }
-        let all = heap
-        var gone: [Element] = []
-        heap = []
-        for waiting in all {
-            guard isGone(waiting.element) else {
-                insert(waiting)
-                continue
-            }
+        let gone = heap.filter { isGone($0.element) }
+        guard !gone.isEmpty else { return [] }
+        var refunds: [Flow: UInt64] = [:]
+        for waiting in gone {
+            refunds[waiting.flow, default: 0] += waiting.cost
+            flows[waiting.flow]?.lastTag -= waiting.cost
             leave(waiting.flow)
-            gone.append(waiting.element)
         }
-        return gone
+        for var waiting in exchange(&heap, with: []) where !isGone(waiting.element) {
+            waiting.tag -= min(waiting.tag, refunds[waiting.flow] ?? 0)
+            insert(waiting)
+        }
+        return gone.map(\.element)
     }
 
     private mutating func leave(_ flow: Flow) {

@@ -52,7 +52,7 @@ struct ProposalQueue {
         var last: Int
         var lastID: UInt64?
         /// Set for a batch's last flight in the fullest lane, whose latency is measured: all bytes that were in flight with it.
-        var probe: (sentAt: Int64, bytes: Int, isAlone: Bool)?
+        var probe: (sentAt: Int64, bytes: Int, isLight: Bool)?
     }
 
     /// A batch is cut into flights of this part of the window, so that its room comes back while the rest keeps the links busy.
@@ -140,8 +140,8 @@ struct ProposalQueue {
         // The others may overtake the fullest lane in a leader's queue, so their latency says nothing about its bytes.
         let fullest = taken.max()
         if let place = launched.firstIndex(where: { taken[$0.lane.rawValue] == fullest }) {
-            // Small entries beside a large one hardly change its time.
-            launched[place].probe = (now, inFlight, inFlight - largest <= largest / 8)
+            // Each lane may always have the minimum, or one entry.
+            launched[place].probe = (now, inFlight, fullest <= max(window.bounds.minimum, largest))
         }
         launched.reverse()
         batch.removeAll(keepingCapacity: batch.capacity <= 1_024)
@@ -153,7 +153,7 @@ struct ProposalQueue {
         taken[flight.lane.rawValue] -= flight.bytes
         invariant(taken[flight.lane.rawValue] >= 0, "a flight has landed twice")
         guard let now, let probe = flight.probe else { return }
-        window.noteLatency(now - probe.sentAt, bytes: probe.bytes, isAlone: probe.isAlone)
+        window.noteLatency(now - probe.sentAt, bytes: probe.bytes, isLight: probe.isLight)
     }
 
     /// Takes out what has timed out, and returns how many of those were other members'.

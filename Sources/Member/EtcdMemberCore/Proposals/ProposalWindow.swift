@@ -23,8 +23,8 @@ struct ProposalWindow {
     private var measured: Int
     /// The last latency of a light load.
     private var base: Int64 = 0
-    /// The last measurement of a heavy load, until one of a light load has followed it.
-    private var heavy: (bytes: Int, latency: Int64)?
+    /// The heaviest load that took too long, until it is known whether its bytes were the reason.
+    private var suspect: (bytes: Int, latency: Int64)?
     /// How long a sync of this member's log takes, in milliseconds.
     private var sync: Int64 = 0
 
@@ -44,23 +44,36 @@ struct ProposalWindow {
         sync = max(0, min(milliseconds, max(sync, milliseconds - writing)))
     }
 
-    /// A proposal took `latency` milliseconds, with `bytes` in flight including its own. `isAlone` if those were all its own.
-    mutating func noteLatency(_ latency: Int64, bytes: Int, isAlone: Bool) {
-        guard bytes <= bounds.minimum || isAlone else {
-            heavy = (bytes, latency)
-            return judge(latency, bytes: bytes)
+    /// A proposal took `latency` milliseconds, with `bytes` in flight including its own. `isLight` if the window could not have let
+    /// fewer through.
+    mutating func noteLatency(_ latency: Int64, bytes: Int, isLight: Bool) {
+        // If far fewer bytes take as long, everything has become slower, and a small window would only make requests time out.
+        let isAsSlow = suspect.map {
+            3 * bytes <= 2 * $0.bytes && 8 * latency >= 7 * $0.latency && 2 * latency <= 3 * $0.latency
+        }
+        guard isLight || isAsSlow == true else {
+            judge(latency, bytes: bytes)
+            if latency <= allowed {
+                suspect = nil
+            } else if suspect.map({ bytes >= $0.bytes || 2 * latency > 3 * $0.latency }) ?? true {
+                suspect = (bytes, latency)
+            }
+            return
         }
         base = latency
-        // The heavy load may have been slow only because everything has become slower.
-        if let heavy = heavy.take() { judge(heavy.latency, bytes: heavy.bytes) }
+        if let suspect = suspect.take() { judge(suspect.latency, bytes: suspect.bytes) }
         // Only more bytes can show whether the time went into these.
         measured = max(measured, 2 * bytes)
     }
 
+    /// The latency that the bytes in flight may cause.
+    private var allowed: Int64 {
+        let fixed = max(base, sync)
+        return fixed + max(2 * fixed, Self.tolerance)
+    }
+
     private mutating func judge(_ latency: Int64, bytes: Int) {
         base = min(base, latency)
-        let fixed = max(base, sync)
-        let allowed = fixed + max(2 * fixed, Self.tolerance)
         // By the rate that was seen, which is no more than the link's. A full link adds no time until the bytes exceed what it holds.
         let fitting = min(bytes * Int(allowed) / Int(max(1, latency)), bytes * Self.maximumGrowth)
         // A load that did not fill the window and was quick says nothing against it.

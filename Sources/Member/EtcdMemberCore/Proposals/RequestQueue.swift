@@ -96,7 +96,8 @@ struct RequestQueue {
         _ core: MemberCore, now: Int64, stamp: Int64, elsewhere: Int, pace: MemberLoop.Pace,
         _ answers: inout MemberLoop.Answers
     ) {
-        noteBackend(core.applier.backend.pendingBytes, now: now, pace: pace)
+        queue.limits.uncommitted.bytes = core.applier.backend.pendingBytes
+        limitUncommitted(now: now, pace: pace)
         guard !backlog.isEmpty else { return }
         // Those that have waited come first.
         queue.fill()
@@ -124,7 +125,8 @@ struct RequestQueue {
 
     /// Large entries wait while the backend has too much to commit. A slow commit costs memory before it costs timeouts, and the
     /// other entries have room beyond what the large ones can fill.
-    private mutating func noteBackend(_ bytes: Int, now: Int64, pace: MemberLoop.Pace) {
+    mutating func limitUncommitted(now: Int64, pace: MemberLoop.Pace) {
+        let bytes = queue.limits.uncommitted.bytes
         backendFullSince = bytes + queue.unapplied < pace.uncommittedBytes ? nil : backendFullSince ?? now
         let isSlow = now - (backendFullSince ?? now) >= pace.longestHold
         let maximum = pace.maximumUncommittedBytes
@@ -239,11 +241,11 @@ struct RequestQueue {
         refusedForSpace.removeAll { isRaised || now >= $0.deadline }
     }
 
-    /// Fails the requests that have timed out, and returns how many, of this member's and of those that were forwarded to it.
-    mutating func expire(
-        _ core: MemberCore, now: Int64, _ answers: inout MemberLoop.Answers
-    ) -> (own: Int, forwarded: Int) {
-        let forwarded = queue.expire(now: now)
+    /// Takes what has timed out from the queue, and returns how many of those were forwarded. It does not touch the state machine.
+    mutating func expireQueued(now: Int64) -> Int { queue.expire(now: now) }
+
+    /// Fails the requests that have timed out, and returns how many.
+    mutating func expire(_ core: MemberCore, now: Int64, _ answers: inout MemberLoop.Answers) -> Int {
         var expired: [(id: UInt64, waiter: Waiter)] = []
         for (id, waiter) in proposed where now >= waiter.deadline { expired.append((id, waiter)) }
         // In the order of their ids, so that a run can be repeated.
@@ -254,7 +256,7 @@ struct RequestQueue {
             let start = waiter.deadline - core.settings.requestTimeout
             waiter.answer(.failure(core.timeoutError(ofRequestFrom: start)), &answers)
         }
-        return (expired.count, forwarded)
+        return expired.count
     }
 
     /// The member stops.
