@@ -167,6 +167,8 @@ package final class MemberCore {
     var lastAppliedTerm: UInt64 = 0
     /// The leader that was asked to confirm reads, and its term.
     private var followed: (leader: UInt64, term: UInt64) = (0, 0)
+    /// The last term that a leadership transfer began.
+    private var transferTerm: UInt64?
     /// Since when this member has known that leader.
     package private(set) var followedSince: Int64 = 0
     /// When this member last became the leader.
@@ -243,6 +245,9 @@ package final class MemberCore {
         held += requests.map { Held(id: $0.id, data: $0.data, deadline: deadline) }
     }
 
+    /// Whether a leadership transfer is between two leaders. Unlike after a leader's loss, the next one is about to be there.
+    var awaitsTransferee: Bool { leader == 0 && transferTerm == term }
+
     /// Whether Raft accepts proposals now.
     var takesProposals: Bool { leader != 0 && (!isLeader || raft.basicStatus.leadTransferee == 0) }
 
@@ -288,6 +293,9 @@ package final class MemberCore {
     /// A message from another member arrived.
     package func step(_ message: Message) {
         if message.type == .timeoutNow && diskHasFailed { return }
+        if message.type == .timeoutNow { transferTerm = message.term + 1 }
+        // Only the vote requests of a transfer have a context.
+        if message.type == .vote && !message.context.isEmpty { transferTerm = message.term }
         if message.type == .propose && keepsForLater(message) { return }
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }
@@ -506,16 +514,18 @@ package final class MemberCore {
         for message in votes { send(message) }
     }
 
-    /// Notices a change of leader. Reads that the previous one has not confirmed fail, because no other leader answers
-    /// them.
+    /// Notices a change of leader. Reads that the previous one has not confirmed fail, so that their clients can try another
+    /// member. A follower takes them to the new leader instead if that comes by a transfer.
     private func noteLeader(now: Int64) {
         let current = (leader: leader, term: term)
         guard followed != current else { return }
+        let keepsReads = transferTerm == term && followed.leader != settings.memberID
         followed = current
         followedSince = now
         hasNewLeader = true
         if isLeader { electedAt = now }
         membershipChanges.noteLeaderLost()
+        if keepsReads { return reads.askAgain() }
         for token in reads.takeAsked() { output.failedReads.append((token, .leaderChanged)) }
     }
 
@@ -595,7 +605,7 @@ package final class MemberCore {
             applier.lessor.promote(extend: settings.electionMilliseconds, now: now, limit: 0)
         } else {
             // A leader of etcd 3.4 drops the reads that it was asked to confirm before this.
-            reads.leaderCommitted()
+            reads.askAgain()
         }
     }
 

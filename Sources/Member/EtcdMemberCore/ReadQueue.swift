@@ -78,8 +78,8 @@ struct ReadQueue {
         rounds.removeFirst(answered)
     }
 
-    /// The leader has committed its first entry. It may have dropped what it was asked before, so it is asked again at once.
-    mutating func leaderCommitted() { askedAt = nil }
+    /// The leader may not know what was asked so far, so it is asked at once.
+    mutating func askAgain() { askedAt = nil }
 
     /// Takes out the reads that the leader has not confirmed, because it is lost. Those that it has confirmed remain
     /// valid.

@@ -437,6 +437,26 @@ extension SimulatedMember {
         #expect(other.handovers.map(\.token) == [7])
     }
 
+    @Test func aFollowersReadsAndWritesOutlastATransfer() throws {
+        let group = try Group()
+        let (leader, target, follower) = (group.leader, group.followers[0], group.followers[1])
+        let write = follower.put("a", "1")
+        follower.core.read(7)
+        follower.turn()
+        let late = exchange(&follower.messages, with: [])
+        try leader.core.moveLeader(to: target.id, token: 5, now: leader.now)
+        // Until the old leader has stepped down, and knows no other.
+        for (from, to) in [(leader, target), (target, leader)] {
+            try from.settle()
+            for message in from.messages where message.to == to.id { to.core.step(message) }
+        }
+        try #require(leader.core.leader == 0)
+        leader.take(.messages(late))
+        try group.tick(2)
+        #expect(target.core.isLeader && follower.readyReads == [7] && follower.failedReads.isEmpty)
+        #expect(follower.takeReply(write) != nil)
+    }
+
     @Test func aTransferCountsHoweverLongTheTargetWritesItsVote() throws {
         let group = try Group()
         let (leader, other) = (group.leader, group.followers[0])

@@ -38,7 +38,7 @@ import Testing
             case "expire": result = "\(queue.takeExpired(now: numbers[0]))"
             case "late": result = "\(queue.takeUnapplied(now: numbers[0]))"
             case "lose": result = "\(queue.takeAsked())"
-            case "commit": queue.leaderCommitted()
+            case "commit": queue.askAgain()
             case "counts": result = "\(queue.slowRounds) \(queue.failedRounds)"
             case "empty": result = "\(queue.isEmpty)"
             default: Issue.record("no command: \(line)", sourceLocation: sourceLocation)
