@@ -402,7 +402,9 @@ package final class MemberCore {
         publishView()
         output.readyReads += reads.takeReady(applied: appliedIndex)
         for token in reads.takeExpired(now: now) { output.failedReads.append((token, .timeout)) }
-        for token in reads.takeUnapplied(now: now) { output.failedReads.append((token, .timeoutWaitAppliedIndex)) }
+        for token in reads.takeUnapplied(now: now, applied: appliedIndex, timeout: settings.requestTimeout) {
+            output.failedReads.append((token, .timeoutWaitAppliedIndex))
+        }
         finishPhysicalCompactions()
         expireMembershipChanges(now: now)
         finishHandovers(now: now)

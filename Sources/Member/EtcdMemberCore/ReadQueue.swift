@@ -26,6 +26,8 @@ struct ReadQueue {
     private var rounds: [Round] = []
     /// Confirmed reads by the index that they wait for, in ascending order.
     private var confirmed: [(index: UInt64, tokens: [UInt64], deadline: Int64)] = []
+    /// The applied index, and when it last changed.
+    private var progress: (index: UInt64, at: Int64) = (0, 0)
     private var lastContext: UInt64
     /// When the leader was last asked; nil if it may have dropped the question.
     private var askedAt: Int64?
@@ -119,8 +121,11 @@ struct ReadQueue {
         return tokens
     }
 
-    /// The confirmed reads whose entries were not applied in time.
-    mutating func takeUnapplied(now: Int64) -> [UInt64] {
+    /// The confirmed reads that have timed out. While the member catches up they wait on, as in etcd: only one that has applied
+    /// nothing for `timeout` milliseconds gives them up, so that they do not gather without end.
+    mutating func takeUnapplied(now: Int64, applied: UInt64, timeout: Int64) -> [UInt64] {
+        if applied != progress.index { progress = (applied, now) }
+        guard now >= progress.at + timeout else { return [] }
         let late = confirmed.prefix { now >= $0.deadline }
         defer { confirmed.removeFirst(late.count) }
         return late.flatMap(\.tokens)

@@ -1,3 +1,5 @@
+import EtcdAPI
+import EtcdWireFormat
 import Testing
 
 @testable import EtcdMemberCore
@@ -20,6 +22,40 @@ import Testing
         var left: [Substring] = []
         while !queue.isEmpty { left.append(queue.removeFirst()) }
         #expect(left.joined(separator: " ") == departures)
+    }
+
+    private static func deletion(_ key: String, to end: String = "") -> [UInt8] {
+        var writer = WireWriter()
+        writer.alwaysBytes(1, Array(key.utf8))
+        if !end.isEmpty { writer.alwaysBytes(2, Array(end.utf8)) }
+        return writer.bytes
+    }
+
+    /// A large put of the key "k" waits for room when the request comes.
+    @Test(
+        arguments: [
+            (.put, Requests.put("other", "1"), true), (.put, Requests.put("k", "1"), false),
+            (.deleteRange, deletion("k"), false), (.deleteRange, deletion("j", to: "l"), false),
+            (.deleteRange, deletion("j", to: "k"), true), (.deleteRange, deletion("j", to: "\0"), false),
+            (.leaseGrant, Requests.grant(7, ttl: 9), true), (.authRoleAdd, [], false),
+        ] as [(RaftRequestView.Kind, [UInt8], Bool)])
+    func onlyWritesOfOtherKeysOvertake(kind: RaftRequestView.Kind, request: [UInt8], overtakes: Bool) {
+        var queue = ProposalQueue(.init(minimum: 1_000, maximum: 1_000))
+        let large = String(repeating: "v", count: 900)
+        let requests = [(.put, Requests.put("first", large)), (.put, Requests.put("k", large)), (kind, request)]
+        for (id, (kind, request)) in requests.enumerated() {
+            let data = request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: 1) }
+            let lane = ProposalQueue.Lane(kind, bytes: data.count, queue.window.bounds)
+            queue.add(.init(id: UInt64(id), data: data, lane: lane, deadline: .max, stamp: 0), from: .init())
+        }
+        var order: [UInt64] = []
+        while !queue.batch.isEmpty {
+            order += queue.batch.compactMap(\.id)
+            queue.launch(now: 0)
+            for flight in queue.launched { queue.land(flight, now: nil) }
+            queue.fill()
+        }
+        #expect(order == (overtakes ? [0, 2, 1] : [0, 1, 2]))
     }
 
     @Test func aFlowIsNotChargedForWhatHasTimedOut() {

@@ -11,7 +11,7 @@ import Testing
 /// | `confirm 1 at 5` | the leader says 5 to the context 1 |
 /// | `applied 5` | which reads are ready when 5 is applied |
 /// | `expire 100` | which reads are given up at 100 ms |
-/// | `late 100` | which confirmed reads are given up at 100 ms |
+/// | `late 100` | which confirmed reads are given up at 100 ms; `late 100 at 3`: if 3 is applied |
 /// | `lose` | the leader is lost: which reads fail |
 /// | `commit` | the leader has committed its first entry |
 /// | `counts` | how many rounds were slow, and how many failed |
@@ -36,7 +36,9 @@ import Testing
             case "confirm": queue.confirm(UInt64(numbers[0]), index: UInt64(numbers[1]))
             case "applied": result = "\(queue.takeReady(applied: UInt64(numbers[0])))"
             case "expire": result = "\(queue.takeExpired(now: numbers[0]))"
-            case "late": result = "\(queue.takeUnapplied(now: numbers[0]))"
+            case "late":
+                let applied = UInt64(numbers.count > 1 ? numbers[1] : 0)
+                result = "\(queue.takeUnapplied(now: numbers[0], applied: applied, timeout: Self.timeout))"
             case "lose": result = "\(queue.takeAsked())"
             case "commit": queue.askAgain()
             case "counts": result = "\(queue.slowRounds) \(queue.failedRounds)"
@@ -221,6 +223,19 @@ import Testing
             applied 4: []
             applied 5: [2]
             empty: true
+            """)
+    }
+
+    @Test func confirmedReadsWaitWhileTheMemberCatchesUp() throws {
+        try check(
+            """
+            add 1
+            ask 0: [1]
+            confirm 1 at 5
+            late 1500 at 1: []
+            late 3000 at 2: []
+            late 4999 at 2: []
+            late 5000 at 2: [1]
             """)
     }
 

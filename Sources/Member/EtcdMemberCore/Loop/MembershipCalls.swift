@@ -42,6 +42,11 @@ extension MemberLoop {
         membership.lastHandover += 1
         let token = membership.lastHandover
         let from = core.leader
+        if core.isLeader {
+            // Raft waits until the target has all of the log. What still waited here could be lost with this process.
+            noteTerm()
+            requests.propose(to: core, now: now, stamp: stamp, isLastChance: true)
+        }
         do throws(EtcdError) {
             try core.moveLeader(to: target, token: token, now: now)
         } catch {

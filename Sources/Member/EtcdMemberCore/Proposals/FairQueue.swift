@@ -59,7 +59,7 @@ struct FairQueue<Element> {
         return first.element
     }
 
-    /// Takes out those that `isGone`, which are the oldest of their flows. The rest is not charged for them.
+    /// Takes out those that `isGone`, and the rest of their flows is not charged for them.
     mutating func remove(where isGone: (Element) -> Bool) -> [Element] {
         let gone = heap.filter { isGone($0.element) }
         guard !gone.isEmpty else { return [] }

@@ -5,7 +5,7 @@ import EtcdInvariants
 /// bytes that are in flight after that.
 ///
 /// Each ``Lane`` has a ``ProposalWindow``'s worth of room to itself, so a flood in one holds back nothing in another. What finds no
-/// room waits in the lane's ``FairQueue``.
+/// room waits in the lane's ``FairQueue``. Only entries that write different keys overtake each other (``WriteSet``).
 struct ProposalQueue {
     enum Lane: Int, CaseIterable {
         /// What stores no value: deletes, leases, compactions, logins. It is these that make room.
@@ -34,6 +34,12 @@ struct ProposalQueue {
         var deadline: Int64
         /// When it came, by the owner's finer clock.
         var stamp: Int64
+    }
+
+    private struct Waiting {
+        var item: Item
+        var sender: MemberLoop.Sender
+        var writes: WriteSet
     }
 
     /// What limits proposals besides the window.
@@ -65,8 +71,11 @@ struct ProposalQueue {
     private(set) var batchBytes = 0
     /// The flights of the last batch, in order. Kept here to save an allocation for each.
     private(set) var launched: [Flight] = []
-    private var queues = Lane.allCases.map { _ in FairQueue<Item>() }
-    /// Of all in `queues`.
+    private var queues = Lane.allCases.map { _ in FairQueue<Waiting>() }
+    /// Entries that come after one that waits and writes the same keys, in the order of their arrival.
+    private var behind: [Waiting] = []
+    private var writes = (queued: WriteSet(), behind: WriteSet())
+    /// Of all in `queues` and `behind`.
     private(set) var queuedBytes = 0
     /// By lane, the bytes of the batch and of the flights.
     private var taken = SIMD3<Int>()
@@ -80,26 +89,48 @@ struct ProposalQueue {
     var isHeldBack: Bool { queuedBytes > 0 }
 
     /// The ids of this member's requests that Raft has not got.
-    var ids: [UInt64] { (batch + queues.flatMap(\.elements)).compactMap(\.id) }
+    var ids: [UInt64] { (batch + (queues.flatMap(\.elements) + behind).map(\.item)).compactMap(\.id) }
 
     mutating func add(_ item: consuming Item, from sender: MemberLoop.Sender) {
         invariant(!item.data.isEmpty, "an entry that waits has bytes to count")
-        if !isHeldBack || queues[item.lane.rawValue].isEmpty, fits(item) { return join(item) }
-        let bytes = item.data.count
-        queuedBytes += bytes
-        queues[item.lane.rawValue].add(item, bytes: bytes, from: sender)
+        if !isHeldBack, fits(item) { return join(item) }
+        queuedBytes += item.data.count
+        let writes = WriteSet(entry: item.data)
+        place(Waiting(item: item, sender: sender, writes: writes))
     }
 
-    /// Moves what has room now into the batch, the small entries first.
-    mutating func fill() {
+    private mutating func place(_ waiting: Waiting) {
+        let lane = waiting.item.lane.rawValue
+        if writes.queued.meets(waiting.writes) || writes.behind.meets(waiting.writes) {
+            writes.behind.add(waiting.writes)
+            behind.append(waiting)
+        } else if queues[lane].isEmpty, fits(waiting.item) {
+            release(waiting)
+        } else {
+            writes.queued.add(waiting.writes)
+            queues[lane].add(waiting, bytes: waiting.item.data.count, from: waiting.sender)
+        }
+    }
+
+    private mutating func release(_ waiting: Waiting) {
+        queuedBytes -= waiting.item.data.count
+        join(waiting.item)
+    }
+
+    /// Moves what has room now into the batch, the small entries first; or all, with `ignoringRoom`.
+    mutating func fill(ignoringRoom: Bool = false) {
         guard isHeldBack else { return }
+        let before = queuedBytes
         for lane in queues.indices {
-            while let item = queues[lane].first, fits(item) {
+            while let waiting = queues[lane].first, ignoringRoom || fits(waiting.item) {
                 queues[lane].removeFirst()
-                queuedBytes -= item.data.count
-                join(item)
+                writes.queued.remove(waiting.writes)
+                release(waiting)
             }
         }
+        guard queuedBytes < before else { return }
+        writes.behind = WriteSet()
+        for waiting in exchange(&behind, with: []) { if ignoringRoom { release(waiting) } else { place(waiting) } }
     }
 
     private func fits(_ item: borrowing Item) -> Bool {
@@ -165,12 +196,20 @@ struct ProposalQueue {
             if item.id == nil { forwarded += 1 }
         }
         batch.removeAll { now >= $0.deadline }
+        var expired = behind.filter { now >= $0.item.deadline }
         for lane in queues.indices {
-            for item in queues[lane].remove(where: { now >= $0.deadline }) {
-                queuedBytes -= item.data.count
-                if item.id == nil { forwarded += 1 }
+            for waiting in queues[lane].remove(where: { now >= $0.item.deadline }) {
+                writes.queued.remove(waiting.writes)
+                expired.append(waiting)
             }
         }
+        guard !expired.isEmpty else { return forwarded }
+        for waiting in expired {
+            queuedBytes -= waiting.item.data.count
+            if waiting.item.id == nil { forwarded += 1 }
+        }
+        writes.behind = WriteSet()
+        for waiting in exchange(&behind, with: []) where now < waiting.item.deadline { place(waiting) }
         return forwarded
     }
 }

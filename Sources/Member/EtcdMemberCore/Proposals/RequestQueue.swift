@@ -151,8 +151,9 @@ struct RequestQueue {
         return gathers
     }
 
-    /// Gives Raft what has room. The timeouts of the others keep running. It does not touch the state machine.
-    mutating func propose(to core: MemberCore, now: Int64, stamp: Int64) {
+    /// Gives Raft what has room. The timeouts of the others keep running. It does not touch the state machine. With
+    /// `isLastChance` it gives Raft all.
+    mutating func propose(to core: MemberCore, now: Int64, stamp: Int64, isLastChance: Bool = false) {
         if destination != (core.leader, core.term) {
             destination = (core.leader, core.term)
             forgetFlights()
@@ -161,8 +162,8 @@ struct RequestQueue {
             queue.window.noteWrite(bytes: write.bytes, milliseconds: write.milliseconds)
         }
         landCommitted(upTo: core.committedIndex, now: now)
-        queue.fill()
-        guard !queue.batch.isEmpty, core.takesProposals, !gathers(core, now: now) else { return }
+        queue.fill(ignoringRoom: isLastChance)
+        guard !queue.batch.isEmpty, core.takesProposals, isLastChance || !gathers(core, now: now) else { return }
         for item in queue.batch where item.stamp != stamp { if let id = item.id { proposed[id]?.proposed = stamp } }
         let firstIndex = core.raft.basicStatus.lastIndex + 1
         guard core.tryPropose(queue.batch.map(\.data)) else { return }
