@@ -101,6 +101,9 @@ final class Peer {
         }
     }
 
+    /// Whether messages other than appends wait for an open stream to take them.
+    var isSending: Bool { messages.isOpen && !(messages.isDrained && pipeline.outbox.isEmpty) }
+
     func flush() {
         appends.flush()
         messages.flush()

@@ -223,6 +223,14 @@ package final class PeerTransport: Sendable {
         }
     }
 
+    /// Returns when the network has taken what is on its way to `id`, such as forwarded proposals, or after `limit`.
+    package func drain(to id: UInt64, within limit: TimeAmount) async {
+        await withCheckedContinuation { continuation in
+            let isRunning = put(.perform { $0.whenDrained(id, by: .now() + limit) { continuation.resume() } })
+            if !isRunning { continuation.resume() }
+        }
+    }
+
     /// Ends all connections. Later calls do nothing or fail.
     package func stop() async {
         await withCheckedContinuation { continuation in

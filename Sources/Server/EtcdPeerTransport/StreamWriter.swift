@@ -66,6 +66,9 @@ final class StreamWriter: @unchecked Sendable {
         held.isEmpty && unsentBytes + Outbox.entryBytes(of: message) <= Outbox.chunkSize
     }
 
+    /// Whether the network has taken everything.
+    var isDrained: Bool { held.isEmpty && unsentBytes == 0 }
+
     private var isFull: Bool { unsentBytes + waitingMessages * Outbox.messageCost >= Self.encodedLimit }
 
     /// Adds `message` to the batch, or holds it until the network has taken more.

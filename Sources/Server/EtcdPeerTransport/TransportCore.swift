@@ -439,6 +439,12 @@ final class TransportCore: @unchecked Sendable {
 
     // MARK: Ending
 
+    /// This happens once in a member's life, so looking again is simpler than being told.
+    func whenDrained(_ id: UInt64, by deadline: NIODeadline, _ done: @escaping @Sendable () -> Void) {
+        guard peers[id]?.isSending == true, .now() < deadline else { return done() }
+        loop.scheduleTask(in: .milliseconds(5)) { self.whenDrained(id, by: deadline, done) }
+    }
+
     func stop() -> EventLoopFuture<Void> {
         guard !isStopped else { return loop.makeSucceededVoidFuture() }
         isStopped = true

@@ -42,11 +42,8 @@ extension MemberLoop {
         membership.lastHandover += 1
         let token = membership.lastHandover
         let from = core.leader
-        if core.isLeader {
-            // Raft waits until the target has all of the log. What still waited here could be lost with this process.
-            noteTerm()
-            requests.propose(to: core, now: now, stamp: stamp, isLastChance: true)
-        }
+        // Raft waits until the target has all of the log.
+        if core.isLeader { proposeAll() }
         do throws(EtcdError) {
             try core.moveLeader(to: target, token: token, now: now)
         } catch {
@@ -55,6 +52,12 @@ extension MemberLoop {
         note(.movesLeader(from: from, to: target))
         membership.handovers[token] = MembershipCalls.Handover(from: from, to: target, done: answer)
         asksForTurn()
+    }
+
+    /// A member that transfers its leadership may stop right after, and the followers' writes that wait here would be lost.
+    private func proposeAll() {
+        noteTerm()
+        requests.propose(to: core, now: now, stamp: stamp, isLastChance: true)
     }
 
     /// Transfers leadership before this member stops, if it leads and another member can take over.
@@ -74,6 +77,8 @@ extension MemberLoop {
         }
         for (token, error) in output.handovers {
             guard let handover = membership.handovers.removeValue(forKey: token) else { continue }
+            // What came during the transfer goes to the new leader.
+            if !core.isLeader { proposeAll() }
             note(.movedLeader(from: handover.from, to: handover.to, error))
             pending.callbacks.append { handover.done(error) }
         }

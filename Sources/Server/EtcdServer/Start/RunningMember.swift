@@ -283,6 +283,8 @@ final class RunningMember: @unchecked Sendable {
         ListeningSocket.removeFiles(of: configuration)
         await backup?.stop(flushes: !isLost)
         certificates.stop()
+        // A former leader may still be passing on the followers' writes.
+        await peers.drain(to: parts.status.leader.load(ordering: .relaxed), within: limit)
         standIn?.cancel()
         await peers.stop()
         hashes.stop()
