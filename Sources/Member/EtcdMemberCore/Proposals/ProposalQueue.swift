@@ -57,8 +57,9 @@ struct ProposalQueue {
         /// The position of the last of them in their batch, and its id.
         var last: Int
         var lastID: UInt64?
+        var sentAt: Int64
         /// Set for a batch's last flight in the fullest lane, whose latency is measured: all bytes that were in flight with it.
-        var probe: (sentAt: Int64, bytes: Int, isLight: Bool)?
+        var probe: (bytes: Int, isLight: Bool)?
     }
 
     /// A batch is cut into flights of this part of the window, so that its room comes back while the rest keeps the links busy.
@@ -77,6 +78,8 @@ struct ProposalQueue {
     private var writes = (queued: WriteSet(), behind: WriteSet())
     /// Of all in `queues` and `behind`.
     private(set) var queuedBytes = 0
+    /// Of the flights that have landed, the one that was sent last.
+    private var lastLanded = (sentAt: Int64.min, latency: Int64(0))
     /// By lane, the bytes of the batch and of the flights.
     private var taken = SIMD3<Int>()
     /// The bytes that a quorum has committed and this leader has yet to apply. They take no room in the log any more, but they are on
@@ -162,7 +165,7 @@ struct ProposalQueue {
             let (lane, bytes) = (batch[position].lane, batch[position].data.count)
             if open[lane.rawValue] < 0 || launched[open[lane.rawValue]].bytes >= flightBytes {
                 open[lane.rawValue] = launched.count
-                launched.append(Flight(lane: lane, bytes: 0, last: position, lastID: batch[position].id))
+                launched.append(Flight(lane: lane, bytes: 0, last: position, lastID: batch[position].id, sentAt: now))
             }
             launched[open[lane.rawValue]].bytes += bytes
             largest = max(largest, bytes)
@@ -172,7 +175,7 @@ struct ProposalQueue {
         let fullest = taken.max()
         if let place = launched.firstIndex(where: { taken[$0.lane.rawValue] == fullest }) {
             // Each lane may always have the minimum, or one entry.
-            launched[place].probe = (now, inFlight, fullest <= max(window.bounds.minimum, largest))
+            launched[place].probe = (inFlight, fullest <= max(window.bounds.minimum, largest))
         }
         launched.reverse()
         batch.removeAll(keepingCapacity: batch.capacity <= 1_024)
@@ -183,8 +186,14 @@ struct ProposalQueue {
     mutating func land(_ flight: Flight, now: Int64?) {
         taken[flight.lane.rawValue] -= flight.bytes
         invariant(taken[flight.lane.rawValue] >= 0, "a flight has landed twice")
-        guard let now, let probe = flight.probe else { return }
-        window.noteLatency(now - probe.sentAt, bytes: probe.bytes, isLight: probe.isLight)
+        guard let now else { return }
+        let latency = now - flight.sentAt
+        if let probe = flight.probe {
+            // What was sent later and arrived sooner has overtaken it in the leader's queue, and shows what the way itself takes.
+            let overtaken = lastLanded.sentAt > flight.sentAt ? lastLanded.latency : latency
+            window.noteLatency(latency, bytes: probe.bytes, isLight: probe.isLight, fixedAtMost: overtaken)
+        }
+        if flight.sentAt >= lastLanded.sentAt { lastLanded = (flight.sentAt, latency) }
     }
 
     /// Takes out what has timed out, and returns how many of those were other members'.

@@ -45,13 +45,14 @@ struct ProposalWindow {
     }
 
     /// A proposal took `latency` milliseconds, with `bytes` in flight including its own. `isLight` if the window could not have let
-    /// fewer through.
-    mutating func noteLatency(_ latency: Int64, bytes: Int, isLight: Bool) {
+    /// fewer through. No more than `fixedAtMost` of that time can be the disks' and the distance's.
+    mutating func noteLatency(_ latency: Int64, bytes: Int, isLight: Bool, fixedAtMost: Int64) {
         // If far fewer bytes take as long, everything has become slower, and a small window would only make requests time out.
         let isAsSlow = suspect.map {
             3 * bytes <= 2 * $0.bytes && 8 * latency >= 7 * $0.latency && 2 * latency <= 3 * $0.latency
         }
         guard isLight || isAsSlow == true else {
+            base = min(base, fixedAtMost)
             judge(latency, bytes: bytes)
             if latency <= allowed {
                 suspect = nil
@@ -60,7 +61,7 @@ struct ProposalWindow {
             }
             return
         }
-        base = latency
+        base = min(latency, fixedAtMost)
         if let suspect = suspect.take() { judge(suspect.latency, bytes: suspect.bytes) }
         // Only more bytes can show whether the time went into these.
         measured = max(measured, 2 * bytes)
