@@ -191,7 +191,7 @@ struct ProposalQueue {
         if let probe = flight.probe {
             // What was sent later and arrived sooner has overtaken it in the leader's queue, and shows what the way itself takes.
             let overtaken = lastLanded.sentAt > flight.sentAt ? lastLanded.latency : latency
-            window.noteLatency(latency, bytes: probe.bytes, isLight: probe.isLight, fixedAtMost: overtaken)
+            window.noteLatency(latency, bytes: probe.bytes, isLight: probe.isLight, fixedAtMost: overtaken, now: now)
         }
         if flight.sentAt >= lastLanded.sentAt { lastLanded = (flight.sentAt, latency) }
     }

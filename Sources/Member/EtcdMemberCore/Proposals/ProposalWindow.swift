@@ -23,10 +23,12 @@ struct ProposalWindow {
     private var measured: Int
     /// The last latency of a light load.
     private var base: Int64 = 0
-    /// The heaviest load that took too long, until it is known whether its bytes were the reason.
-    private var suspect: (bytes: Int, latency: Int64)?
-    /// How long a sync of this member's log takes, in milliseconds.
-    private var sync: Int64 = 0
+    /// The heaviest load that took too long, until it is known whether its bytes were the reason, and when it ended.
+    private var suspect: (bytes: Int, latency: Int64, end: Int64)?
+    /// How long the last two syncs of this member's log took, in milliseconds.
+    private var syncs: (last: Int64, before: Int64) = (0, 0)
+    /// One slow sync is a hiccup, and no reason to fill a thin link.
+    private var sync: Int64 { min(syncs.last, syncs.before) }
 
     init(_ bounds: Bounds) {
         self.bounds = bounds
@@ -41,15 +43,16 @@ struct ProposalWindow {
     /// This member's log took `milliseconds` to write and sync `bytes`.
     mutating func noteWrite(bytes: Int, milliseconds: Int64) {
         let writing = Int64(bytes * Self.diskTime.slowest / bounds.minimum)
-        sync = max(0, min(milliseconds, max(sync, milliseconds - writing)))
+        syncs = (max(0, min(milliseconds, max(syncs.last, milliseconds - writing))), syncs.last)
     }
 
     /// A proposal took `latency` milliseconds, with `bytes` in flight including its own. `isLight` if the window could not have let
     /// fewer through. No more than `fixedAtMost` of that time can be the disks' and the distance's.
-    mutating func noteLatency(_ latency: Int64, bytes: Int, isLight: Bool, fixedAtMost: Int64) {
-        // If far fewer bytes take as long, everything has become slower, and a small window would only make requests time out.
+    mutating func noteLatency(_ latency: Int64, bytes: Int, isLight: Bool, fixedAtMost: Int64, now: Int64) {
+        // If far fewer bytes then take as long, everything has become slower, and a small window would only make requests time out.
         let isAsSlow = suspect.map {
-            3 * bytes <= 2 * $0.bytes && 8 * latency >= 7 * $0.latency && 2 * latency <= 3 * $0.latency
+            now - latency >= $0.end && 3 * bytes <= 2 * $0.bytes && 8 * latency >= 7 * $0.latency
+                && 2 * latency <= 3 * $0.latency
         }
         guard isLight || isAsSlow == true else {
             base = min(base, fixedAtMost)
@@ -57,7 +60,7 @@ struct ProposalWindow {
             if latency <= allowed {
                 suspect = nil
             } else if suspect.map({ bytes >= $0.bytes || 2 * latency > 3 * $0.latency }) ?? true {
-                suspect = (bytes, latency)
+                suspect = (bytes, latency, now)
             }
             return
         }
