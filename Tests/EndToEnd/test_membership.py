@@ -34,7 +34,12 @@ def refusal_of_taken_url(cluster: Cluster, member: ClusterMember) -> str:
 
 def wait_answers(member: ClusterMember) -> None:
     """A learner answers serializable reads and its status only, so it is not healthy as others are."""
-    wait_until(lambda: not isinstance(member.call("Maintenance.Status", timeout=2.0), Failure), f"{member} to answer")
+
+    def answers() -> bool:
+        assert member.is_running, f"{member} has exited:\n{member.log_end()}"
+        return not isinstance(member.call("Maintenance.Status", timeout=2.0), Failure)
+
+    wait_until(answers, f"{member} to answer")
     wait_until(lambda: member.ask("Maintenance.Status").isLearner, f"{member} to know that it learns")
 
 

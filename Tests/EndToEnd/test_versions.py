@@ -84,6 +84,9 @@ def test_a_learner_with_other_urls_is_promoted_everywhere(cluster_with, kind):
     # On its way it has other URLs, by members that do not know that it is a learner.
     for urls in (["http://127.0.0.1:1"], [url]):
         genuine.ask("Cluster.MemberUpdate", ID=found.ID, peerURLs=urls)
+    # A joiner exits if the one member that it asks still lists the other URLs.
+    for member in cluster.running():
+        member.get("any")
     learner.launch()
     wait_answers(learner)
 
