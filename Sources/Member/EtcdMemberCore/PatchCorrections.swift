@@ -33,6 +33,8 @@ extension MemberCore {
     /// Corrects members of older patches, so that they count the same voters as all others.
     func correctOlderPatches(now: Int64) {
         guard now >= corrections.due else { return }
+        // A correction names URLs, so it must not queue behind a change of them. The leader can see to that.
+        guard !isLeader || (raft.takesConfigurationChange && membershipChanges.isEmpty) else { return }
         // The correction may be lost on its way, so it is due again later.
         corrections.due = now + settings.requestTimeout
         // No correction is needed when every patch of the cluster's version knows that an update changes only URLs.
@@ -41,6 +43,7 @@ extension MemberCore {
             guard let next = corrections.patches.correction(of: member, in: applier.cluster) else { continue }
             let id = propose(next.type, member, next.context, now: now)
             if next.type == .updateNode { corrections.updates[member] = id }
+            if isLeader { return }
         }
     }
 }

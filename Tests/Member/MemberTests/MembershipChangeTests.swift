@@ -161,6 +161,24 @@ extension SimulatedMember {
         }
     }
 
+    /// A member that joined meanwhile would find the former URLs, and exit.
+    @Test func aLeadersCorrectionNeverBringsFormerURLsBack() throws {
+        let group = try Group(version: ClusterVersion(3, 5))
+        let learner = try group.addLearner()
+        let follower = group.followers[0]
+        // Both reach the leader before it has applied the first.
+        for port in [8, 7] {
+            let context = MemberJSON.encode(Member(id: learner, peerURLs: ["http://127.0.0.1:\(port)"]))
+            let change = ConfigurationChange(id: UInt64(port), type: .updateNode, nodeID: learner, context: context)
+            _ = try follower.core.raft.proposeConfigurationChange(change, followedBy: nil)
+        }
+        try group.tick(40)
+        let updates = try configurationChanges(group.leader).filter { $0.type == .updateNode }
+        let contexts = updates.map { String(decoding: $0.context, as: UTF8.self) }
+        #expect(contexts.map { $0.contains(":7") } == [false, true, true], "\(contexts)")
+        #expect(contexts.last?.contains("isLearner") == true)
+    }
+
     private func configurationChanges(_ member: SimulatedMember) throws -> [ConfigurationChange] {
         let log = member.core.log
         let entries = try log.entries(1..<log.lastIndex + 1, maximumSize: .max)
