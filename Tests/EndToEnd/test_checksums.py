@@ -133,7 +133,7 @@ def test_salvage_brings_back_no_older_value(member_with, directory):
     member.stop()
     overwrite(member, b".new.", b"wrong")
     salvage = etcdutl("salvage", member.data_dir, directory / "saved")
-    assert (salvage.returncode, salvage.stdout) == (0, 'lost "hit"\n')
+    assert (salvage.returncode, salvage.stdout) == (0, 'lost "hit"\n') and "keys lost: 1\n" in salvage.stderr
     assert restored(member_with, directory / "saved") == {b"kept": b"2"}
 
 
@@ -146,5 +146,6 @@ def test_salvage_asks_before_it_saves_a_key_that_may_be_deleted(member_with, dir
     refused = etcdutl("salvage", member.data_dir, directory / "saved")
     assert refused.returncode == 1 and not (directory / "saved").exists()
     assert 'uncertain "gone"' in refused.stdout or 'lost "gone"' in refused.stdout
-    assert etcdutl("salvage", member.data_dir, directory / "saved", "--accept-uncertain").returncode == 0
+    accepted = etcdutl("salvage", member.data_dir, directory / "saved", "--accept-uncertain")
+    assert accepted.returncode == 0 and "keys lost: unknown" in accepted.stderr, accepted
     assert restored(member_with, directory / "saved")[b"kept"] == padding

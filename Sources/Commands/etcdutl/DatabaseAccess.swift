@@ -23,9 +23,9 @@ enum DatabaseAccess {
 
     static func openReading(_ path: String, _ invocation: Invocation) throws -> Database {
         try checkExists(path)
-        let options = BackendOptions(checksums: ChecksumFile(beside: path, on: POSIXDisk()), readOnly: true)
+        let options = BackendOptions(checksums: ChecksumFile(beside: path, on: OwnerKeepingDisk()), readOnly: true)
         return try whileWaiting(for: path, invocation) {
-            try Database(disk: POSIXDisk(), path: path, options: options.database, waitingForLock: $0)
+            try Database(disk: OwnerKeepingDisk(), path: path, options: options.database, waitingForLock: $0)
         }
     }
 
@@ -34,9 +34,10 @@ enum DatabaseAccess {
         _ path: String, _ invocation: Invocation, isReadOnly: Bool = false
     ) throws -> Backend {
         try checkExists(path)
-        let options = BackendOptions(checksums: ChecksumFile(beside: path, on: POSIXDisk()), readOnly: isReadOnly)
+        let options = BackendOptions(
+            checksums: ChecksumFile(beside: path, on: OwnerKeepingDisk()), readOnly: isReadOnly)
         return try whileWaiting(for: path, invocation) {
-            try Backend(disk: POSIXDisk(), path: path, options: options, waitingForLock: $0)
+            try Backend(disk: OwnerKeepingDisk(), path: path, options: options, waitingForLock: $0)
         }
     }
 

@@ -9,14 +9,14 @@ import EtcdWriteAheadLog
 enum SalvageDatabase {
     private static let accepts = Flag(
         "accept-uncertain", nil, false,
-        "write the snapshot even if keys in it may be outdated or deleted, or users, roles or leases are lost")
+        "write the snapshot even if keys may be missing, outdated or deleted, or users, roles or leases are lost")
 
     static let command = Command(
         "salvage", "<data-dir or database> <snapshot>", "Saves what is intact in a corrupt database as a snapshot",
         flags: [accepts.definition, SnapshotFile.walDirectory.definition]
     ) { invocation in
         let (source, target) = (invocation.arguments[0], invocation.arguments[1])
-        let disk = POSIXDisk()
+        let disk = OwnerKeepingDisk()
         let isDirectory = (try? disk.list(source)) != nil
         let path = isDirectory ? DatabaseAccess.path(in: source) : source
         try DatabaseAccess.checkExists(path)
@@ -37,13 +37,15 @@ enum SalvageDatabase {
         }
         let count = try salvage.write(to: target, on: disk)
         complain(
-            "saved \(count) keys to \(target); bytes corrected: \(keys.correctedBytes), keys lost: \(keys.lost.count)")
+            "saved \(count) keys to \(target); bytes corrected: \(keys.correctedBytes), keys lost: \(losses(keys))")
         let wal = invocation[SnapshotFile.walDirectory]
         let later = isDirectory ? laterEntries(in: source, wal: wal, after: keys.consistentIndex) : nil
         guard later != 0 else { return }
         complain(
             "the snapshot lacks what is in the WAL alone" + (later.map { ": \($0) entries" } ?? ", if anything")
-                + (keys.isComplete ? "; to keep that, put it in the place of member/snap/db and start the member" : ""))
+                + (keys.isComplete
+                    ? "; to keep that, put it in the place of member/snap/db, with that file's owner, and start the member"
+                    : ""))
     }.with {
         $0.argumentCount = 2
         $0.details = """
@@ -51,6 +53,12 @@ enum SalvageDatabase {
             is corrected (one byte had changed, and the checksum tells which), lost (left out, never replaced by an older value),
             or uncertain (a later change is lost together with the name of its key, and may have overwritten or deleted this one).
             """
+    }
+
+    /// A number only if every lost key is known by its name.
+    private static func losses(_ keys: DamagedKeys) -> String {
+        guard keys.mayLackNames else { return "\(keys.lost.count)" }
+        return "unknown (\(keys.lost.count) are listed; others may be gone together with their names)"
     }
 
     /// Why the snapshot might hold what the store did not.
@@ -66,11 +74,11 @@ enum SalvageDatabase {
     /// How many entries of the log the database has not applied; nil if that is not known.
     private static func laterEntries(in directory: String, wal: String, after applied: UInt64?) -> Int? {
         let path = wal.isEmpty ? "\(directory)/member/wal" : wal
-        var snapshots = SnapshotDirectory(disk: POSIXDisk(), path: "\(directory)/member/snap")
+        var snapshots = SnapshotDirectory(disk: OwnerKeepingDisk(), path: "\(directory)/member/snap")
         snapshots.setsDamageAside = false
         guard let applied, let start = try? LogStart(log: path, snapshots: snapshots), start.place.index <= applied
         else { return nil }
-        let contents = try? RestoredLog.read(path, from: start, disk: POSIXDisk(), applied: applied)
+        let contents = try? RestoredLog.read(path, from: start, disk: OwnerKeepingDisk(), applied: applied)
         return contents?.entries.count { $0.index > applied && !$0.data.isEmpty }
     }
 }

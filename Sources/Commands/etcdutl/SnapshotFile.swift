@@ -161,7 +161,7 @@ package enum SnapshotFile {
         for host in URLComparison.namesToResolve(try member.ownInitialPeerURLs(), member.initialAdvertisePeerURLs) {
             restoration.comparison.addresses[host] = firstAddress(of: host).address
         }
-        try restoration.restore(member, on: POSIXDisk())
+        try restoration.restore(member, on: OwnerKeepingDisk())
         progress.finish()
         for added in try member.initialCluster().members(token: member.initialClusterToken) {
             complain(

@@ -84,6 +84,8 @@ package struct DamagedKeys {
 
     /// Whether every record is as it was written, once the changed bytes are corrected.
     package var isComplete: Bool { gaps == 0 && tornChanges == 0 && damagedBuckets.isEmpty }
+    /// Whether keys may be gone that ``lost`` cannot name.
+    package var mayLackNames: Bool { gaps > 0 || damagedBuckets.contains(nil) || !hasChecksums }
     /// The keys whose current value has a changed byte that can be corrected.
     package var corrected: [[UInt8]] { keys { $0.condition == .corrected } }
     /// The keys whose current value is lost.
@@ -112,7 +114,8 @@ package struct DamagedKeys {
         }
         if found.gaps > 0 {
             parts.append(
-                "changes are lost with the names of their keys, so \(found.uncertain.count) keys may be outdated")
+                "changes are lost with the names of their keys, so \(found.uncertain.count) keys may be outdated, "
+                    + "and others gone")
         }
         if !found.damagedBuckets.isEmpty {
             parts.append("records are lost in \(found.damagedBucketNames.joined(separator: ", "))")

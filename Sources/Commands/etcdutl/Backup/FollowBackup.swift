@@ -28,13 +28,13 @@ extension RestoreBackup {
         guard !directory.hasMember else {
             throw CommandFailure(.error, "\(directory.path) has a member already; remove \(directory.standby)")
         }
-        return try POSIXDisk().open(directory.standby + "/lock", .create)
+        return try OwnerKeepingDisk().open(directory.standby + "/lock", .create)
     }
 
     func follow(
         check: @escaping () throws -> Void, progress: @escaping (Int, Int) throws -> Void, endProgress: () -> Void
     ) throws {
-        let disk = POSIXDisk()
+        let disk = OwnerKeepingDisk()
         // A wrong URL or key shows at once, and leaves nothing behind.
         if !directory.hasStandby {
             let contents = try BackupRestoration(archive, target: .newest, line: line).contents
@@ -53,7 +53,7 @@ extension RestoreBackup {
         // A call to a store that hangs must not hold up a takeover.
         _ = ServiceThread.detach("takeover") { [request, archive] in
             while !hasEnded.isSet {
-                if POSIXDisk().exists(request) { return archive.store.cancel() }
+                if OwnerKeepingDisk().exists(request) { return archive.store.cancel() }
                 usleep(100_000)
             }
         }
@@ -96,7 +96,7 @@ extension RestoreBackup {
             throw CommandFailure(
                 .error, "\(directory.path) is a standby, which has only the newest state; use another directory")
         }
-        let disk = POSIXDisk()
+        let disk = OwnerKeepingDisk()
         let lock = try openLock()
         defer { lock.close() }
         try disk.open(request, .create).close()

@@ -73,7 +73,7 @@ struct RestoreBackup {
         }
         // Before the long part.
         try configuration.checkInitialCluster(member.comparison)
-        guard configuration.walDirectory.isEmpty || !POSIXDisk().exists(configuration.walDirectory) else {
+        guard configuration.walDirectory.isEmpty || !OwnerKeepingDisk().exists(configuration.walDirectory) else {
             throw CommandFailure(.error, "wal-dir \"\(configuration.walDirectory)\" exists")
         }
     }
@@ -130,7 +130,7 @@ struct RestoreBackup {
         try directory.withScratch { scratch in
             // Nothing here has to outlive a crash: the copy in the data directory is synchronised.
             let database = scratch + "/db"
-            let state = try State(restoration.replay(to: database, on: POSIXDisk(synchronizes: false)).replay)
+            let state = try State(restoration.replay(to: database, on: OwnerKeepingDisk(synchronizes: false)).replay)
             line.finish()
             try check()
             try write(
@@ -160,7 +160,7 @@ struct RestoreBackup {
             ? Int64(clamping: invocation[Self.bump]) : BackupRestoration.bump(from: moment.revision, highest: highest)
         var member = member
         try member.write(
-            from: database, origin: line.origin, moment: moment, bump: bump, scratch: scratch, on: POSIXDisk())
+            from: database, origin: line.origin, moment: moment, bump: bump, scratch: scratch, on: OwnerKeepingDisk())
         StandardOutput.write("restored line \(line.number) at \(moment) to \(directory.path)\n")
         if bump > 0 {
             StandardOutput.write(

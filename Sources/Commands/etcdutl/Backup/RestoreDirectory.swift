@@ -5,7 +5,7 @@ import EtcdDisk
 /// The data directory that a restore makes. The work is done in a folder inside it, since it may be a mount point.
 struct RestoreDirectory {
     let path: String
-    private let disk = POSIXDisk()
+    private let disk = OwnerKeepingDisk()
 
     init(path: String) { self.path = path }
 
