@@ -45,6 +45,27 @@ package struct RunningCluster: Equatable, Sendable {
         return own
     }
 
+    /// Why a member without a log must not found a new cluster beside this one.
+    package enum Objection: Equatable, Sendable {
+        /// It has run under its id, and would have forgotten its votes.
+        case hasRun
+        /// It was a founder of this cluster, and has been removed.
+        case wasRemoved
+        /// This cluster waits for a member of another id to join at its URLs.
+        case isAwaited(as: UInt64)
+    }
+
+    /// Checks `own`, one of the `founders` that the flags name, before it writes a log that would fix its ids for good.
+    package func objection(toFounder own: Member, of founders: [Member]) -> Objection? {
+        // Until a member has published its client URLs, the list may lack founders whose entries are not applied yet.
+        guard members.contains(where: { !$0.clientURLs.isEmpty }) else { return nil }
+        if let listed = members.first(where: { $0.id == own.id }) { return listed.clientURLs.isEmpty ? nil : .hasRun }
+        if id == Identity.cluster(memberIDs: founders.map(\.id)) { return .wasRemoved }
+        // Members that have run are no obstacle: a new cluster may take over the machines of an old one, one by one.
+        let awaited = members.first { $0.clientURLs.isEmpty && !Set($0.peerURLs).isDisjoint(with: own.peerURLs) }
+        return awaited.map { .isAwaited(as: $0.id) }
+    }
+
     private func mismatch(_ reason: String) -> Mismatch {
         let list = members.map { "\(Identity.text($0.id)) \($0.name)=[\($0.peerURLs.joined(separator: " "))]" }
         return Mismatch(

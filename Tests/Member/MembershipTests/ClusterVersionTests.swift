@@ -74,6 +74,25 @@ import Testing
         ).id
     }
 
+    @Test func aFounderIsRefusedWhereItsClusterKnowsBetter() {
+        let founders = [Member(id: 1, peerURLs: ["http://a:1"]), Member(id: 2, peerURLs: ["http://b:1"])]
+        let (own, other) = (Identity.cluster(memberIDs: [1, 2]), UInt64(9))
+        func objection(_ cluster: UInt64, hasServed: Bool = true, b: (id: UInt64, hasRun: Bool)?) -> RunningCluster
+            .Objection?
+        {
+            var members = [founders[0]] + (b.map { [Member(id: $0.id, peerURLs: ["http://b:1"])] } ?? [])
+            if hasServed { members[0].clientURLs = ["http://a:2"] }
+            if b?.hasRun == true { members[1].clientURLs = ["http://b:2"] }
+            return RunningCluster(id: cluster, members: members).objection(toFounder: founders[1], of: founders)
+        }
+        #expect(objection(own, b: (2, false)) == nil)
+        #expect(objection(own, hasServed: false, b: nil) == nil)
+        #expect(objection(own, b: (2, true)) == .hasRun)
+        for b in [nil, (UInt64(7), false), (7, true)] { #expect(objection(own, b: b) == .wasRemoved) }
+        #expect(objection(other, b: (7, false)) == .isAwaited(as: 7))
+        #expect(objection(other, b: (7, true)) == nil)
+    }
+
     @Test func membersAreFoundByTheirURLs() throws {
         #expect(try own("b=http://b:1,a=http://a:1") == 2)
         #expect(try own("x=http://b:1,b=http://a:1") == 1, "names do not count")

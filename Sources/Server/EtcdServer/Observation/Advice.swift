@@ -3,7 +3,10 @@ enum Advice {
     static let noSpace =
         "writes are refused: compact and defragment, or raise --quota-backend-bytes; then run `etcdctl alarm disarm`"
     static let corrupt =
-        "writes are refused: replace the member whose data differs from the others'; then run `etcdctl alarm disarm`"
+        "writes are refused: run `etcdctl doctor`, which compares the members and says when to disarm"
+    static let removed =
+        "this data directory has the removed id, and while it is there the --initial-cluster flags have no effect: move it "
+        + "aside, and start with the settings that `etcdctl member replace` or `member add` prints"
     static let noLeader =
         "a leader needs a quorum: start the missing members, and check the network and certificates between members"
     static let readFails = "check that the member reaches a leader, and that its disk and processor keep up"

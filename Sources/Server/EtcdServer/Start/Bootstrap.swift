@@ -91,15 +91,27 @@ struct Bootstrap {
         return bootstrap
     }
 
-    /// A member that the others know as started must not begin with an empty log: it would have forgotten its votes.
+    /// Refuses to begin a new cluster's log where the others know better.
     private static func refuseBootstrapped(
         _ configuration: MemberConfiguration, _ others: [String], _ queries: PeerQueries
     ) async throws {
         guard let cluster = await queries.anyCluster(at: others, timeout: bootstrapTimeout) else { return }
         let members = try configuration.initialCluster().members(token: configuration.initialClusterToken)
-        let own = members.first { $0.name == configuration.name }
-        guard let known = cluster.members.first(where: { $0.id == own?.id }), !known.clientURLs.isEmpty else { return }
-        throw alreadyBootstrapped(known)
+        guard let own = members.first(where: { $0.name == configuration.name }) else { return }
+        let remedy =
+            "Nothing was written. Start it with --initial-cluster-state existing and the other settings that "
+            + "`etcdctl member replace` or `member add` prints."
+        switch cluster.objection(toFounder: own, of: members) {
+        case nil: return
+        case .hasRun: throw alreadyBootstrapped(own)
+        case .wasRemoved:
+            throw StartError(
+                "these settings are those of member \(Identity.text(own.id)), which its cluster has removed. \(remedy)")
+        case .isAwaited(let id):
+            throw StartError(
+                "these settings begin a new cluster, but cluster \(Identity.text(cluster.id)) waits for this member to "
+                    + "join as \(Identity.text(id)). \(remedy)")
+        }
     }
 
     private static func alreadyBootstrapped(_ member: Member) -> StartError {

@@ -105,7 +105,8 @@ extension MemberThread {
         case .removed:
             logger.warning(
                 "server error", metadata: ["error": "the member has been permanently removed from the cluster"])
-            logger.warning("data-dir used by this member must be removed")
+            logger.warning(
+                "data-dir used by this member must be removed", metadata: ["advice": .string(Advice.removed)])
         default: return
         }
     }
