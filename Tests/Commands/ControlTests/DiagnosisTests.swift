@@ -15,7 +15,7 @@ extension ClusterFacts {
         var facts = ClusterFacts(now: 1_800_000_000)
         for member in members {
             let state = MemberState(
-                id: member.id, clusterID: 0xC1, version: "3.5.30", isLeader: member.id == 1, revision: 70,
+                id: member.id, clusterID: 0xC1, version: "3.5.30", isLeader: member.id == 1, leader: 1, revision: 70,
                 size: 1_000_000,
                 sizeInUse: 900_000, errors: [])
             let url = member.clientURLs[0]
@@ -31,6 +31,8 @@ extension ClusterFacts {
                     clockOffset: -0.5...0.5))
         }
         facts.hash(Array(repeating: 7, count: count))
+        facts.reach(Array(repeating: 70, count: count))
+        for aspect in [StoreAspect.leases, .users] { facts.have(aspect, Array(repeating: "x", count: count)) }
         return facts
     }
 
@@ -56,11 +58,29 @@ extension ClusterFacts {
         endpoints[number - 1] = EndpointFacts(url: old.url, isGiven: old.isGiven, status: .failure(obstacle))
         if obstacle.kind == .silence { metrics[old.url] = .failure(obstacle) }
         hashes = hashes.map { $0.filter { $0.key != number } }
+        lists = lists.mapValues { $0.map { $0.filter { $0.key != number } } }
     }
 
     mutating func kill(_ number: Int) {
         hide(number)
         for other in endpoints.indices { metrics(other + 1) { $0.connectedPeers.remove(UInt64(number)) } }
+    }
+
+    /// Each list is one attempt, with a letter for each item of a member. The last is repeated.
+    mutating func have(_ aspect: StoreAspect, _ attempts: [String]...) {
+        lists[aspect] = (attempts + attempts.suffix(1) + attempts.suffix(1)).map { members in
+            Dictionary(uniqueKeysWithValues: zip(1..., members.map { .success(Set($0.map(String.init))) }))
+        }
+    }
+
+    /// The members' revisions when they have applied everything.
+    mutating func reach(_ revisions: [Int]) {
+        have(.revision, revisions.map { $0 == revisions.max() ? "r" : "" })
+        extents = Dictionary(uniqueKeysWithValues: zip(1..., revisions.map { StoreExtent(revision: $0) }))
+    }
+
+    mutating func raise(_ alarms: String...) {
+        for number in 1...endpoints.count { status(number) { $0.errors = alarms } }
     }
 
     /// Each list is one attempt's hashes.
@@ -103,7 +123,12 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
 
     static let all = "http://a:2379,http://b:2379,http://c:2379"
     static let replaceC = "http://a:2379,http://b:2379 member replace c --peer-urls=http://c:2380"
+    static let saveAndReplaceC = [save(3), replaceC]
     static let timeout = Obstacle(.silence, "no response in time")
+
+    static func save(_ number: Int) -> String {
+        "http://\(Unicode.Scalar(UInt8(96 + number))):2379 snapshot save \(number)-1800000000.db"
+    }
 
     static let members: [Case] = [
         Case("all is well", [], exit: 0) { _ in },
@@ -111,6 +136,14 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
         Case("four voters", ["note quorum"], exit: 0) { $0 = .healthy(4) },
         Case("a dead member", ["warning members 3", "warning quorum"], exit: 1, commands: [replaceC]) { $0.kill(3) },
         Case("a member that only its peers reach", [], exit: 3) { $0.hide(3) },
+        Case("a leader out of reach, and no metrics", [], exit: 3) {
+            $0.hide(1)
+            $0.metrics = [:]
+        },
+        Case("a member out of reach that one follower misses", ["warning members 3", "warning quorum"], exit: 1) {
+            $0.kill(3)
+            $0.metrics["http://a:2379"] = nil
+        },
         Case("no quorum", ["warning members 2", "warning members 3", "critical quorum"], exit: 2) {
             $0.kill(2)
             $0.kill(3)
@@ -184,12 +217,66 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
     ]
 
     static let stores: [Case] = [
-        Case("one is outvoted", ["critical hashes 3"], exit: 2, commands: [replaceC]) {
+        Case("one is outvoted", ["critical hashes 3"], exit: 2, commands: saveAndReplaceC) {
             $0.hash([7, 7, 8], [7, 7, 8], [7, 7, 8])
         },
         Case(
+            "the leader is outvoted", ["critical hashes 1"], exit: 2,
+            commands: [
+                save(1), "http://a:2379 move-leader 2",
+                "http://b:2379,http://c:2379 member replace a --peer-urls=http://a:2380",
+            ]
+        ) { $0.hash([8, 7, 7], [8, 7, 7], [8, 7, 7]) },
+        Case("one lacks revisions", ["critical hashes 3"], exit: 2, commands: saveAndReplaceC) {
+            $0.reach([70, 70, 67])
+        },
+        Case("one alone has revisions", ["critical hashes"], exit: 2, commands: (1...3).map(save)) {
+            $0.reach([1, 1, 70])
+        },
+        Case(
+            "one lacks revisions, and the others were not compared", ["critical hashes"], exit: 2,
+            commands: (1...3).map(save)
+        ) {
+            $0.reach([70, 70, 67])
+            $0.hashes = []
+        },
+        Case("one lacks a lease", ["critical hashes 3"], exit: 2, commands: saveAndReplaceC) {
+            $0.have(.leases, ["xy", "xz", "z"], ["x", "x", ""])
+        },
+        Case("leases come and go", [], exit: 0) {
+            $0.have(.leases, ["ab", "a", "a"], ["bc", "bc", "b"], ["d", "", ""])
+        },
+        Case("one has another user", ["critical hashes 3"], exit: 2, commands: saveAndReplaceC) {
+            $0.have(.users, ["x", "x", "xy"])
+        },
+        Case("each differs in something else", ["critical hashes"], exit: 2, commands: (1...3).map(save)) {
+            $0.have(.users, ["x", "x", "xy"])
+            $0.have(.leases, ["x", "", "x"])
+        },
+        Case("the users are not known", [], exit: 3) { $0.lists[.users] = nil },
+        Case("two against two", ["note quorum", "critical hashes"], exit: 2, commands: (1...4).map(save)) {
+            $0 = .healthy(4)
+            $0.hash([7, 7, 8, 8], [7, 7, 8, 8], [7, 7, 8, 8])
+        },
+        Case(
+            "a learner lacks revisions", ["note members 2", "critical hashes 2"], exit: 2,
+            commands: [save(2), "http://a:2379 member replace b --peer-urls=http://b:2380 --learner"]
+        ) {
+            $0 = .healthy(2)
+            $0.list(2) { $0.isLearner = true }
+            ($0.hashes, $0.lists) = ([], [:])
+            $0.reach([70, 60])
+        },
+        Case(
+            "no history is dropped while members differ", ["critical alarms 2", "critical hashes 3"], exit: 2,
+            commands: saveAndReplaceC
+        ) {
+            $0.raise("memberID:2 alarm:NOSPACE ")
+            $0.reach([70, 70, 67])
+        },
+        Case(
             "all differ", ["critical hashes"], exit: 2,
-            commands: ["a", "b", "c"].enumerated().map { "http://\($1):2379 snapshot save \($0 + 1).db" }
+            commands: (1...3).map(save)
         ) { $0.hash([6, 7, 8], [6, 7, 8], [6, 7, 8]) },
         Case("a difference passes", [], exit: 0) { $0.hash([7, 7, 8], [7, 7, 7]) },
         Case("a difference is not confirmed", [], exit: 3) { $0.hash([7, 7, 8]) },
@@ -217,13 +304,32 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
             $0.metrics(1) { $0.compactedRevision = 70 }
         },
         Case(
-            "CORRUPT blames a sound member", ["critical alarms 2", "critical hashes 3"], exit: 2, commands: [replaceC]
+            "CORRUPT blames a sound member", ["critical alarms 2", "critical hashes 3"], exit: 2,
+            commands: saveAndReplaceC
         ) {
             $0.status(1, 2, 3) { $0.errors = ["memberID:2  alarm:CORRUPT"] }
             $0.hash([7, 7, 8], [7, 7, 8], [7, 7, 8])
         },
         Case("CORRUPT, and a hash is missing", ["critical alarms"], exit: 2) {
             $0.status(1, 2, 3) { $0.errors = ["alarm:CORRUPT"] }
+            $0.hash([7, 7])
+        },
+        Case("CORRUPT, and the leases are not known", ["critical alarms"], exit: 2) {
+            $0.raise("alarm:CORRUPT")
+            $0.lists[.leases] = nil
+        },
+        Case("CORRUPT beside a learner", ["note members 4", "critical alarms"], exit: 2) {
+            $0 = .healthy(4)
+            $0.list(4) { $0.isLearner = true }
+            $0.hash([7, 7, 7])
+            $0.raise("alarm:CORRUPT")
+        },
+        Case("CORRUPT names the only member", ["critical alarms 1"], exit: 2) {
+            $0 = .healthy(1)
+            $0.raise("memberID:1 alarm:CORRUPT")
+        },
+        Case("both alarms, and a hash is missing", ["critical alarms", "critical alarms"], exit: 2) {
+            $0.raise("alarm:CORRUPT", "alarm:NOSPACE")
             $0.hash([7, 7])
         },
         Case("CORRUPT after the replacement", ["critical alarms"], exit: 2, commands: ["\(all) alarm disarm"]) {

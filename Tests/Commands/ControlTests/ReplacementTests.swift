@@ -14,6 +14,8 @@ private struct ModelCluster {
 
     var members: [Member]
     var hasMetrics = true
+    /// The members that this machine never reaches.
+    var hidden: Set<UInt64> = []
     /// Whether a member is added only while all voters are connected, as in etcd 3.4 and 3.5.
     var needsAll = true
     var now = Duration.zero
@@ -34,11 +36,12 @@ private struct ModelCluster {
         let silence = Obstacle(.silence, "no response in time")
         for member in members {
             guard let url = member.listed.clientURLs.first else { continue }
-            guard member.isUp, member.hasCaughtUp, !unseen.contains(member.listed.id) else {
+            guard member.isUp, member.hasCaughtUp, !unseen.union(hidden).contains(member.listed.id) else {
                 facts.endpoints.append(EndpointFacts(url: url, status: .failure(silence)))
                 continue
             }
-            let state = MemberState(id: member.listed.id, clusterID: 1, hasLeader: hasQuorum)
+            let leader = hasQuorum ? voters.first(where: \.isUp)?.listed.id : nil
+            let state = MemberState(id: member.listed.id, clusterID: 1, hasLeader: hasQuorum, leader: leader ?? 0)
             var endpoint = EndpointFacts(url: url, status: .success(state))
             if !member.listed.isLearner {
                 (endpoint.members, endpoint.read) = (
@@ -152,6 +155,28 @@ private struct ModelCluster {
         for (lines, beginning) in refusals { #expect(lines.count == 1 && lines[0].hasPrefix(beginning), "\(lines)") }
     }
 
+    @Test(arguments: [false, true], ["a", "b", "c"]) func aMemberOutOfReachIsNotTakenForDead(
+        hasMetrics: Bool, name: String
+    ) {
+        let lines = transcript(down: [], .init(name: name, peerURLs: ["http://\(name):2380"])) { cluster in
+            cluster.hasMetrics = hasMetrics
+            cluster.hidden = Set(cluster.members.map(\.listed).filter { $0.name == name }.map(\.id))
+        }
+        let reason = hasMetrics || name == "a" ? "still runs" : "may be serving"
+        #expect(lines.count == 1 && lines[0].contains(reason), "\(lines)")
+    }
+
+    @Test func theUsersWordCountsOnlyForItsMemberAndWhereNothingIsKnown() {
+        func first(_ name: String, stopped: UInt64, hidden: UInt64) -> String {
+            transcript(down: [], .init(name: name, peerURLs: ["http://\(name):2380"], stopped: stopped)) {
+                ($0.hasMetrics, $0.hidden) = (false, [hidden])
+            }[0]
+        }
+        #expect(first("c", stopped: 3, hidden: 3) == "remove(3)")
+        #expect(first("c", stopped: 2, hidden: 3).hasSuffix("add --stopped=3"))
+        #expect(first("a", stopped: 1, hidden: 1).contains("still runs"))
+    }
+
     @Test func twoOfFiveAreReplacedWhereEtcdAddsNobodyWhileOneIsDown() {
         var cluster = ModelCluster(5)
         (cluster.members[2].isUp, cluster.members[3].isUp) = (false, false)
@@ -177,7 +202,9 @@ private struct ModelCluster {
         let size = chance(0.5) ? 3 : 5
         var cluster = ModelCluster(size)
         (cluster.members[2].isUp, cluster.hasMetrics, cluster.needsAll) = (false, chance(0.7), chance(0.5))
-        let wish = Replacement.Wish(name: "c", peerURLs: [chance(0.5) ? "http://c:2380" : "http://new:2380"])
+        let wish = Replacement.Wish(
+            name: "c", peerURLs: [chance(0.5) ? "http://c:2380" : "http://new:2380"],
+            stopped: cluster.hasMetrics ? nil : 3)
         var replacement = Replacement(wish)
         var (announced, late): (UInt64?, [Replacement.Change]) = (nil, [])
         let troubled = Int.random(in: 0..<80, using: &random)
@@ -194,10 +221,7 @@ private struct ModelCluster {
             let starting = cluster.members.first { $0.listed.name.isEmpty }?.listed.id
             if let announced, chance(0.5) { cluster.advance(announced, name: "c") }
             if chance(trouble * 0.15) { replacement = Replacement(wish) }
-            // Without metrics, nothing tells a member that this machine cannot reach from a dead one.
-            let unseen = cluster.members.filter {
-                ($0.listed.name != "c" || cluster.hasMetrics) && chance(trouble * 0.05)
-            }
+            let unseen = cluster.members.filter { _ in chance(trouble * 0.05) }
             switch replacement.next(
                 cluster.view(unseen: Set(unseen.map(\.listed.id)), starting: starting), now: cluster.now)
             {

@@ -78,6 +78,7 @@ actor ClusterMonitor {
         var facts = await facts()
         if let compared, !compared.describesStores(in: facts) { self.compared = nil }
         (facts.certificates, facts.hashes) = (certificates ?? [:], compared?.hashes ?? [])
+        (facts.lists, facts.extents) = (compared?.lists ?? [:], compared?.extents ?? [:])
         var skipped: Set<Diagnosis.Check> = []
         if certificates == nil { skipped.insert(.certificates) }
         if compared == nil { skipped.insert(.hashes) }
@@ -90,7 +91,7 @@ actor ClusterMonitor {
     /// Members read their whole store for this, so it is done only when asked for.
     func compareHashes() async -> ConsoleCalls.Nothing {
         var facts = await facts()
-        await surveyor.addHashes(to: &facts, timeout: Self.hashTimeout)
+        await surveyor.addStores(to: &facts, timeout: Self.hashTimeout)
         if !Task.isCancelled { compared = facts }
         return ConsoleCalls.Nothing()
     }
@@ -100,10 +101,10 @@ extension ClusterFacts {
     /// Whether hashes that were compared then still count: not for other voters, and not after an alarm, which the doctor
     /// would advise to disarm because they were equal. A difference counts until one of those members is known to have left.
     func describesStores(in later: ClusterFacts) -> Bool {
-        let groups = HashComparison(hashes).groups
-        if groups.count > 1 {
+        let sides = StoreComparison(self).sides
+        if !sides.isEmpty {
             let view = ClusterView(later)
-            return !view.isListed || Set(groups.joined()).isSubset(of: view.members.map(\.id))
+            return !view.isListed || Set(sides.joined()).isSubset(of: view.members.map(\.id))
         }
         func marks(_ facts: ClusterFacts) -> ([UInt64], Set<ActiveAlarm>) {
             let voters = ClusterView(facts).voters

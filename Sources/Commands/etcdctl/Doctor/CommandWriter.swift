@@ -26,6 +26,11 @@ struct CommandWriter: Sendable {
         return (variables + ["etcdctl"] + rest + words.map(Self.quoted)).joined(separator: " ")
     }
 
+    /// A command for the machine of `member`, which a comment names.
+    static func line(_ command: String, on member: MemberView, _ when: String? = nil) -> String {
+        "\(command)  # on \(quoted(member.label))" + (when.map { ", \($0)" } ?? "")
+    }
+
     /// `text` as one word of a shell, on one line.
     static func quoted(_ text: String) -> String {
         let bytes = RawText.bytes(text)

@@ -49,12 +49,13 @@ struct Diagnosis {
 
     init(_ facts: ClusterFacts, commands: CommandWriter, skipping skipped: Set<Check> = []) {
         let view = ClusterView(facts)
+        let stores = StoreComparison(facts)
         self.view = view
         findings = Check.allCases.flatMap { check -> [Finding] in
             guard !skipped.contains(check) else {
                 return [Finding(check: check, level: .skipped, text: "Not asked for.")]
             }
-            var examination = Examination(check: check, facts: facts, view: view, writer: commands)
+            var examination = Examination(check: check, facts: facts, view: view, stores: stores, writer: commands)
             examination.run()
             return examination.findings
         }
@@ -68,6 +69,7 @@ struct Examination {
     let check: Diagnosis.Check
     let facts: ClusterFacts
     let view: ClusterView
+    let stores: StoreComparison
     let writer: CommandWriter
     private(set) var findings: [Diagnosis.Finding] = []
 
@@ -93,7 +95,11 @@ struct Examination {
 
     mutating func add(_ level: Diagnosis.Level, _ member: MemberView? = nil, _ text: String, _ commands: [String] = [])
     {
-        findings.append(.init(check: check, level: level, member: member?.id, text: text, commands: commands))
+        // Dropping history, changing members or moving the leader could destroy the right data, or spread the wrong one.
+        let waits = check != .hashes && !stores.sides.isEmpty && !commands.isEmpty
+        let text = waits ? "\(text) But first mend the difference between the members' data." : text
+        findings.append(
+            .init(check: check, level: level, member: member?.id, text: text, commands: waits ? [] : commands))
     }
 
     mutating func add(_ level: Diagnosis.Level, _ text: String, _ commands: [String] = []) {

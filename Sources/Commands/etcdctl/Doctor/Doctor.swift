@@ -23,7 +23,7 @@ enum Doctor {
         let surveyor = try Surveyor(connection)
         var facts = await surveyor.members()
         if !skipped.contains(.certificates) { await surveyor.addCertificates(to: &facts) }
-        if !skipped.contains(.hashes) { await surveyor.addHashes(to: &facts, timeout: invocation[hashTimeout]) }
+        if !skipped.contains(.hashes) { await surveyor.addStores(to: &facts, timeout: invocation[hashTimeout]) }
         let diagnosis = Diagnosis(facts, commands: CommandWriter(connection), skipping: skipped)
         StandardOutput.write(connection.output.form == .json ? diagnosis.json : diagnosis.text)
         StandardOutput.flush()
@@ -61,10 +61,11 @@ extension Diagnosis {
             lines += finding.commands.map { column("", 28) + $0 }
         }
         let cluster = view.clusterID == 0 ? "The cluster" : "Cluster \(NumberText.hex(view.clusterID))"
+        let isPartial = findings.contains { $0.level == .skipped } || view.voters.count < view.members.count
         let verdict =
             switch level {
             case .skipped, .ok, .note:
-                "is well" + (findings.contains { $0.level == .skipped } ? " in what was checked" : "")
+                "is well" + (isPartial ? " in what was checked" : "")
             case .unchecked: "shows no fault, but could not be checked in full"
             case .warning: "needs attention"
             case .critical: "needs attention now"

@@ -21,8 +21,8 @@ extension Examination {
             if metrics.damagedFiles > 0 {
                 add(
                     .warning, member,
-                    "\(member.label) has had to repair its database. Check its disk, and then move "
-                        + "member/snap/db.damaged.* out of its data directory.")
+                    "\(member.label) has replaced its database in a repair; its log says why. The former one may hold writes "
+                        + "that no member has: move member/snap/db.damaged.* from its data directory to a safe place.")
             }
             let kinds = [
                 ("WAL fsyncs", metrics.logSyncs, Self.slowSync), ("commits", metrics.commits, Self.slowCommit),
@@ -98,13 +98,12 @@ extension Examination {
             add(
                 .warning,
                 "The clock of \(ahead.member.label) is at least \(NumberText.fixed(apart, digits: 1)) s ahead of that of "
-                    + "\(behind.member.label). Tokens and certificates expire by these clocks: turn on NTP on both machines.",
-                ["timedatectl set-ntp true"])
+                    + "\(behind.member.label). Tokens and certificates expire by these clocks: turn on NTP on both machines."
+            )
         } else if fromHere > Self.clockTolerance {
             add(
                 .note,
-                "This machine's clock differs from the members' by \(NumberText.fixed(fromHere, digits: 1)) s or more.",
-                ["timedatectl set-ntp true"])
+                "This machine's clock differs from the members' by \(NumberText.fixed(fromHere, digits: 1)) s or more.")
         }
         conclude("They agree, as far as whole seconds show.")
     }

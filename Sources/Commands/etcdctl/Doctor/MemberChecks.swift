@@ -56,8 +56,8 @@ extension Examination {
         if member.isUnderRepair {
             return add(
                 .warning, member,
-                "\(name) has found its database damaged and is under repair. It serves again by itself if swift-etcd "
-                    + "leads a healthy majority; otherwise its log says why it waits. Check its disk.")
+                "\(name) is under repair; its log says what it found. It serves again by itself if swift-etcd "
+                    + "leads a healthy majority; otherwise its log says why it waits.")
         }
         guard !member.listed.name.isEmpty else {
             let urls = member.listed.peerURLs.joined(separator: ",")
@@ -70,7 +70,8 @@ extension Examination {
             add(
                 .note, member,
                 "\(name) is a learner that follows the leader. If it is meant to vote, promote it; "
-                    + "under --autopilot, its flag --autopilot-promote does that.", [command("member", "promote", id)])
+                    + "under --autopilot, its flag --autopilot-promote does that.",
+                isCorruptRaised ? [] : [command("member", "promote", id)])
         }
         guard let status = member.status else { return examineWithoutStatus(member) }
         for error in status.errors ?? [] where ActiveAlarm(error) == nil && !error.hasSuffix("no leader") {
@@ -97,14 +98,18 @@ extension Examination {
         } else if member.isConnected == true {
             add(
                 .unchecked, member,
-                "\(name) cannot be reached at \(urls): \(reason). Its peers are connected to it, so it is starting, "
+                "\(name) cannot be reached at \(urls): \(reason). Its peers hear from it, so it is starting, "
                     + "has just frozen, or has another address from here: add that to --endpoints.")
+        } else if member.isConnected == nil {
+            add(
+                .warning, member,
+                "\(name) cannot be reached at \(urls): \(reason). Whether it runs is unknown: look at its machine, or "
+                    + "give the other members' metrics as --metrics-urls.")
         } else {
-            let peers = member.isConnected == false ? ", and no peer is connected to it" : ""
             let canReplace = view.hasQuorum
             add(
                 .warning, member,
-                "\(name) does not respond at \(urls) (\(reason))\(peers). Start it."
+                "\(name) does not respond at \(urls) (\(reason)), and no peer is connected to it. Start it."
                     + (canReplace ? " If its data is lost, replace it." : ""),
                 canReplace ? replacement(of: member) : [])
         }

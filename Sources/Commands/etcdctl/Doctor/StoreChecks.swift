@@ -13,7 +13,7 @@ struct ActiveAlarm: Hashable {
     }
 }
 
-/// Whether the members' data is the same, and has room.
+/// Whether the members' data has room, and the alarms about it.
 extension Examination {
     /// The shares of the quota from which there is a warning, and from which writes are about to stop.
     private static let nearlyFull = 0.8
@@ -31,68 +31,47 @@ extension Examination {
             let members = view.members.filter { member in raised.contains { $0.member == member.id } }
             let lead = "The alarm \(kind) is raised" + (members.isEmpty ? "" : " for \(Self.names(members))")
             let only = members.count == 1 ? members.first : nil
-            // Disarming clears all alarms, and must not let a corrupt member serve again.
             let disarm = [command("alarm", "disarm")]
             switch kind {
+            // Nothing can be compacted, and disarming clears all alarms.
+            case "NOSPACE" where alarms["CORRUPT"] != nil:
+                add(.critical, only, "\(lead). Mend CORRUPT first, and run the doctor again.")
             case "NOSPACE":
                 add(
                     .critical, only,
-                    "\(lead): puts are refused. Drop the history, defragment and disarm. \(Self.lastResort)",
+                    "\(lead): puts are refused. Drop the history, defragment and disarm."
+                        + "\(Self.obstacles(toDefragmenting: view.members)) \(Self.lastResort)",
                     makingRoom(view.members) + (alarms.count == 1 ? disarm : []))
-            case "CORRUPT" where haveEqualHashes:
-                add(
-                    .critical, only, "\(lead): the cluster refuses requests. The hashes are equal now: disarm it.",
-                    disarm)
             case "CORRUPT":
+                let doubt = doubtAboutDisarming(raisedFor: members)
                 add(
                     .critical, only,
-                    "\(lead): the cluster refuses requests. The alarm may name a member that only differs from a corrupt "
-                        + "leader: replace the one that the check of hashes names, and run the doctor again before you disarm."
-                )
+                    "\(lead): the cluster refuses requests. \(doubt ?? "No member's data differs now: disarm it.")",
+                    doubt == nil ? disarm : [])
             default: add(.critical, only, "\(lead).")
             }
         }
         if findings.isEmpty { add(.ok, "None is raised.") }
     }
 
-    /// Whether every voter is known to have the same data.
-    private var haveEqualHashes: Bool {
-        let groups = HashComparison(facts.hashes).groups
-        return view.isListed && (view.voters.count == 1 || groups.map(Set.init) == [Set(view.voters.map(\.id))])
+    var isCorruptRaised: Bool {
+        view.members.flatMap { $0.status?.errors ?? [] }.contains { ActiveAlarm($0)?.kind == "CORRUPT" }
     }
 
-    mutating func hashes() {
-        guard view.voters.count > 1 else { return conclude("There is no second voter to compare with.") }
-        let comparison = HashComparison(facts.hashes)
-        let groups = comparison.groups.map { ids in view.members.filter { ids.contains($0.id) } }
-        if groups.count > 1, view.isListed, groups[0].count >= ClusterView.quorum(of: view.voters.count) {
-            for member in groups.dropFirst().joined() {
-                add(
-                    .critical, member,
-                    "The data of \(member.label) differs from that of \(Self.names(groups[0])) at revision "
-                        + "\(comparison.revision). Stop it, keep a copy of its data directory, and replace it.",
-                    replacement(of: member))
-            }
-        } else if groups.count > 1 {
-            add(
-                .critical,
-                "The data of \(groups.map(Self.names).joined(separator: " and of ")) differs at revision "
-                    + "\(comparison.revision), and no majority agrees. Save each one's, and find out which is right.",
-                groups.joined().compactMap { member in
-                    member.endpoint.map {
-                        writer.line(["snapshot", "save", "\(NumberText.hex(member.id)).db"], at: [$0.url])
-                    }
-                })
+    /// Why disarming CORRUPT might let wrong data be served; nil if it cannot.
+    private func doubtAboutDisarming(raisedFor named: [MemberView]) -> String? {
+        guard stores.sides.isEmpty else {
+            return "Leave it on while members differ. It may name one that only differs from a corrupt leader: go by "
+                + "the check of hashes, and run the doctor again."
         }
-        let missing = Dictionary(grouping: view.voters.filter { !comparison.groups.joined().contains($0.id) }) {
-            member in
-            comparison.missing[member.id] ?? (member.status == nil ? "no status" : "no other voter responds")
+        if view.isListed, view.members.count == 1 {
+            guard !named.isEmpty else { return nil }
+            return "No other member is left to compare its data with. Restore a backup, unless you know it to be right."
         }
-        for (reason, members) in missing.sorted(by: { $0.key < $1.key }) {
-            let hint = reason.hasSuffix("permission denied") ? "; it takes the role root" : ""
-            add(.unchecked, "No hash of \(Self.names(members)) was compared: \(reason)\(hint).")
-        }
-        conclude("Those of all voters are equal at revision \(comparison.revision).")
+        if view.isListed, stores.areEqual(view.members.map(\.id)) { return nil }
+        let learners = view.members.filter(\.listed.isLearner)
+        return "Leave it on until the check of hashes has compared all members."
+            + (learners.isEmpty ? "" : " It cannot compare a learner: remove \(Self.names(learners)) meanwhile.")
     }
 
     mutating func quota() {
@@ -119,7 +98,8 @@ extension Examination {
             add(
                 share >= Self.full ? .critical : .warning, member,
                 "The database of \(member.label) takes \(Self.percent(share)) of its quota of "
-                    + "\(NumberText.size(quota)), at which puts stop. \(advice)",
+                    + "\(NumberText.size(quota)), at which puts stop. \(advice)"
+                    + Self.obstacles(toDefragmenting: [member]),
                 isMostlyFree ? defragmenting([member]) : makingRoom([member]))
         }
         if Set(stores.map(\.value.quota)).count > 1 {
@@ -139,13 +119,17 @@ extension Examination {
                 .note, member,
                 "The database of \(member.label) has \(NumberText.size(state.size)), of which "
                     + "\(NumberText.size(state.sizeInUse)) are in use. Defragmenting returns the rest; "
-                    + "upstream etcd does not serve meanwhile.", defragmenting([member]))
+                    + "upstream etcd does not serve meanwhile.\(Self.obstacles(toDefragmenting: [member]))",
+                // That pause could cost the quorum, for nothing urgent.
+                view.voters.allSatisfy(\.isServing) ? defragmenting([member]) : [])
         }
         conclude("Defragmenting would gain little.")
     }
 
     private func makingRoom(_ members: [MemberView]) -> [String] {
-        let revision = view.members.compactMap(\.state?.revision).max() ?? 0
+        // Under CORRUPT a compaction is refused, and the history may be needed.
+        guard !isCorruptRaised else { return [] }
+        let revision = view.voters.compactMap(\.state?.revision).max() ?? 0
         // A second compaction at one revision fails, and would end a script.
         let isCompacted = view.members.contains { $0.metrics?.compactedRevision ?? 0 >= revision }
         let compact = isCompacted ? [] : [command("compact", "--physical", "\(revision)", Self.longTimeout)]
@@ -160,7 +144,23 @@ extension Examination {
     private func defragmenting(_ members: [MemberView]) -> [String] {
         let ordered = members.filter { $0.state?.isLeader != true } + members.filter { $0.state?.isLeader == true }
         let urls = ordered.filter { !$0.listed.isLearner }.compactMap { $0.endpoint?.url }
-        return urls.isEmpty ? [] : [writer.line(["defrag", Self.longTimeout], at: urls)]
+        let offline = Self.startedLearners(members).map {
+            CommandWriter.line("etcdutl defrag --data-dir \"${ETCD_DATA_DIR:?}\"", on: $0, "while it is stopped")
+        }
+        return (urls.isEmpty ? [] : [writer.line(["defrag", Self.longTimeout], at: urls)]) + offline
+    }
+
+    private static func startedLearners(_ members: [MemberView]) -> [MemberView] {
+        members.filter { $0.listed.isLearner && !$0.listed.name.isEmpty }
+    }
+
+    /// Sentences about the members that `etcdctl defrag` cannot reach. One full file raises NOSPACE for all.
+    private static func obstacles(toDefragmenting members: [MemberView]) -> String {
+        let learners = startedLearners(members)
+        let absent = members.filter { !$0.listed.isLearner && $0.endpoint == nil }
+        let offline = " A learner refuses defrag: stop \(names(learners)) for etcdutl, and start it again."
+        let later = " Run the doctor again when \(names(absent)) can be defragmented, too."
+        return (learners.isEmpty ? "" : offline) + (absent.isEmpty ? "" : later)
     }
 
     private static let longTimeout = "--command-timeout=10m"

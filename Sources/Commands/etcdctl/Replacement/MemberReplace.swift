@@ -9,6 +9,8 @@ enum MemberReplace {
     private static let peerURLs = Flag("peer-urls", nil, [String](), "the new member's peer URLs, comma-separated")
     private static let learner = Flag("learner", nil, false, "leave the new member a learner")
     private static let removed = Flag("removed", nil, false, "go on although no member has this name any more")
+    private static let stopped = Flag(
+        "stopped", nil, "", "the old member's ID, if you have seen it stopped and no metrics can show that")
     private static let noWait = Flag(
         "no-wait", nil, false, "end when the new member can be started; the same command without this flag promotes it")
     private static let timeout = Flag("timeout", nil, Duration.seconds(3600), "how long to wait for the new member")
@@ -20,7 +22,8 @@ enum MemberReplace {
         cluster: "replace", "<memberName> --peer-urls=<urls> [options]",
         "Removes a dead member, adds a learner in its place, and promotes it when it has caught up",
         flags: [
-            peerURLs.definition, learner.definition, removed.definition, noWait.definition, timeout.definition,
+            peerURLs.definition, learner.definition, removed.definition, stopped.definition, noWait.definition,
+            timeout.definition,
             Surveyor.metricsFlag.definition,
         ]
     ) { invocation in
@@ -32,8 +35,8 @@ enum MemberReplace {
         $0.isAddition = true
         $0.details = """
             Removes a dead member, adds a learner in its place, prints the settings to start it with, and promotes it when it
-            has caught up. It refuses if the member still runs, or if the quorum would be at risk. After an interruption, run
-            it again: it continues where the cluster is.
+            has caught up. It refuses unless the member is shown to be down, and if the quorum would be at risk. After an
+            interruption, run it again: it continues where the cluster is.
             """
     }
 
@@ -55,8 +58,13 @@ enum MemberReplace {
                 throw CommandFailure(.badArguments, "--peer-urls: \(error)")
             }
         }
+        let id = UInt64(invocation[stopped], radix: 16)
+        guard id != nil || invocation[stopped].isEmpty else {
+            throw CommandFailure(.badArguments, "--stopped needs a member's ID, as etcdctl member list shows it")
+        }
         return Replacement.Wish(
-            name: name, peerURLs: urls.sorted(), staysLearner: invocation[learner], isRemoved: invocation[removed])
+            name: name, peerURLs: urls.sorted(), staysLearner: invocation[learner], isRemoved: invocation[removed],
+            stopped: id)
     }
 
     private static func run(_ wish: Replacement.Wish, _ connection: Connection) async throws {

@@ -13,6 +13,8 @@ struct Replacement {
         var staysLearner = false
         /// The user's word that the old member has been removed.
         var isRemoved = false
+        /// The user's word that the member of this ID is stopped. A name would come to mean the new member.
+        var stopped: UInt64?
 
         /// The arguments of `etcdctl` that ask for it.
         var words: [String] {
@@ -114,7 +116,12 @@ struct Replacement {
 
     /// Whether a learner is the new member, and not one that has run and died.
     private func isOnItsWay(_ learner: MemberView) -> Bool {
-        hasAskedForLearner || learner.listed.name.isEmpty || learner.responds || learner.isConnected != false
+        hasAskedForLearner || learner.listed.name.isEmpty || !isDown(learner)
+    }
+
+    /// That this machine cannot reach a member shows nothing: the leader must miss it too, or the user must have looked.
+    private func isDown(_ member: MemberView) -> Bool {
+        !member.responds && !(member.isConnected ?? (wish.stopped != member.id))
     }
 
     private mutating func remove(_ member: MemberView, _ view: ClusterView, _ url: String, _ now: Duration) -> Step {
@@ -122,9 +129,14 @@ struct Replacement {
             return .refuse("someone else is changing the members; run the command again")
         }
         if member.isServing { return .refuse("\(member.label) is serving; stop it first") }
-        if member.responds || member.isConnected == true {
+        guard isDown(member) else {
             silent = nil
-            return stuck("\(member.label) still runs; stop it", now)
+            if member.responds || member.isConnected == true {
+                return stuck("\(member.label) still runs; stop it", now)
+            }
+            return stuck(
+                "\(member.label) cannot be reached from here, but may be serving; give the leader's metrics as "
+                    + "--metrics-urls, or stop it and add --stopped=\(NumberText.hex(member.id))", now)
         }
         if let learner = view.members.first(where: { $0.listed.isLearner && $0.id != member.id }) {
             return .refuse(

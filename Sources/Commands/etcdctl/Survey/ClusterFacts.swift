@@ -6,6 +6,10 @@ struct ClusterFacts: Sendable {
     var metrics: [String: Observed<MemberMetrics>] = [:]
     /// The attempts to compare hashes, each by member.
     var hashes: [[UInt64: Observed<StoreHash>]] = []
+    /// The attempts to compare what hashes do not cover, each with the items that each member has.
+    var lists: [StoreAspect: [[UInt64: Observed<Set<String>>]]] = [:]
+    /// What each member had at the last of those attempts.
+    var extents: [UInt64: StoreExtent] = [:]
     /// By a description of where each is used.
     var certificates: [String: Observed<CertificatePeriod>] = [:]
     /// The time on this machine, in seconds since 1970.
@@ -72,6 +76,8 @@ struct MemberState: Equatable, Sendable {
     var version = ""
     var hasLeader = true
     var isLeader = false
+    /// Whom it follows; 0 if nobody, and in metrics.
+    var leader: UInt64 = 0
     var isLearner = false
     var term: UInt64 = 0
     var committed: UInt64 = 0
@@ -84,6 +90,23 @@ struct MemberState: Equatable, Sendable {
     var quota = 0
     /// The errors in the status, among them the cluster's alarms; nil in metrics.
     var errors: [String]?
+}
+
+/// What of the members' stores is compared.
+enum StoreAspect: String, CaseIterable, Sendable {
+    /// Whether a member that has applied every committed entry has reached the highest revision of any.
+    case revision
+    /// By their hashes.
+    case keys
+    case leases
+    case users = "users and roles"
+}
+
+/// How much a store holds.
+struct StoreExtent: Equatable, Sendable {
+    var revision: Int
+    /// Nil if they could not be counted.
+    var keys: Int?
 }
 
 struct StoreHash: Hashable, Sendable {

@@ -59,7 +59,7 @@ struct MemberView {
     /// The endpoints that it advertises.
     let advertised: [EndpointFacts]
     let metrics: MemberMetrics?
-    /// Whether any other member is connected to it; nil if their metrics are not known.
+    /// Whether other members hear from it; nil if that is not known.
     let isConnected: Bool?
 
     fileprivate init(_ listed: ListedMember, _ endpoints: [EndpointFacts], _ all: [MemberMetrics]) {
@@ -67,8 +67,14 @@ struct MemberView {
         advertised = endpoints.filter { endpoint in listed.clientURLs.contains { Self.isSame($0, endpoint.url) } }
         endpoint = (advertised + endpoints).first { $0.status.value?.id == listed.id }
         metrics = all.first { $0.state.id == listed.id }
-        let others = all.filter { $0.state.id != listed.id }
-        isConnected = others.isEmpty ? nil : others.contains { $0.connectedPeers.contains(listed.id) }
+        let others = all.filter { $0.state.id != listed.id && !$0.isUnderRepair }
+        let leaders = endpoints.filter { $0.read?.value != nil }.compactMap(\.status.value?.leader)
+        if leaders.contains(listed.id) || others.contains(where: { $0.connectedPeers.contains(listed.id) }) {
+            isConnected = true
+        } else {
+            // A member serves as long as the leader reaches it, whichever followers do not.
+            isConnected = others.contains { leaders.isEmpty || leaders.contains($0.state.id) } ? false : nil
+        }
     }
 
     /// Whether an advertised URL is an endpoint, which users may write without its scheme.

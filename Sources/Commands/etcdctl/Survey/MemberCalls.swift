@@ -46,7 +46,8 @@ final class MemberCalls: Sendable {
             let leader = status.number(.leader)
             return MemberState(
                 id: header.memberID, clusterID: header.clusterID, version: status.text(.version),
-                hasLeader: leader != 0, isLeader: leader == header.memberID, isLearner: status.flag(.isLearner),
+                hasLeader: leader != 0, isLeader: leader == header.memberID, leader: leader,
+                isLearner: status.flag(.isLearner),
                 term: status.number(.raftTerm), committed: status.number(.raftIndex),
                 applied: status.number(.raftAppliedIndex), revision: Int(header.revision),
                 size: Int(status.signed(.dbSize)), sizeInUse: Int(status.signed(.dbSizeInUse)),
@@ -82,13 +83,72 @@ final class MemberCalls: Sendable {
     func hash(_ url: String, of member: UInt64, at revision: Int, timeout: Duration) async -> Observed<StoreHash> {
         var request = WireWriter()
         request.int64(Fields.HashKVRequest.revision, Int64(revision))
-        return observe(Fields.HashKVResponse.self, await call(url, .hashKV, request, timeout: timeout)) { hash in
+        return await own(Fields.HashKVResponse.self, url, of: member, .hashKV, request, timeout: timeout) { hash in
             let header = try hash.header
-            guard header.memberID == member else { throw Obstacle(.refusal, "another member responded at \(url)") }
             return StoreHash(
                 hash: UInt32(truncatingIfNeeded: hash.number(.hash)),
                 revision: revision > 0 ? revision : Int(header.revision),
                 compactRevision: max(0, Int(hash.signed(.compactRevision))))
+        }
+    }
+
+    /// The number of keys in the member's own store.
+    func keyCount(_ url: String, of member: UInt64) async -> Observed<Int> {
+        var (range, request) = (RangeRequest(key: [0]), WireWriter())
+        (range.rangeEnd, range.serializable, range.countOnly) = ([0], true, true)
+        range.encode(into: &request)
+        return await own(Fields.RangeResponse.self, url, of: member, .range, request) { Int($0.signed(.count)) }
+    }
+
+    /// The IDs of the member's leases.
+    func leases(_ url: String, of member: UInt64) async -> Observed<Set<String>> {
+        await own(Fields.LeaseLeasesResponse.self, url, of: member, .leaseLeases) { list in
+            Set(try list.messages(.leases, of: Fields.LeaseStatus.self).map { NumberText.hex($0.number(.id)) })
+        }
+    }
+
+    /// An item for each user, role, role of a user and permission of a role. No call tells passwords.
+    func usersAndRoles(
+        _ url: String, of member: UInt64, until deadline: ContinuousClock.Instant
+    ) async -> Observed<Set<String>> {
+        var items: Set<String> = []
+        func add<List, Entry>(
+            _ kind: String, _ list: (method: EtcdMethod, names: List),
+            _ entry: (method: EtcdMethod, name: any MessageField, grants: Entry), gone: EtcdMessages.EtcdError
+        ) async throws(Obstacle) where List: MessageField, Entry: MessageField {
+            for name in try await own(List.self, url, of: member, list.method, read: { $0.all(list.names) }).get() {
+                guard ContinuousClock.now < deadline else { throw .late }
+                items.insert("\(kind) \(name)")
+                // It may do anything, which only some versions spell out.
+                if entry.method == .roleGet, name.elementsEqual("root".utf8) { continue }
+                var request = WireWriter()
+                request.bytes(entry.name.rawValue, name)
+                let grants = await own(Entry.self, url, of: member, entry.method, request) { $0.all(entry.grants) }
+                if grants.failure?.reason == gone.message { continue }
+                items.formUnion(try grants.get().map { "\(kind) \(name) has \($0)" })
+            }
+        }
+        do throws(Obstacle) {
+            try await add(
+                "user", (.userList, Fields.AuthUserListResponse.users),
+                (.userGet, Fields.AuthUserGetRequest.name, Fields.AuthUserGetResponse.roles), gone: .userNotFound)
+            try await add(
+                "role", (.roleList, Fields.AuthRoleListResponse.roles),
+                (.roleGet, Fields.AuthRoleGetRequest.role, Fields.AuthRoleGetResponse.perm), gone: .roleNotFound)
+            return .success(items)
+        } catch {
+            return .failure(error)
+        }
+    }
+
+    /// A call whose response counts only if it is that of `member`: behind a load balancer, another may respond.
+    private func own<Field, Value>(
+        _ type: Field.Type, _ url: String, of member: UInt64, _ method: EtcdMethod,
+        _ request: WireWriter = WireWriter(), timeout: Duration? = nil, read: (Message<Field>) throws -> Value
+    ) async -> Observed<Value> {
+        observe(type, await call(url, method, request, timeout: timeout)) { message in
+            guard try message.header.memberID == member else { throw Obstacle.otherMember(at: url) }
+            return try read(message)
         }
     }
 
@@ -189,6 +249,8 @@ final class MemberCalls: Sendable {
 
 extension Obstacle {
     fileprivate static let late = Obstacle(.silence, "no response in time")
+
+    static func otherMember(at url: String) -> Obstacle { Obstacle(.refusal, "another member responded at \(url)") }
 
     fileprivate init(_ error: any Error) {
         let aboutUsers: [EtcdMessages.EtcdError] = [

@@ -72,25 +72,7 @@ struct Surveyor: Sendable {
     }
 
     /// Pauses; false if the task is cancelled.
-    private static func rest() async -> Bool { (try? await Task.sleep(for: pause)) != nil }
-
-    /// Asks the voters for their hashes at one revision, until ``HashComparison`` is satisfied or `timeout` is over.
-    func addHashes(to facts: inout ClusterFacts, timeout: Duration) async {
-        let urls = ClusterView(facts).voters.compactMap { member in member.endpoint.map { (member.id, $0.url) } }
-        let deadline = ContinuousClock.now + timeout
-        while urls.count > 1, !HashComparison(facts.hashes).isSettled, ContinuousClock.now < deadline {
-            if !facts.hashes.isEmpty, await !Self.rest() { return }
-            let revisions = await each(urls) { await calls.status($0.1).value?.revision }.compactMap { $0 }
-            // etcd refuses to hash at the revision of its last compaction, unless that is asked for as the latest. In a
-            // busy cluster the latest is not the same for long, so attempts take turns.
-            let isLatest = facts.hashes.count % 2 == 1 && Set(revisions).count == 1
-            let revision = isLatest ? 0 : revisions.min() ?? 0
-            let hashes = await each(urls) { id, url in
-                (id, await calls.hash(url, of: id, at: revision, timeout: max(deadline - .now, calls.timeout)))
-            }
-            facts.hashes.append(Dictionary(hashes) { first, _ in first })
-        }
-    }
+    static func rest() async -> Bool { (try? await Task.sleep(for: pause)) != nil }
 
     /// Looks at the certificates of this command, and at those of members whose metrics do not name them.
     func addCertificates(to facts: inout ClusterFacts) async {
@@ -112,7 +94,7 @@ struct Surveyor: Sendable {
     }
 
     /// Maps all `items` at once, keeping their order.
-    private func each<Item: Sendable, Value: Sendable>(
+    func each<Item: Sendable, Value: Sendable>(
         _ items: [Item], _ body: @escaping @Sendable (Item) async -> Value
     ) async -> [Value] {
         await withTaskGroup(of: (Int, Value).self) { group in

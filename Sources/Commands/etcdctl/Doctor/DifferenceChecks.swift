@@ -1,0 +1,93 @@
+import EtcdCommandLine
+
+/// Whether the members' data is the same. A difference does not show which side is right, so every side is saved before
+/// anything is given up.
+extension Examination {
+    mutating func hashes() {
+        let sides = stores.sides.map { ids in view.members.filter { ids.contains($0.id) } }
+        if !sides.isEmpty { report(sides) }
+        let learners = view.members.filter(\.listed.isLearner)
+        let unhashed =
+            learners.isEmpty ? "" : " Learners tell no hash: the keys of \(Self.names(learners)) are unknown."
+        guard view.voters.count > 1 else { return conclude("There is no second voter to compare with.\(unhashed)") }
+        reportUncompared()
+        conclude(
+            "All voters have the same keys at revision \(stores[.keys].revision), and the same leases, users and roles."
+                + unhashed)
+    }
+
+    private mutating func report(_ sides: [[MemberView]]) {
+        let lead = "Members differ in their \(stores.differences.map(\.rawValue).joined(separator: ", "))"
+        guard let majority = sides.first(where: { outvotes($0, sides) }) else {
+            return add(
+                .critical,
+                "\(lead): \(sides.map(described).joined(separator: " against ")). Nothing shows which side is right. Save "
+                    + "each one's data, look at it with etcdutl export, and restore the cluster from the right one.",
+                sides.joined().flatMap(saving))
+        }
+        let others = sides.filter { $0.first?.id != majority.first?.id }.joined()
+        // The leader's store is the one that a new member gets.
+        let leader = others.first { $0.state?.isLeader == true }?.endpoint?.url
+        var handover = leader.flatMap { url in
+            majority.first { !$0.listed.isLearner }.map {
+                writer.line(["move-leader", NumberText.hex($0.id)], at: [url])
+            }
+        }
+        for member in others {
+            add(
+                .critical, member,
+                "\(lead): \(described([member])) against the majority, \(described(majority)). Save its data. If the "
+                    + "majority's is the right one, stop \(member.label), move its data directory aside, and replace it.",
+                saving(member) + [handover.take()].compactMap(\.self) + replacement(of: member))
+        }
+    }
+
+    /// Whether a quorum has the same keys, and nobody else has later revisions, which may be the only copy of writes.
+    private func outvotes(_ side: [MemberView], _ sides: [[MemberView]]) -> Bool {
+        let voters = side.filter { !$0.listed.isLearner }.map(\.id)
+        let equal = stores[.keys].groups.map { $0.count(where: voters.contains) }.max() ?? 0
+        // A lone voter has nobody to compare its hash with.
+        guard view.isListed, max(equal, min(1, voters.count)) >= ClusterView.quorum(of: view.voters.count) else {
+            return false
+        }
+        guard stores.differences.contains(.revision) else { return true }
+        func revision(_ members: [MemberView]) -> Int {
+            members.compactMap { facts.extents[$0.id]?.revision }.max() ?? 0
+        }
+        return sides.allSatisfy { revision($0) <= revision(side) }
+    }
+
+    private func described(_ side: [MemberView]) -> String {
+        let extents = side.compactMap { facts.extents[$0.id] }
+        let revision = extents.map(\.revision).max().map { "revision \($0)" }
+        let keys = extents.compactMap(\.keys).first.map { "\($0) \($0 == 1 ? "key" : "keys")" }
+        let parts = [revision, keys].compactMap(\.self)
+        return Self.names(side) + (parts.isEmpty ? "" : " (\(parts.joined(separator: ", ")))")
+    }
+
+    /// The time in the name keeps a later run from overwriting the file.
+    private func saving(_ member: MemberView) -> [String] {
+        guard let url = member.endpoint?.url else { return [] }
+        return [writer.line(["snapshot", "save", "\(NumberText.hex(member.id))-\(Int(facts.now)).db"], at: [url])]
+    }
+
+    /// One finding for each reason why voters were not compared in something.
+    private mutating func reportUncompared() {
+        var gaps: [String: (aspects: Set<StoreAspect>, members: Set<UInt64>)] = [:]
+        for aspect in StoreAspect.allCases {
+            for member in view.voters where stores[aspect].group(of: member.id) == nil {
+                let reason =
+                    stores[aspect].missing[member.id]
+                    ?? (member.status == nil ? "no status" : "no other voter responds")
+                gaps[reason, default: ([], [])].aspects.insert(aspect)
+                gaps[reason]?.members.insert(member.id)
+            }
+        }
+        for (reason, gap) in gaps.sorted(by: { $0.key < $1.key }) {
+            let aspects = StoreAspect.allCases.filter(gap.aspects.contains).map(\.rawValue).joined(separator: ", ")
+            let members = Self.names(view.voters.filter { gap.members.contains($0.id) })
+            let hint = reason.hasSuffix("permission denied") ? "; it takes the role root" : ""
+            add(.unchecked, "The \(aspects) of \(members) could not be compared: \(reason)\(hint).")
+        }
+    }
+}

@@ -1,0 +1,111 @@
+/// Gathers what a ``StoreComparison`` needs.
+extension Surveyor {
+    /// A member that responds.
+    private struct Source: Sendable {
+        var id: UInt64
+        var url: String
+        var isLearner: Bool
+        /// Whether it is worth waiting for.
+        var isServing: Bool
+    }
+
+    /// Asks the members about their stores, until the comparison is settled or `timeout` is over.
+    func addStores(to facts: inout ClusterFacts, timeout: Duration) async {
+        let sources = ClusterView(facts).members.compactMap { member in
+            member.endpoint.map {
+                Source(id: member.id, url: $0.url, isLearner: member.listed.isLearner, isServing: member.isServing)
+            }
+        }
+        guard sources.count > 1 else { return }
+        let aspects = sources.count { !$0.isLearner } > 1 ? StoreAspect.allCases : [.revision]
+        let deadline = ContinuousClock.now + timeout
+        var open = aspects
+        repeat {
+            await attempt(open, sources, &facts, deadline)
+            open = aspects.filter { [facts] in !facts.comparison(of: $0).isSettled }
+            guard !open.isEmpty, ContinuousClock.now < deadline, await Self.rest() else { break }
+        } while true
+        guard !StoreComparison(facts).sides.isEmpty else { return }
+        for (id, count) in await each(sources, { ($0.id, await calls.keyCount($0.url, of: $0.id).value) }) {
+            facts.extents[id]?.keys = count
+        }
+    }
+
+    /// Notes how far any member is, and lets all apply as much: what one lacks then, it will not get.
+    private func attempt(
+        _ aspects: [StoreAspect], _ sources: [Source], _ facts: inout ClusterFacts, _ deadline: ContinuousClock.Instant
+    ) async {
+        let before = await each(sources) { await status(of: $0).value }.compactMap(\.self)
+        let (highest, committed) = (before.map(\.revision).max() ?? 0, before.map(\.committed).max() ?? 0)
+        let revisions = await byMember(sources) { await caughtUp($0, committed: committed).map(\.revision) }
+        for case (let id, .success(let revision)) in revisions { facts.extents[id] = StoreExtent(revision: revision) }
+        if aspects.contains(.revision) {
+            let reached = revisions.mapValues { $0.map { Set($0 >= highest ? ["the highest"] : []) } }
+            facts.lists[.revision, default: []].append(reached)
+        }
+        let voters = sources.filter { !$0.isLearner }
+        // First, since a compaction may soon pass the revision.
+        if aspects.contains(.keys) {
+            facts.hashes.append(await hashes(voters, revisions, highest, attempt: facts.hashes.count, deadline))
+        }
+        for aspect in aspects where aspect == .leases || aspect == .users {
+            let lists = await byMember(voters) { voter -> Observed<Set<String>> in
+                if let obstacle = revisions[voter.id]?.failure { return .failure(obstacle) }
+                if aspect == .leases { return await calls.leases(voter.url, of: voter.id) }
+                return await calls.usersAndRoles(voter.url, of: voter.id, until: max(deadline, .now + calls.timeout))
+            }
+            facts.lists[aspect, default: []].append(lists)
+        }
+    }
+
+    /// The hashes at the newest revision that most have. One that lacks revisions must not shorten what the others compare.
+    private func hashes(
+        _ voters: [Source], _ revisions: [UInt64: Observed<Int>], _ highest: Int, attempt: Int,
+        _ deadline: ContinuousClock.Instant
+    ) async -> [UInt64: Observed<StoreHash>] {
+        let known = voters.compactMap { revisions[$0.id]?.value }
+        let reached = known.filter { $0 >= highest }
+        let common = (2 * reached.count >= known.count ? reached : known).min() ?? 0
+        return await byMember(voters) { voter in
+            if let obstacle = revisions[voter.id]?.failure { return .failure(obstacle) }
+            guard let own = revisions[voter.id]?.value, own >= common else {
+                return .failure(Obstacle(.refusal, "it lacks revision \(common)"))
+            }
+            // etcd refuses to hash at the revision of its last compaction, unless that is asked for as the latest. In a
+            // busy cluster the latest is not the same for long, so attempts take turns.
+            let isLatest = attempt % 2 == 1 && known.allSatisfy { $0 <= common }
+            let timeout = max(deadline - .now, calls.timeout)
+            return await calls.hash(voter.url, of: voter.id, at: isLatest ? 0 : common, timeout: timeout)
+        }
+    }
+
+    /// The member's status after it has applied what was `committed`.
+    private func caughtUp(_ source: Source, committed: UInt64) async -> Observed<MemberState> {
+        // A read goes by the leader's index, so a member that claims a higher one cannot hold it up.
+        if source.isServing, !source.isLearner, await calls.read(source.url).value != nil {
+            return await status(of: source)
+        }
+        let deadline = ContinuousClock.now + (source.isServing ? calls.timeout : .zero)
+        while true {
+            let found = await status(of: source)
+            guard let state = found.value else { return found }
+            // etcd reads the revision before the index.
+            if state.applied >= committed { return await status(of: source) }
+            guard ContinuousClock.now < deadline, await Self.rest() else {
+                return .failure(Obstacle(.refusal, "it has not applied what the others have"))
+            }
+        }
+    }
+
+    private func status(of source: Source) async -> Observed<MemberState> {
+        await calls.status(source.url).flatMap {
+            $0.id == source.id ? .success($0) : .failure(.otherMember(at: source.url))
+        }
+    }
+
+    private func byMember<Value: Sendable>(
+        _ sources: [Source], _ body: @escaping @Sendable (Source) async -> Value
+    ) async -> [UInt64: Value] {
+        Dictionary(await each(sources) { ($0.id, await body($0)) }) { first, _ in first }
+    }
+}
