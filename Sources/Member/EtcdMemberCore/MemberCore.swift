@@ -493,7 +493,7 @@ package final class MemberCore {
         guard raft.hasReady else { return }
         let ready = raft.ready()
         if ready.softState != nil { output.leaderChanged = true }
-        for state in ready.readStates {
+        for state in ready.readStates where Self.flight(ofReceipt: state.context) == nil {
             reads.confirm(state.context.reduce(0) { $0 << 8 | UInt64($1) }, index: state.index)
         }
         if !ready.readStates.isEmpty { askForReads(now: now) }

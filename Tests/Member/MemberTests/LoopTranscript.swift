@@ -22,6 +22,7 @@ import Testing
 /// | `wait 250` | milliseconds pass, and nobody answers; what the others are sent again meanwhile is not shown |
 /// | `pass 250` | milliseconds pass with everybody answering; what is ordered meanwhile is not shown |
 /// | `pause 250` | milliseconds pass in which the member does not run |
+/// | `lose` | the messages on their way to the others are lost, and nobody is told |
 /// | `behind` | the others write more than their log keeps, and a gets none of it; then their snapshot comes |
 /// | `elsewhere 100` | so many requests wait outside the loop |
 /// | `defragment x` | a client, called x, asks for a defragmentation |
@@ -130,6 +131,7 @@ final class LoopTranscript {
             let shown = lines
             try pass(try number(1))
             lines = shown
+        case "lose": mail = [:]
         case "behind": try fallBehind()
         case "elsewhere": loop.requestsElsewhere = Int(try number(1))
         case "defragment": loop.defragment { [unowned self] in answer(name, $0) }

@@ -104,6 +104,17 @@ import Testing
             """)
     }
 
+    /// More than a window of them, which nobody will ever answer.
+    @Test func lostProposalsHoldBackNoLaterOnes() throws {
+        let transcript = try LoopTranscript(leader: "b")
+        let value = String(repeating: "v", count: 1_000_000)
+        try transcript.play((0..<4).map { "put lost\($0) \(value)" })
+        try transcript.play(["lose", "put late \(value)"])
+        var answers = try transcript.play(["wait 100"])
+        for _ in 0..<3 { for step in ["b", "c", "log"] { answers += try transcript.play([step]) } }
+        #expect(answers.map { $0.prefix(15) } == ["answer put late"])
+    }
+
     /// A client that asks for the alarms after its refusal finds the one that says why.
     @Test func aPutThatFindsNoSpaceIsAnsweredWhenTheAlarmIsRaised() throws {
         try LoopTranscript(arguments: ["--quota-backend-bytes", "1"]).check(

@@ -9,18 +9,21 @@ import Testing
     /// Requests as `user.connection:bytes`, in the order of their arrival and in that in which they leave.
     @Test(arguments: [
         ("1.1:9 1.1:9 1.1:9 1.2:9 1.2:9", "1.1:9 1.1:9 1.2:9 1.1:9 1.2:9"),
-        ("1.1:9 1.2:9 1.3:9 1.4:9 2.5:9 2.5:9", "1.1:9 2.5:9 1.2:9 2.5:9 1.3:9 1.4:9"),
+        ("1.1:9 1.2:9 1.3:9 1.4:9 2.5:9 2.5:9", "1.1:9 2.5:9 1.2:9 1.3:9 1.4:9 2.5:9"),
         ("1.1:900 1.1:900 1.1:20", "1.1:20 1.1:900 1.1:900"),
-        ("1.1:900 1.1:900 2.2:400 2.2:400 2.2:400", "2.2:400 2.2:400 1.1:900 2.2:400 1.1:900"),
+        ("1.1:900 1.1:900 1.1:900 2.2:100 3.3:100", "2.2:100 1.1:900 3.3:100 1.1:900 1.1:900"),
     ])
-    func usersAndConnectionsTakeTurnsByBytes(arrivals: String, departures: String) {
+    func whoHasLeastWaitingOvertakesWithinAShare(arrivals: String, departures: String) {
         var queue = FairQueue<Substring>()
         for request in arrivals.split(separator: " ") {
             let numbers = request.split { !$0.isNumber }.compactMap { UInt64($0) }
             queue.add(request, bytes: Int(numbers[2]), from: .init(user: numbers[0], connection: numbers[1]))
         }
         var left: [Substring] = []
-        while !queue.isEmpty { left.append(queue.removeFirst()) }
+        while let next = queue.next {
+            left.append(next)
+            queue.removeNext()
+        }
         #expect(left.joined(separator: " ") == departures)
     }
 
@@ -58,12 +61,87 @@ import Testing
         #expect(order == (overtakes ? [0, 2, 1] : [0, 1, 2]))
     }
 
-    @Test func aFlowIsNotChargedForWhatHasTimedOut() {
-        var queue = FairQueue<Int>()
-        for number in 0..<10 { queue.add(number, bytes: 9, from: .init(user: 1)) }
-        for number in 10..<20 { queue.add(number, bytes: 9, from: .init(user: 2)) }
-        #expect(queue.remove { $0 < 8 }.count == 8)
-        #expect((0..<4).map { _ in queue.removeFirst() } == [8, 10, 9, 11])
+    /// Each caller asks again as soon as it is served. In the order of arrival it would wait for each of the others once.
+    @Test(arguments: [(1_000, 1), (1_000, 100), (100, 1_000), (500, 500)])
+    func nobodyWaitsMuchLongerThanInTheOrderOfArrival(onOneConnection: Int, alone: Int) throws {
+        var queue = FairQueue<(caller: Int, since: Int)>()
+        let callers = onOneConnection + alone
+        func ask(_ caller: Int, at turn: Int) {
+            queue.add((caller, turn), bytes: 9, from: .init(connection: caller < onOneConnection ? 0 : UInt64(caller)))
+        }
+        for caller in 0..<callers { ask(caller, at: 0) }
+        var longest = 0
+        for turn in 0..<5 * callers {
+            let served = try #require(queue.next)
+            longest = try max(longest, turn - #require(queue.oldest).since)
+            queue.removeNext()
+            ask(served.caller, at: turn)
+        }
+        #expect(longest <= callers + callers / FairQueue<Int>.inOrderPerOvertaking + 2)
+    }
+
+    private static func add(
+        _ kind: RaftRequestView.Kind, _ request: [UInt8], id: UInt64?, to queue: inout ProposalQueue
+    ) {
+        let data = request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: 1) }
+        let lane = ProposalQueue.Lane(kind, bytes: data.count, queue.window.bounds)
+        queue.add(.init(id: id, data: data, lane: lane, deadline: .max, stamp: 0), from: .init(connection: id ?? 0))
+    }
+
+    /// The batches, each of which is committed before the next.
+    private static func drain(_ queue: inout ProposalQueue) -> [[ProposalQueue.Item]] {
+        var batches: [[ProposalQueue.Item]] = []
+        queue.fill()
+        while !queue.batch.isEmpty {
+            batches.append(queue.batch)
+            queue.launch(now: 0)
+            for flight in queue.launched { queue.land(flight, now: nil) }
+            queue.fill()
+        }
+        return batches
+    }
+
+    /// Puts of all sizes and deletes of ranges, on few keys.
+    @Test(arguments: [1, 5, 200])
+    func writesOfOneKeyKeepTheirOrderAndFillTheWindow(keys: Int) {
+        var queue = ProposalQueue(.init(minimum: 20_000, maximum: 20_000))
+        let count = 3_000
+        func key(_ id: UInt64) -> UInt64 { id * id / 7 % UInt64(keys) }
+        for id in 0..<UInt64(count) {
+            if id % 11 == 0 {
+                Self.add(.deleteRange, Self.deletion("\(key(id))/", to: "\(key(id))0"), id: id, to: &queue)
+            } else {
+                let value = String(repeating: "v", count: id % 13 == 0 ? 1_000 : 100)
+                Self.add(.put, Requests.put("\(key(id))/k", value), id: id, to: &queue)
+            }
+        }
+        let batches = Self.drain(&queue)
+        let order = batches.joined().compactMap(\.id)
+        #expect(order.count == count)
+        for ids in Dictionary(grouping: order, by: key).values { #expect(ids == ids.sorted()) }
+        #expect(batches.count <= 2 * batches.joined().reduce(0) { $0 + $1.data.count } / 20_000)
+    }
+
+    @Test func aChangeOfRolesHoldsBackNoWrite() {
+        var queue = ProposalQueue(.init(minimum: 1_000, maximum: 1_000))
+        for id in 0..<2 as Range<UInt64> {
+            Self.add(.put, Requests.put("k\(id)", String(repeating: "v", count: 900)), id: id, to: &queue)
+        }
+        Self.add(.authRoleAdd, [], id: 2, to: &queue)
+        Self.add(.put, Requests.put("small", "1"), id: 3, to: &queue)
+        #expect(Self.drain(&queue).joined().compactMap(\.id) == [0, 3, 1, 2])
+    }
+
+    @Test(arguments: [1, 900])
+    func aFullBackendHoldsBackNoOtherMember(bytes: Int) {
+        var queue = ProposalQueue(.init(minimum: 1_000, maximum: 1_000))
+        queue.limits.uncommitted = (bytes: 10, large: 1, all: 1)
+        let put = Requests.put("k", String(repeating: "v", count: bytes))
+        Self.add(.put, put, id: 1, to: &queue)
+        #expect(Self.drain(&queue).isEmpty)
+        Self.add(.put, put, id: nil, to: &queue)
+        Self.add(.put, put, id: 2, to: &queue)
+        #expect(Self.drain(&queue).joined().map(\.id) == [1, nil])
     }
 
     /// Two lanes want 8 MB in each round trip, and the round trip rises from 100 ms. Bytes cost no time.
@@ -122,16 +200,15 @@ import Testing
                     linkFree = max(linkFree, now) + Int64(item.data.count / world.rate)
                     ends.append(((linkFree + world.sync - 1) / world.sync + 1) * world.sync + world.roundTrip)
                 }
-                var firsts = [0, 0, 0]
+                var first = 0
                 for flight in queue.launched {
-                    let items = batch[firsts[flight.lane.rawValue]...flight.last].filter { $0.lane == flight.lane }
-                    firsts[flight.lane.rawValue] = flight.last + 1
-                    flying.append((ends[flight.last], flight, items))
+                    flying.append((ends[flight.last], flight, Array(batch[first...flight.last])))
+                    first = flight.last + 1
                 }
             }
             let (end, flight, items) = flying.removeFirst()
             now = end
-            queue.window.noteWrite(bytes: flight.bytes, milliseconds: world.sync)
+            queue.window.noteWrite(bytes: flight.bytes.wrappedSum(), milliseconds: world.sync)
             queue.land(flight, now: now)
             for item in items {
                 let wait = now - item.stamp

@@ -2,8 +2,8 @@ import EtcdRaftMessages
 
 /// Links that lose nothing, and are as long and as thin as lasting conditions say.
 ///
-/// As in the transport, appends and forwarded proposals queue on a connection each, and any other message waits for one proposal at
-/// the most.
+/// As in the transport, appends and forwarded proposals queue on a connection each. ReadIndex requests queue with the proposals, and
+/// any other message waits for one proposal at the most.
 struct LastingLinks {
     private enum Queue: Int, CaseIterable {
         case appends, proposals, others
@@ -39,7 +39,12 @@ struct LastingLinks {
     /// When a message arrives that is sent at `now`.
     mutating func arrival(of message: Message, link: Int, now: Int64, _ random: inout SimulationRandom) -> Int64 {
         func place(_ queue: Queue) -> Int { Queue.allCases.count * link + queue.rawValue }
-        let queue: Queue = message.type == .append ? .appends : message.type == .propose ? .proposals : .others
+        let queue: Queue =
+            switch message.type {
+            case .append: .appends
+            case .propose, .readIndex: .proposals
+            default: .others
+            }
         var sentAt = max(queues[place(queue)].sentAt, now)
         if queue == .others {
             let onePassed = now + conditions.transfer(LastingConditions.largeValue)

@@ -210,10 +210,7 @@ package final class MemberLoop {
         case .databaseRemoved: if !defragmentations.isBusy { defragment { _ in } }
         case .messages(let messages):
             if let sender = messages.first?.from { core.heard(from: sender, now: now) }
-            for message in messages {
-                if message.type == .propose, requests.add(forwarded: message, to: core, now: now) { continue }
-                core.step(message)
-            }
+            for message in messages where !takeForProposals(message) { core.step(message) }
         case .unreachable(let peer):
             core.reportUnreachable(peer)
             if peer == core.leader { requests.forgetFlights() }
@@ -407,6 +404,7 @@ package final class MemberLoop {
     /// The part of a tick that a stand-in does too.
     func tickRaft() {
         core.tick()
+        requests.askForReceiptAgain(core)
         let forwarded = requests.expireQueued(now: now)
         if forwarded > 0 { note(.forwardedProposalsExpired(forwarded)) }
     }

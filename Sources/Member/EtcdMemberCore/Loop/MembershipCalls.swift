@@ -30,6 +30,7 @@ extension MemberLoop {
     ) {
         do throws(MembershipChangeError) {
             membership.changes[try propose(core, now)] = answer
+            proposeAll()
             asksForTurn()
         } catch {
             if case .refused(let refusal) = error { note(.refusedMembershipChange(refusal)) }
@@ -54,8 +55,9 @@ extension MemberLoop {
         asksForTurn()
     }
 
-    /// A member that transfers its leadership may stop right after, and the followers' writes that wait here would be lost.
-    private func proposeAll() {
+    /// A transfer of leadership or a change of members overtakes no write. This member may stop right after, and what waits here
+    /// would be lost.
+    func proposeAll() {
         noteTerm()
         requests.propose(to: core, now: now, stamp: stamp, isLastChance: true)
     }

@@ -1,10 +1,9 @@
-/// Requests that wait their turn. Users get equal shares of the bytes that leave, and so do the connections of a user; a request
-/// does not wait for much larger ones of its own connection.
-///
-/// This is fair queueing by virtual time (Golestani, 1994): each request is tagged with the time at which it would be done if all
-/// flows were served at once, and the lowest tag leaves first.
+/// Requests that wait their turn. They leave in the order of their arrival, except for a small share of the bytes. That goes to the
+/// users and connections that have least waiting, so these are served at once and delay the others by no more than the share.
 struct FairQueue<Element> {
-    /// Requests that leave in the order of their arrival.
+    /// So many bytes leave in order for each one that overtakes.
+    static var inOrderPerOvertaking: Int { 8 }
+
     private struct Flow: Hashable {
         var user: UInt64
         var connection: UInt64
@@ -13,92 +12,90 @@ struct FairQueue<Element> {
     }
 
     private struct Waiting {
-        var tag: UInt64
-        var cost: UInt64
-        var arrival: UInt64
+        var bytes: Int
         var flow: Flow
         var element: Element
-
-        func precedes(_ other: Waiting) -> Bool { (tag, arrival) < (other.tag, other.arrival) }
     }
 
-    /// A binary heap.
-    private var heap: [Waiting] = []
-    private var flows: [Flow: (count: Int, lastTag: UInt64)] = [:]
+    /// In the order of arrival, from the position `offset` on; nil for one that has left.
+    private var line: [Waiting?] = []
+    private var offset = 0
+    /// The position of the oldest.
+    private var head = 0
+    /// A binary heap of those that may overtake. It may still name some that have left, but not at its top.
+    private var heap: [(rank: Int, position: Int)] = []
+    private var bytesOfFlow: [Flow: Int] = [:]
     private var flowsOfUser: [UInt64: Int] = [:]
-    private var virtualTime: UInt64 = 0
-    private var arrivals: UInt64 = 0
+    /// The bytes that must leave in order before the next one overtakes.
+    private var debt = 0
 
-    var isEmpty: Bool { heap.isEmpty }
+    var isEmpty: Bool { head == offset + line.count }
+
+    var oldest: Element? { waiting(at: head)?.element }
 
     /// The one whose turn it is.
-    var first: Element? { heap.first?.element }
+    var next: Element? { waiting(at: turn)?.element }
 
-    /// All, in no particular order.
-    var elements: [Element] { heap.map(\.element) }
+    var elements: [Element] { line.compactMap { $0?.element } }
 
-    mutating func add(_ element: Element, bytes: Int, from sender: MemberLoop.Sender) {
+    private var turn: Int { debt == 0 ? heap.first?.position ?? head : head }
+
+    private func waiting(at position: Int) -> Waiting? {
+        line.indices.contains(position - offset) ? line[position - offset] : nil
+    }
+
+    /// `bytes` is positive.
+    mutating func add(_ element: Element, bytes: Int, from sender: MemberLoop.Sender, mayOvertake: Bool = true) {
         let flow = Flow(user: sender.user, connection: sender.connection, sizeClass: bytes.leadingZeroBitCount / 2)
-        let known = flows[flow]
-        if known == nil { flowsOfUser[flow.user, default: 0] += 1 }
+        let before = bytesOfFlow[flow] ?? 0
+        if before == 0 { flowsOfUser[flow.user, default: 0] += 1 }
+        bytesOfFlow[flow] = before + bytes
         // The flows of a user divide its share.
-        let cost = UInt64(bytes) * UInt64(flowsOfUser[flow.user] ?? 1)
-        let tag = max(virtualTime, known?.lastTag ?? 0) + cost
-        flows[flow] = ((known?.count ?? 0) + 1, tag)
-        arrivals += 1
-        insert(Waiting(tag: tag, cost: cost, arrival: arrivals, flow: flow, element: element))
+        if mayOvertake { insert(((before + bytes) * (flowsOfUser[flow.user] ?? 1), offset + line.count)) }
+        line.append(Waiting(bytes: bytes, flow: flow, element: element))
     }
 
-    @discardableResult
-    mutating func removeFirst() -> Element {
-        heap.swapAt(0, heap.count - 1)
-        let first = heap.removeLast()
-        sinkFirst()
-        virtualTime = heap.isEmpty ? 0 : first.tag
-        leave(first.flow)
-        return first.element
-    }
+    mutating func removeNext() { remove(at: turn) }
 
-    /// Takes out those that `isGone`, and the rest of their flows is not charged for them.
-    mutating func remove(where isGone: (Element) -> Bool) -> [Element] {
-        let gone = heap.filter { isGone($0.element) }
-        guard !gone.isEmpty else { return [] }
-        var refunds: [Flow: UInt64] = [:]
-        for waiting in gone {
-            refunds[waiting.flow, default: 0] += waiting.cost
-            flows[waiting.flow]?.lastTag -= waiting.cost
-            leave(waiting.flow)
+    mutating func removeOldest() { remove(at: head) }
+
+    private mutating func remove(at position: Int) {
+        guard let gone = waiting(at: position) else { return }
+        line[position - offset] = nil
+        debt = position == head ? max(0, debt - gone.bytes) : gone.bytes * Self.inOrderPerOvertaking
+        bytesOfFlow[gone.flow]? -= gone.bytes
+        if bytesOfFlow[gone.flow] == 0 {
+            bytesOfFlow[gone.flow] = nil
+            flowsOfUser[gone.flow.user]? -= 1
+            if flowsOfUser[gone.flow.user] == 0 { flowsOfUser[gone.flow.user] = nil }
         }
-        for var waiting in exchange(&heap, with: []) where !isGone(waiting.element) {
-            waiting.tag -= min(waiting.tag, refunds[waiting.flow] ?? 0)
-            insert(waiting)
+        while !isEmpty, line[head - offset] == nil { head += 1 }
+        if isEmpty { debt = 0 }
+        if 2 * (head - offset) >= line.count {
+            line.removeFirst(head - offset)
+            offset = head
+            for entry in exchange(&heap, with: []) where waiting(at: entry.position) != nil { insert(entry) }
         }
-        return gone.map(\.element)
+        while let top = heap.first, waiting(at: top.position) == nil { removeTop() }
     }
 
-    private mutating func leave(_ flow: Flow) {
-        flows[flow]?.count -= 1
-        guard flows[flow]?.count == 0 else { return }
-        flows[flow] = nil
-        flowsOfUser[flow.user]? -= 1
-        if flowsOfUser[flow.user] == 0 { flowsOfUser[flow.user] = nil }
-    }
-
-    private mutating func insert(_ waiting: Waiting) {
+    private mutating func insert(_ entry: (rank: Int, position: Int)) {
         var place = heap.count
-        heap.append(waiting)
-        while place > 0, heap[place].precedes(heap[(place - 1) / 2]) {
+        heap.append(entry)
+        while place > 0, heap[place] < heap[(place - 1) / 2] {
             heap.swapAt(place, (place - 1) / 2)
             place = (place - 1) / 2
         }
     }
 
-    private mutating func sinkFirst() {
+    private mutating func removeTop() {
+        heap.swapAt(0, heap.count - 1)
+        heap.removeLast()
         var place = 0
         while true {
             var child = 2 * place + 1
-            if child + 1 < heap.count, heap[child + 1].precedes(heap[child]) { child += 1 }
-            guard child < heap.count, heap[child].precedes(heap[place]) else { return }
+            if child + 1 < heap.count, heap[child + 1] < heap[child] { child += 1 }
+            guard child < heap.count, heap[child] < heap[place] else { return }
             heap.swapAt(place, child)
             place = child
         }

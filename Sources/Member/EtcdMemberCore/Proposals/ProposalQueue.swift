@@ -4,8 +4,9 @@ import EtcdInvariants
 /// The entries that wait to be given to Raft, those of this member's clients and those that other members have forwarded, and the
 /// bytes that are in flight after that.
 ///
-/// Each ``Lane`` has a ``ProposalWindow``'s worth of room to itself, so a flood in one holds back nothing in another. What finds no
-/// room waits in the lane's ``FairQueue``. Only entries that write different keys overtake each other (``WriteSet``).
+/// Each ``Lane`` has room to itself, so a flood in one shuts out nothing in another. What finds no room waits in the lane's
+/// ``FairQueue``. Whoever overtakes, in a lane or by another, gets only a share of the bytes, so nobody waits much longer than in the
+/// order of arrival. Only entries that write different keys overtake each other (``WriteSet``).
 struct ProposalQueue {
     enum Lane: Int, CaseIterable {
         /// What stores no value: deletes, leases, compactions, logins. It is these that make room.
@@ -38,32 +39,47 @@ struct ProposalQueue {
 
     private struct Waiting {
         var item: Item
-        var sender: MemberLoop.Sender
         var writes: WriteSet
+        /// Counts the entries of all lanes.
+        var arrival: Int
+        /// Whether it must stay behind an earlier entry. That one is in the same lane or in a lower one.
+        var isOrdered: Bool
+    }
+
+    /// What waits in one lane.
+    private struct Line {
+        var queue = FairQueue<Waiting>()
+        var writes = WaitingWrites()
+        /// How many of them other members have forwarded.
+        var forwarded = 0
+        /// The arrival of the oldest.
+        var oldest = Int.max
     }
 
     /// What limits proposals besides the window.
     struct Limits {
-        /// The bytes that the backend has to commit, and how many it may have before large entries and all entries wait.
+        /// The bytes that the backend has to commit, and how many it may have before this member's large entries and all its entries wait.
         var uncommitted = (bytes: 0, large: Int.max, all: Int.max)
         /// How many bytes of values may be in flight; the last entry may exceed it. The autopilot lowers it near the quota.
         var allowance = Int.max
     }
 
-    /// Entries of one lane that were proposed together.
+    /// Consecutive entries of a batch.
     struct Flight {
-        var lane: Lane
-        var bytes: Int
-        /// The position of the last of them in their batch, and its id.
-        var last: Int
+        /// By lane.
+        var bytes = SIMD3<Int>()
+        /// The position of the last of them in their batch, and the id of the last that is this member's.
+        var last = 0
         var lastID: UInt64?
         var sentAt: Int64
-        /// Set for a batch's last flight in the fullest lane, whose latency is measured: all bytes that were in flight with it.
+        /// Set for a batch's last flight, whose latency is measured if it is in the fullest lane: all bytes that were in flight with it.
         var probe: (bytes: Int, isLight: Bool)?
     }
 
     /// A batch is cut into flights of this part of the window, so that its room comes back while the rest keeps the links busy.
     private static let flightsPerWindow = 4
+    /// While another lane has an older entry and is moving, a lane has this part of the window.
+    private static let overtakingPart = 4
 
     var window: ProposalWindow
     var limits = Limits()
@@ -72,14 +88,10 @@ struct ProposalQueue {
     private(set) var batchBytes = 0
     /// The flights of the last batch, in order. Kept here to save an allocation for each.
     private(set) var launched: [Flight] = []
-    private var queues = Lane.allCases.map { _ in FairQueue<Waiting>() }
-    /// Entries that come after one that waits and writes the same keys, in the order of their arrival.
-    private var behind: [Waiting] = []
-    private var writes = (queued: WriteSet(), behind: WriteSet())
-    /// Of all in `queues` and `behind`.
+    private var lines = Lane.allCases.map { _ in Line() }
+    private var arrivals = 0
+    /// Of all in `lines`.
     private(set) var queuedBytes = 0
-    /// Of the flights that have landed, the one that was sent last.
-    private var lastLanded = (sentAt: Int64.min, latency: Int64(0))
     /// By lane, the bytes of the batch and of the flights.
     private var taken = SIMD3<Int>()
     /// The bytes that a quorum has committed and this leader has yet to apply. They take no room in the log any more, but they are on
@@ -91,58 +103,67 @@ struct ProposalQueue {
     /// Whether entries wait for room.
     var isHeldBack: Bool { queuedBytes > 0 }
 
-    /// The ids of this member's requests that Raft has not got.
-    var ids: [UInt64] { (batch + (queues.flatMap(\.elements) + behind).map(\.item)).compactMap(\.id) }
+    /// Whether so much waits or is in flight that the window may matter.
+    var isBusy: Bool { isHeldBack || taken[Lane.large.rawValue] > 0 || taken.max() > window.size / Self.overtakingPart }
 
+    /// The ids of this member's requests that Raft has not got.
+    var ids: [UInt64] { (batch + lines.flatMap(\.queue.elements).map(\.item)).compactMap(\.id) }
+
+    /// Entries come in the order of their deadlines.
     mutating func add(_ item: consuming Item, from sender: MemberLoop.Sender) {
         invariant(!item.data.isEmpty, "an entry that waits has bytes to count")
-        if !isHeldBack, fits(item) { return join(item) }
-        queuedBytes += item.data.count
+        if !isHeldBack, fits(item, arrival: .max) { return join(item) }
         let writes = WriteSet(entry: item.data)
-        place(Waiting(item: item, sender: sender, writes: writes))
+        let preceding = Lane.allCases.last { lines[$0.rawValue].writes.precede(writes) }
+        if let preceding, preceding.rawValue > item.lane.rawValue { item.lane = preceding }
+        let (lane, bytes) = (item.lane.rawValue, item.data.count)
+        if preceding == nil, lines[lane].queue.isEmpty, fits(item, arrival: .max) { return join(item) }
+        arrivals += 1
+        queuedBytes += bytes
+        if item.id == nil { lines[lane].forwarded += 1 }
+        lines[lane].oldest = min(lines[lane].oldest, arrivals)
+        lines[lane].writes.add(writes)
+        let waiting = Waiting(item: item, writes: writes, arrival: arrivals, isOrdered: preceding != nil)
+        lines[lane].queue.add(waiting, bytes: bytes, from: sender, mayOvertake: preceding == nil)
     }
 
-    private mutating func place(_ waiting: Waiting) {
-        let lane = waiting.item.lane.rawValue
-        if writes.queued.meets(waiting.writes) || writes.behind.meets(waiting.writes) {
-            writes.behind.add(waiting.writes)
-            behind.append(waiting)
-        } else if queues[lane].isEmpty, fits(waiting.item) {
-            release(waiting)
-        } else {
-            writes.queued.add(waiting.writes)
-            queues[lane].add(waiting, bytes: waiting.item.data.count, from: waiting.sender)
-        }
-    }
-
-    private mutating func release(_ waiting: Waiting) {
-        queuedBytes -= waiting.item.data.count
-        join(waiting.item)
-    }
-
-    /// Moves what has room now into the batch, the small entries first; or all, with `ignoringRoom`.
+    /// Moves what has room now into the batch, the small entries first; or all, with `ignoringRoom`. An entry that has to follow
+    /// another is in the same lane or a later one.
     mutating func fill(ignoringRoom: Bool = false) {
         guard isHeldBack else { return }
-        let before = queuedBytes
-        for lane in queues.indices {
-            while let waiting = queues[lane].first, ignoringRoom || fits(waiting.item) {
-                queues[lane].removeFirst()
-                writes.queued.remove(waiting.writes)
-                release(waiting)
+        for lane in lines.indices {
+            let oldestBelow = lines[..<lane].reduce(Int.max) { min($0, $1.oldest) }
+            while let waiting = lines[lane].queue.next, !waiting.isOrdered || waiting.arrival < oldestBelow,
+                ignoringRoom || fits(waiting.item, arrival: lines[lane].oldest)
+            {
+                lines[lane].queue.removeNext()
+                noteLeft(waiting)
+                join(waiting.item)
             }
         }
-        guard queuedBytes < before else { return }
-        writes.behind = WriteSet()
-        for waiting in exchange(&behind, with: []) { if ignoringRoom { release(waiting) } else { place(waiting) } }
     }
 
-    private func fits(_ item: borrowing Item) -> Bool {
-        let inLane = taken[item.lane.rawValue]
-        // An entry that is larger than the window goes alone.
-        guard inLane == 0 || inLane + item.data.count <= window.size else { return false }
-        let uncommitted = limits.uncommitted
-        guard uncommitted.bytes + unapplied < (item.lane == .large ? uncommitted.large : uncommitted.all) else {
-            return false
+    private mutating func noteLeft(_ waiting: Waiting) {
+        let lane = waiting.item.lane.rawValue
+        queuedBytes -= waiting.item.data.count
+        if waiting.item.id == nil { lines[lane].forwarded -= 1 }
+        lines[lane].writes.remove(waiting.writes)
+        let oldest = lines[lane].queue.oldest?.arrival
+        lines[lane].oldest = oldest ?? .max
+    }
+
+    /// `arrival` is that of the oldest entry in the item's lane.
+    private func fits(_ item: borrowing Item, arrival: Int) -> Bool {
+        let lane = item.lane.rawValue
+        let overtakes = isHeldBack && lines.indices.contains { lines[$0].oldest < arrival && taken[$0] > 0 }
+        let room = overtakes ? window.size / Self.overtakingPart : window.size
+        // An entry that is larger than the room goes alone.
+        guard taken[lane] == 0 || taken[lane] + item.data.count <= room else { return false }
+        // Other members respond from their own stores, and hold their clients back themselves if those are slow.
+        if item.id != nil, lines[lane].forwarded == 0 {
+            let uncommitted = limits.uncommitted
+            let limit = item.lane == .large ? uncommitted.large : uncommitted.all
+            guard uncommitted.bytes + unapplied < limit else { return false }
         }
         return item.lane == .control || taken.wrappedSum() - taken[Lane.control.rawValue] + unapplied < limits.allowance
     }
@@ -156,44 +177,36 @@ struct ProposalQueue {
     /// The batch goes to Raft at `now`, as the flights in ``launched``. Every one of them comes back to ``land(_:now:)``.
     mutating func launch(now: Int64) {
         let flightBytes = window.size / Self.flightsPerWindow
-        // By lane, the place of the flight that is being filled.
-        var open = SIMD3<Int>(repeating: -1)
+        var flight = Flight(sentAt: now)
         var largest = 0
         launched.removeAll(keepingCapacity: true)
-        // From the end, since a flight is known by its last entry.
-        for position in batch.indices.reversed() {
-            let (lane, bytes) = (batch[position].lane, batch[position].data.count)
-            if open[lane.rawValue] < 0 || launched[open[lane.rawValue]].bytes >= flightBytes {
-                open[lane.rawValue] = launched.count
-                launched.append(Flight(lane: lane, bytes: 0, last: position, lastID: batch[position].id, sentAt: now))
-            }
-            launched[open[lane.rawValue]].bytes += bytes
+        for position in batch.indices {
+            let bytes = batch[position].data.count
+            flight.bytes[batch[position].lane.rawValue] += bytes
+            flight.last = position
+            flight.lastID = batch[position].id ?? flight.lastID
             largest = max(largest, bytes)
+            if position == batch.count - 1 {
+                let fullest = taken.max()
+                if taken.indices.contains(where: { taken[$0] == fullest && flight.bytes[$0] > 0 }) {
+                    // Each lane may always have the minimum, or one entry.
+                    flight.probe = (taken.wrappedSum(), fullest <= max(window.bounds.minimum, largest))
+                }
+            } else if flight.bytes.wrappedSum() < flightBytes {
+                continue
+            }
+            launched.append(exchange(&flight, with: Flight(sentAt: now)))
         }
-        let inFlight = taken.wrappedSum()
-        // The others may overtake the fullest lane in a leader's queue, so their latency says nothing about its bytes.
-        let fullest = taken.max()
-        if let place = launched.firstIndex(where: { taken[$0.lane.rawValue] == fullest }) {
-            // Each lane may always have the minimum, or one entry.
-            launched[place].probe = (inFlight, fullest <= max(window.bounds.minimum, largest))
-        }
-        launched.reverse()
         batch.removeAll(keepingCapacity: batch.capacity <= 1_024)
         batchBytes = 0
     }
 
-    /// `flight` is over. `now` is nil if it was not applied, and so says nothing about the latency.
+    /// `flight` is over. `now` is nil if it may have been lost, and so says nothing about the latency.
     mutating func land(_ flight: Flight, now: Int64?) {
-        taken[flight.lane.rawValue] -= flight.bytes
-        invariant(taken[flight.lane.rawValue] >= 0, "a flight has landed twice")
-        guard let now else { return }
-        let latency = now - flight.sentAt
-        if let probe = flight.probe {
-            // What was sent later and arrived sooner has overtaken it in the leader's queue, and shows what the way itself takes.
-            let overtaken = lastLanded.sentAt > flight.sentAt ? lastLanded.latency : latency
-            window.noteLatency(latency, bytes: probe.bytes, isLight: probe.isLight, fixedAtMost: overtaken, now: now)
-        }
-        if flight.sentAt >= lastLanded.sentAt { lastLanded = (flight.sentAt, latency) }
+        taken &-= flight.bytes
+        invariant(taken.min() >= 0, "a flight has landed twice")
+        guard let now, let probe = flight.probe else { return }
+        window.noteLatency(now - flight.sentAt, bytes: probe.bytes, isLight: probe.isLight, now: now)
     }
 
     /// Takes out what has timed out, and returns how many of those were other members'.
@@ -205,20 +218,13 @@ struct ProposalQueue {
             if item.id == nil { forwarded += 1 }
         }
         batch.removeAll { now >= $0.deadline }
-        var expired = behind.filter { now >= $0.item.deadline }
-        for lane in queues.indices {
-            for waiting in queues[lane].remove(where: { now >= $0.item.deadline }) {
-                writes.queued.remove(waiting.writes)
-                expired.append(waiting)
+        for lane in lines.indices {
+            while let waiting = lines[lane].queue.oldest, now >= waiting.item.deadline {
+                lines[lane].queue.removeOldest()
+                noteLeft(waiting)
+                if waiting.item.id == nil { forwarded += 1 }
             }
         }
-        guard !expired.isEmpty else { return forwarded }
-        for waiting in expired {
-            queuedBytes -= waiting.item.data.count
-            if waiting.item.id == nil { forwarded += 1 }
-        }
-        writes.behind = WriteSet()
-        for waiting in exchange(&behind, with: []) where now < waiting.item.deadline { place(waiting) }
         return forwarded
     }
 }

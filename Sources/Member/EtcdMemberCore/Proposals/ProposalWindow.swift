@@ -47,15 +47,14 @@ struct ProposalWindow {
     }
 
     /// A proposal took `latency` milliseconds, with `bytes` in flight including its own. `isLight` if the window could not have let
-    /// fewer through. No more than `fixedAtMost` of that time can be the disks' and the distance's.
-    mutating func noteLatency(_ latency: Int64, bytes: Int, isLight: Bool, fixedAtMost: Int64, now: Int64) {
+    /// fewer through.
+    mutating func noteLatency(_ latency: Int64, bytes: Int, isLight: Bool, now: Int64) {
         // If far fewer bytes then take as long, everything has become slower, and a small window would only make requests time out.
         let isAsSlow = suspect.map {
             now - latency >= $0.end && 3 * bytes <= 2 * $0.bytes && 8 * latency >= 7 * $0.latency
                 && 2 * latency <= 3 * $0.latency
         }
         guard isLight || isAsSlow == true else {
-            base = min(base, fixedAtMost)
             judge(latency, bytes: bytes)
             if latency <= allowed {
                 suspect = nil
@@ -64,7 +63,7 @@ struct ProposalWindow {
             }
             return
         }
-        base = min(latency, fixedAtMost)
+        base = latency
         if let suspect = suspect.take() { judge(suspect.latency, bytes: suspect.bytes) }
         // Only more bytes can show whether the time went into these.
         measured = max(measured, 2 * bytes)

@@ -30,12 +30,12 @@ struct RequestQueue {
     /// asks for the alarms after its refusal finds it, as it does with etcd.
     private var refusedForSpace: [Waiter] = []
 
-    /// What Raft has got and is not committed, by number. A follower learns that when it applies its own requests.
-    private var flights: [UInt64: ProposalQueue.Flight] = [:]
+    /// What is in flight, in the order of its numbers. A leader's flight lands when the `index` of its last entry is committed.
+    /// A follower's lands when the leader is known to have got it or a later one: only the link is its to keep short, and the
+    /// leader must see all that waits to serve it in order.
+    private var flights: [(number: UInt64, index: UInt64, flight: ProposalQueue.Flight)] = []
     private var lastFlight: UInt64 = 0
-    /// The index at which each flight of a leader ends, in order.
-    private var ends: [(index: UInt64, flight: UInt64)] = []
-    /// The same for those that have landed and are not applied, with their bytes.
+    /// Where a leader's flights end that have landed and are not applied, and their bytes.
     private var unappliedEnds: [(index: UInt64, bytes: Int)] = []
     /// Whom the flights went to.
     private var destination: (leader: UInt64, term: UInt64) = (0, 0)
@@ -166,44 +166,48 @@ struct RequestQueue {
         guard !queue.batch.isEmpty, core.takesProposals, isLastChance || !gathers(core, now: now) else { return }
         for item in queue.batch where item.stamp != stamp { if let id = item.id { proposed[id]?.proposed = stamp } }
         let firstIndex = core.raft.basicStatus.lastIndex + 1
-        guard core.tryPropose(queue.batch.map(\.data)) else { return }
+        let (data, isBusy) = (queue.batch.map(\.data), queue.isBusy)
+        guard !core.isLeader || core.tryPropose(data) else { return }
         queue.launch(now: now)
+        var first = 0
         for flight in queue.launched {
             lastFlight += 1
-            flights[lastFlight] = flight
-            if core.isLeader {
-                ends.append((firstIndex + UInt64(flight.last), lastFlight))
-            } else if let lastID = flight.lastID {
-                proposed[lastID]?.flight = lastFlight
-            } else {
-                // A former leader passes on what was forwarded to it, and will not learn what became of that.
-                land(lastFlight, now: nil)
-            }
+            flights.append((lastFlight, core.isLeader ? firstIndex + UInt64(flight.last) : .max, flight))
+            guard !core.isLeader else { continue }
+            // A follower that has a leader forwards whatever it is given.
+            _ = core.tryPropose(Array(data[first...flight.last]))
+            first = flight.last + 1
+            if let lastID = flight.lastID { proposed[lastID]?.flight = lastFlight }
+            if isBusy { core.askForReceipt(of: lastFlight) }
         }
+    }
+
+    /// To be called in each heartbeat interval, since flights and receipts may be lost.
+    func askForReceiptAgain(_ core: MemberCore) {
+        if isHeldBack, !core.isLeader, core.leader != 0, let last = flights.last { core.askForReceipt(of: last.number) }
     }
 
     /// The followers' clients must not wait for this leader's disk or store.
     private mutating func landCommitted(upTo index: UInt64, now: Int64) {
-        let count = ends.prefix { $0.index <= index }.count
+        let count = flights.prefix { $0.index <= index }.count
         for position in 0..<count {
-            let end = ends[position]
-            let bytes = flights[end.flight]?.bytes ?? 0
-            land(end.flight, now: now)
-            unappliedEnds.append((end.index, bytes))
-            queue.unapplied += bytes
+            let (_, end, flight) = flights[position]
+            queue.land(flight, now: now)
+            unappliedEnds.append((end, flight.bytes.wrappedSum()))
+            queue.unapplied += flight.bytes.wrappedSum()
         }
-        ends.removeFirst(count)
+        flights.removeFirst(count)
     }
 
     /// What is in flight may be lost, and must not keep others waiting until it times out.
-    mutating func forgetFlights() {
-        for flight in flights.values { queue.land(flight, now: nil) }
-        flights = [:]
-        ends = []
-    }
+    mutating func forgetFlights() { land(lastFlight, now: nil) }
 
-    private mutating func land(_ number: UInt64, now: Int64?) {
-        if let flight = flights.removeValue(forKey: number) { queue.land(flight, now: now) }
+    /// The flight `number` is over, and so are all before it: they have arrived, or never will.
+    mutating func land(_ number: UInt64, now: Int64?) {
+        guard number <= lastFlight else { return }
+        let count = flights.prefix { $0.number <= number }.count
+        for position in 0..<count { queue.land(flights[position].flight, now: position == count - 1 ? now : nil) }
+        flights.removeFirst(count)
     }
 
     // MARK: Responses

@@ -1,23 +1,31 @@
 import EtcdAPI
 
-/// The keys that entries may write. Entries whose sets meet do not overtake each other: a caller that gives up on a write and
+/// The keys that an entry may write. Entries whose sets meet do not overtake each other: a caller that gives up on a write and
 /// corrects it must not get the first value back.
 struct WriteSet {
     /// From `start` up to `end`; nil for no end.
-    private struct Span: Hashable {
+    fileprivate struct Span {
         var start: [UInt8]
         var end: [UInt8]?
 
         func isBeforeEnd(_ key: [UInt8]) -> Bool { end.map(key.lexicographicallyPrecedes) ?? true }
         func contains(_ key: [UInt8]) -> Bool { !key.lexicographicallyPrecedes(start) && isBeforeEnd(key) }
         func meets(_ other: Span) -> Bool { isBeforeEnd(other.start) && other.isBeforeEnd(start) }
+
+        /// The smallest span that has both.
+        func joined(with other: Span?) -> Span {
+            guard let other else { return self }
+            return Span(
+                start: start.lexicographicallyPrecedes(other.start) ? start : other.start,
+                end: end.map(other.isBeforeEnd) == true ? other.end : end)
+        }
     }
 
-    /// With how many entries write each.
-    private var keys: [[UInt8]: Int] = [:]
-    private var spans: [Span: Int] = [:]
-
-    init() {}
+    fileprivate var keys: [[UInt8]] = []
+    fileprivate var spans: [Span] = []
+    /// Whether it changes the auth revision, after which a write that was permitted before is refused. So it overtakes no write,
+    /// and any write may overtake it.
+    fileprivate var followsAll = false
 
     /// An entry that cannot be decoded writes nothing.
     init(entry: [UInt8]) {
@@ -33,10 +41,9 @@ struct WriteSet {
                 } else if let txn = try? TxnRequest(decoding: view.request) {
                     add(txn)
                 }
-            // These change the auth revision, after which a write that was permitted before is refused.
             case .authEnable, .authDisable, .authUserAdd, .authUserDelete, .authUserChangePassword, .authUserGrantRole,
                 .authUserRevokeRole, .authRoleAdd, .authRoleDelete, .authRoleGrantPermission, .authRoleRevokePermission:
-                add([], to: [0])
+                followsAll = true
             default: break
             }
         }
@@ -55,25 +62,44 @@ struct WriteSet {
 
     /// `end` is a request's `range_end`.
     private mutating func add(_ key: [UInt8], to end: [UInt8] = []) {
-        if end.isEmpty { keys[key] = 1 } else { spans[Span(start: key, end: end == [0] ? nil : end)] = 1 }
+        if end.isEmpty { keys.append(key) } else { spans.append(Span(start: key, end: end == [0] ? nil : end)) }
     }
+}
 
-    mutating func add(_ other: WriteSet) {
-        keys.merge(other.keys, uniquingKeysWith: +)
-        spans.merge(other.spans, uniquingKeysWith: +)
+/// The ``WriteSet``s of entries that wait. Nothing here takes longer when there are more of them.
+///
+/// Ranges are compared by the bounds of all that waits. So an entry may be taken to meet one that it does not, and then merely keeps
+/// its place in the order of arrival.
+struct WaitingWrites {
+    /// With how many entries write each.
+    private var keys: [[UInt8]: Int] = [:]
+    private var spanCount = 0
+    /// Each only grows, until none of its kind waits.
+    private var bounds: (keys: WriteSet.Span?, spans: WriteSet.Span?) = (nil, nil)
+
+    mutating func add(_ writes: WriteSet) {
+        for key in writes.keys {
+            keys[key, default: 0] += 1
+            if bounds.keys?.contains(key) != true {
+                bounds.keys = WriteSet.Span(start: key, end: key + [0]).joined(with: bounds.keys)
+            }
+        }
+        for span in writes.spans { bounds.spans = span.joined(with: bounds.spans) }
+        spanCount += writes.spans.count
     }
 
     /// Takes out what ``add(_:)`` has added.
-    mutating func remove(_ other: WriteSet) {
-        for key in other.keys.keys { keys[key] = keys[key].flatMap { $0 > 1 ? $0 - 1 : nil } }
-        for span in other.spans.keys { spans[span] = spans[span].flatMap { $0 > 1 ? $0 - 1 : nil } }
+    mutating func remove(_ writes: WriteSet) {
+        for key in writes.keys { keys[key] = keys[key].flatMap { $0 > 1 ? $0 - 1 : nil } }
+        spanCount -= writes.spans.count
+        if keys.isEmpty { bounds.keys = nil }
+        if spanCount == 0 { bounds.spans = nil }
     }
 
-    /// Whether this set has a key of one entry's set, `other`.
-    func meets(_ other: WriteSet) -> Bool {
-        other.keys.keys.contains { key in keys[key] != nil || spans.keys.contains { $0.contains(key) } }
-            || other.spans.keys.contains { span in
-                keys.keys.contains(where: span.contains) || spans.keys.contains(where: span.meets)
-            }
+    /// Whether an entry that `writes` must stay behind one of these.
+    func precede(_ writes: WriteSet) -> Bool {
+        if writes.followsAll { return !keys.isEmpty || spanCount > 0 }
+        return writes.keys.contains { keys[$0] != nil || bounds.spans?.contains($0) == true }
+            || writes.spans.contains { bounds.keys?.meets($0) == true || bounds.spans?.meets($0) == true }
     }
 }

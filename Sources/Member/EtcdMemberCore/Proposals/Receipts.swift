@@ -1,0 +1,34 @@
+import EtcdRaftMessages
+
+/// Raft does not tell a follower that the leader has got its proposals. But a ReadIndex request travels behind them, and every leader
+/// returns its context. That of a receipt is longer than that of a read, and differs between members as etcd requires.
+extension MemberCore {
+    private static let receiptLength = 16
+
+    func askForReceipt(of flight: UInt64) {
+        raft.readIndex([flight, settings.memberID].flatMap { withUnsafeBytes(of: $0.bigEndian) { [UInt8]($0) } })
+    }
+
+    /// The flight that `context` is the receipt of; nil for the context of a read.
+    static func flight(ofReceipt context: [UInt8]) -> UInt64? {
+        context.count == receiptLength ? context.prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) } : nil
+    }
+}
+
+extension MemberLoop {
+    /// Takes `message` if it concerns the proposals that wait here and not Raft.
+    func takeForProposals(_ message: Message) -> Bool {
+        switch message.type {
+        case .readIndexResponse:
+            guard let flight = message.entries.first.flatMap({ MemberCore.flight(ofReceipt: $0.data) }) else { break }
+            requests.land(flight, now: now)
+            return true
+        case .propose where message.entries.contains(where: { $0.type != .normal }), .transferLeader:
+            // A stand-in cannot tell what went to the last leader from what goes to this one.
+            if core.isLeader, core.term == failover.term { proposeAll() }
+        case .propose: return requests.add(forwarded: message, to: core, now: now)
+        default: break
+        }
+        return false
+    }
+}
