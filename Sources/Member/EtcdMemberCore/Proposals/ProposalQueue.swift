@@ -72,7 +72,7 @@ struct ProposalQueue {
         var last = 0
         var lastID: UInt64?
         var sentAt: Int64
-        /// Set for a batch's last flight, whose latency is measured if it is in the fullest lane: all bytes that were in flight with it.
+        /// Set for a batch's last flight in the fullest lane, whose latency is measured: all bytes that were in flight with it.
         var probe: (bytes: Int, isLight: Bool)?
     }
 
@@ -186,16 +186,16 @@ struct ProposalQueue {
             flight.last = position
             flight.lastID = batch[position].id ?? flight.lastID
             largest = max(largest, bytes)
-            if position == batch.count - 1 {
-                let fullest = taken.max()
-                if taken.indices.contains(where: { taken[$0] == fullest && flight.bytes[$0] > 0 }) {
-                    // Each lane may always have the minimum, or one entry.
-                    flight.probe = (taken.wrappedSum(), fullest <= max(window.bounds.minimum, largest))
-                }
-            } else if flight.bytes.wrappedSum() < flightBytes {
-                continue
+            if position == batch.count - 1 || flight.bytes.wrappedSum() >= flightBytes {
+                launched.append(exchange(&flight, with: Flight(sentAt: now)))
             }
-            launched.append(exchange(&flight, with: Flight(sentAt: now)))
+        }
+        // An entry of another lane may meet only the end of what is in flight, so its latency says little about those bytes.
+        let fullest = taken.max()
+        let lane = taken.indices.last { taken[$0] == fullest } ?? 0
+        if let place = launched.lastIndex(where: { $0.bytes[lane] > 0 }) {
+            // Each lane may always have the minimum, or one entry.
+            launched[place].probe = (taken.wrappedSum(), fullest <= max(window.bounds.minimum, largest))
         }
         batch.removeAll(keepingCapacity: batch.capacity <= 1_024)
         batchBytes = 0
