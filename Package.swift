@@ -190,9 +190,17 @@ let memberTargets = group(
         library(
             "EtcdDataDirectory",
             [
-                "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdConfiguration", "EtcdDisk", "EtcdGoText", "EtcdLease",
+                "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdConfiguration", "EtcdDisk", "EtcdGoText",
+                "EtcdInvariants", "EtcdLease",
                 "EtcdMembership", "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat",
                 "EtcdWriteAheadLog", crypto,
+            ]),
+        library(
+            "EtcdRepair",
+            [
+                "EtcdChecksum", "EtcdConfiguration", "EtcdDataDirectory", "EtcdInvariants", "EtcdMembership",
+                "EtcdMVCC",
+                "EtcdRaftMessages", "EtcdWireFormat",
             ]),
         library("EtcdSnapshotTransfer", ["EtcdBackend", "EtcdWriteAheadLog", crypto]),
         library(
@@ -205,7 +213,7 @@ let memberTargets = group(
         library(
             "EtcdMemberCore",
             [
-                "EtcdBackup", "EtcdBolt",
+                "EtcdBackup", "EtcdBolt", "EtcdRepair",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDataDirectory",
                 "EtcdChecksum",
                 "EtcdDisk", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdRaft",
@@ -229,8 +237,15 @@ let memberTargets = group(
             [
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMVCC",
-                "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog",
+                "EtcdRaft", "EtcdRaftMessages", "EtcdRepair", "EtcdStoreV2", "EtcdWatch", "EtcdWireFormat",
+                "EtcdWriteAheadLog",
                 "TestSupport", crypto, protobuf,
+            ]),
+        tests(
+            "RepairTests",
+            [
+                "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdMVCC", "EtcdRaftMessages", "EtcdRepair",
+                "TestSupport",
             ]),
         tests(
             "SnapshotTransferTests",
@@ -367,7 +382,7 @@ let serverTargets = group(
         library(
             "EtcdServer",
             [
-                "EtcdSnapshotTransfer",
+                "EtcdRepair", "EtcdSnapshotTransfer",
                 "EtcdUsage",
                 "EtcdBackup", "EtcdObjectStore",
                 "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth", "EtcdAuthToken", "EtcdBackend",
@@ -518,7 +533,7 @@ let toolTargets = place(
         library(
             "Simulation",
             [
-                "EtcdBudget", "EtcdSnapshotTransfer", "EtcdZstd",
+                "EtcdBudget", "EtcdRepair", "EtcdSnapshotTransfer", "EtcdZstd",
                 "EtcdBackup", "EtcdObjectStore", "EtcdUsage",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdClient", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMessages",

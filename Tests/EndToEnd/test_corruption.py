@@ -29,9 +29,9 @@ def alarms(member) -> list[tuple[int, int]]:
     return [(alarm.memberID, alarm.alarm) for alarm in answer.alarms]
 
 
-def cluster_with_damage(cluster_with, leading, damaged, **options):
+def cluster_with_damage(cluster_with, leading, damaged, second=OURS, **options):
     """A cluster whose first member leads and whose last one, not running, has other data than the rest."""
-    cluster = cluster_with(leading, OURS, damaged, **options)
+    cluster = cluster_with(leading, second, damaged, **options)
     first, _, last = cluster.members
     cluster.move_leader(first)
     first.put("a", VALUE.decode())
@@ -119,11 +119,23 @@ def test_a_compaction_without_keys_has_the_hash_of_etcd(cluster_with, later_writ
     assert (own.hash, own.compact_revision) == (theirs.hash, theirs.compact_revision)
 
 
-@WHO_FINDS_WHOM
-def test_a_damaged_member_does_not_start(cluster_with, leading, damaged):
-    if damaged == GO:
-        pytest.skip("what genuine etcd finds at its start is not ours to test")
-    cluster = cluster_with_damage(cluster_with, leading, damaged, experimental_initial_corrupt_check=True)
+def test_the_initial_check_leads_to_a_repair_whoever_starts_first(cluster_with):
+    cluster = cluster_with_damage(cluster_with, OURS, OURS, experimental_initial_corrupt_check=True)
+    *healthy, last = cluster.members
+    for member in healthy:
+        member.stop()
+    last.launch()
+    wait_until(lambda: "initial corruption checking passed" in last.log(), "the check without peers")
+    for member in healthy:
+        member.launch()
+    wait_until(lambda: "repaired this member" in last.log(), "the repair")
+    cluster.wait_healthy()
+    wait_until(lambda: all(not isinstance(one.call("KV.Range", key=b"a"), Failure) for one in cluster.members), "reads")
+    assert [member.get("a") for member in cluster.members] == [VALUE.decode()] * 3
+
+
+def test_among_members_of_etcd_a_damaged_member_does_not_start(cluster_with):
+    cluster = cluster_with_damage(cluster_with, GO, OURS, second=GO, experimental_initial_corrupt_check=True)
     last = cluster.members[2]
     last.launch()
     assert last.process.wait(30) == 1

@@ -221,7 +221,7 @@ final class Injuries {
             else { return }
             hasIntervened = true
             wrong.kill()
-            try? DirectoryMark.repair.set("the operator says so", MemberPaths(wrong.configuration), on: wrong.disk)
+            try? DirectoryMark.repair.set("", MemberPaths(wrong.configuration), on: wrong.disk)
             wrong.start(after: 0)
         }
     }

@@ -2,6 +2,7 @@ import EtcdAPI
 import EtcdMVCC
 import EtcdMemberCore
 import EtcdMembership
+import EtcdRepair
 
 /// The requests of a member's loop, and its errands: the server's peer port and its thread for hashes.
 extension MemberProcess {
@@ -30,11 +31,11 @@ extension MemberProcess {
     /// Carries out what `orders` say about requests.
     func followRequests(_ orders: MemberLoop.Orders) {
         followAutopilot(orders)
-        for case .hashCheck(let note) in orders.notes { judge(note) }
-        for case .comparedHistory(.agreed, _, _) in orders.notes {
+        for case .integrity(.check(let note)) in orders.notes { judge(note) }
+        for case .integrity(.compared(.agreed, _, _)) in orders.notes {
             world.recorder.note(.historyCompared, machine.number)
         }
-        for case .comparedHistory(.undecided, _, let differing) in orders.notes where !differing.isEmpty {
+        for case .integrity(.compared(.undecided, _, let differing)) in orders.notes where !differing.isEmpty {
             world.injuries.disputed(by: machine)
         }
         for case .startsAutoCompaction(let revision) in orders.notes { judgeAutoCompaction(at: revision) }

@@ -4,6 +4,7 @@ import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMemberCore
 import EtcdMembership
+import EtcdRepair
 import EtcdWatch
 
 /// What a member could do wrong, and what etcd has done wrong at one time or another. Each breaks a promise, and the simulator

@@ -1,6 +1,7 @@
 import EtcdDataDirectory
 import EtcdMemberCore
 import EtcdRaftMessages
+import EtcdRepair
 import EtcdWriteAheadLog
 
 /// A member that is being repaired: its ``StoreRepair``, the one that the server runs, and the requests that it makes.
@@ -12,14 +13,14 @@ final class RepairProcess {
     private var world: World { machine.world }
     private var random: SimulationRandom
 
-    init(_ machine: SimulatedMachine, cause: String, random: SimulationRandom) throws {
+    init(_ machine: SimulatedMachine, damage: DatabaseDamage, random: SimulationRandom) throws {
         self.machine = machine
         self.random = random
         startedAt = machine.world.simulator.now
         var options = WriteAheadLog.Options()
         options.segmentSize = 4_096
         let directory = try DamagedDirectory(
-            machine.configuration, cause: cause, namesKeys: false, disk: machine.disk, logOptions: options)
+            machine.configuration, damage: damage, namesKeys: false, disk: machine.disk, logOptions: options)
         repair = StoreRepair(directory, number: self.random.next())
     }
 
@@ -33,7 +34,19 @@ final class RepairProcess {
         let end = { [self] (offer: StoreOffer?) in
             guard !isOver else { return }
             isOver = true
-            if repair.take(offer) == .removed { machine.retire() } else { ask() }
+            switch repair.take(offer) {
+            case .removed: machine.retire()
+            case .released:
+                machine.kill()
+                machine.start(after: 0)
+            case .undecided where world.isHealed:
+                // The others have lost their checksums, so nothing proves their history. The operator knows.
+                machine.withoutFaults {
+                    try? DecisionFile(in: repair.directory.paths.member, on: machine.disk).write(.giveWay)
+                }
+                ask()
+            default: ask()
+            }
         }
         later(step.pause * 1_000) { [self] in
             later(StoreRepair.timeout * 1_000) { end(nil) }
@@ -56,7 +69,7 @@ final class RepairProcess {
             // The few calls of an installation are seldom hit by chance.
             if !world.isHealed, random.one(in: 3) { machine.disk.faults.powerLoss = 1 + random.below(25) }
             do {
-                try world.injuries.install(on: machine) { try repair.directory.install(snapshot) }
+                try world.injuries.install(on: machine) { try repair.install(message) }
                 machine.kill()
                 machine.start(after: 0)
             } catch {

@@ -116,7 +116,7 @@ final class SimulatedMachine {
             process.checkStore(when: "start")
             process.begin()
         } catch let error as StartError where error.isDatabaseCorrupt && !powerIsLost {
-            beginRepair(error.description)
+            beginRepair(DatabaseDamage(error.description))
         } catch {
             world.recorder.note(.startFailed, number, runs, 0, 0, "\(error)")
             // A member that joins needs another that tells it of the cluster.
@@ -146,11 +146,11 @@ final class SimulatedMachine {
         world.injuries.has(self) || disk.exists(DirectoryMark.repair.path(MemberPaths(configuration)))
     }
 
-    private func beginRepair(_ cause: String) {
+    private func beginRepair(_ damage: DatabaseDamage) {
         kill()
-        world.injuries.repairBegins(on: self, cause)
+        world.injuries.repairBegins(on: self, damage.description)
         do {
-            repair = try RepairProcess(self, cause: cause, random: random.fork())
+            repair = try RepairProcess(self, damage: damage, random: random.fork())
             repair?.ask()
         } catch {
             fail("repair", error)
@@ -247,7 +247,7 @@ final class SimulatedMachine {
 
     /// The process met an error of its disk that it cannot go on after.
     func fail(_ what: String, _ error: any Error) {
-        if !powerIsLost, let damage = DatabaseDamage(error) { return beginRepair(damage.description) }
+        if !powerIsLost, let damage = DatabaseDamage(error) { return beginRepair(damage) }
         world.recorder.note(.diskFailed, number, 0, 0, 0, "\(what): \(error)")
         if powerIsLost {
             losePower()

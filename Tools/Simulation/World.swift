@@ -4,6 +4,7 @@ import EtcdDataDirectory
 import EtcdMemberCore
 import EtcdMembership
 import EtcdRaftMessages
+import EtcdRepair
 
 /// Everything in a simulated run that is not a client: machines, network, and those who watch them.
 final class World {
@@ -184,7 +185,7 @@ final class World {
             injuries.donates(process, forRepairFrom: repair.startedAt)
         }
         // Before the next comparison nobody can know that this would make two wrong members of one.
-        let isWrong = message.context.isEmpty && injuries.hasMisapplied(process)
+        let isWrong = SnapshotLabel(message)?.repair == nil && injuries.hasMisapplied(process)
         if isWrong { injuries.droppedSnapshot() }
         if !isWrong, transfers.takes(message, database, from: process, to: target) { return }
         network.transfer(from: process.machine.number, to: to) { [unowned self] isWhole in

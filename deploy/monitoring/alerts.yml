@@ -203,6 +203,14 @@ groups:
           summary: An etcd cluster cannot lose another member.
           description: '{{ $labels.job }} has no voter to spare for its quorum.'
 
+      - alert: etcdDecisionNeeded
+        expr: swift_etcd_decision_needed{job=~".*etcd.*"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A member of etcd cannot tell whose store is right.
+          description: '{{ $labels.instance }} serves no clients. etcdctl doctor shows both sides.'
+
       - alert: etcdRepairStuck
         expr: swift_etcd_repair_in_progress{job=~".*etcd.*"} == 1
         for: 10m

@@ -298,6 +298,19 @@ tests:
               description: 'etcd has no voter to spare for its quorum.'
   - interval: 1m
     input_series:
+      - {series: 'swift_etcd_decision_needed{job="etcd", instance="a:2379"}', values: '0 1x30'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: etcdDecisionNeeded
+      - eval_time: 3m
+        alertname: etcdDecisionNeeded
+        exp_alerts:
+          - exp_labels: {severity: "critical", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'A member of etcd cannot tell whose store is right.'
+              description: 'a:2379 serves no clients. etcdctl doctor shows both sides.'
+  - interval: 1m
+    input_series:
       - {series: 'swift_etcd_repair_in_progress{job="etcd", instance="a:2379"}', values: '1x30'}
     alert_rule_test:
       - eval_time: 5m

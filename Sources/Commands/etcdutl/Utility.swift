@@ -22,7 +22,7 @@ enum Utility {
                 Defragment.command, SnapshotFile.command, HashHistory.command, Migrate.command, versionCommand,
                 CheckDirectory.command.with { $0.isAddition = true },
                 StoredKeys.usage.with { $0.isAddition = true }, StoredKeys.export.with { $0.isAddition = true },
-                SalvageDatabase.command.with { $0.isAddition = true },
+                SalvageDatabase.command.with { $0.isAddition = true }, Decide.command.with { $0.isAddition = true },
                 BackupCommands.command.with { $0.isAddition = true },
             ]
         ).with { $0.sharedFlags = [lockTimeout.definition, form.definition] })

@@ -60,6 +60,22 @@ package final class AuthState: Sendable {
         isEnabled == other.isEnabled && revision == other.revision && users == other.users && roles == other.roles
     }
 
+    /// A hash of who may do what, by which members compare it. Members of etcd 3.4 each salt a password themselves, and may count
+    /// auth revisions differently, so neither is part of it.
+    package var digest: UInt64 {
+        // FNV-1a of each record. Their sum does not depend on the order.
+        func hash(_ fields: [[UInt8]]) -> UInt64 {
+            fields.reduce(0xcbf2_9ce4_8422_2325) { hash, field in
+                field.reduce(hash &+ UInt64(field.count)) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+            }
+        }
+        let ofUsers = users.values.reduce(0) { $0 &+ hash([[], $1.name] + $1.roles) }
+        let ofRoles = roles.values.reduce(0) { sum, role in
+            role.permissions.reduce(sum &+ hash([role.name])) { $0 &+ hash([role.name, $1.encoded]) }
+        }
+        return ofUsers &+ ofRoles &+ (isEnabled ? 1 : 0)
+    }
+
     // MARK: Checks
 
     /// Refuses `caller` when it may not read or write `key`, or the range up to `rangeEnd`, which is empty for the key

@@ -5,46 +5,6 @@ import EtcdRaftMessages
 import EtcdStoreV2
 import EtcdWriteAheadLog
 
-/// A small file in `member` that keeps a member from starting as usual. It contains the reason.
-package enum DirectoryMark: String, CaseIterable {
-    /// The database is damaged. It may look whole, as one does that a majority has outvoted.
-    case repair
-    /// A leader has shown that the log lacks entries which this member had acknowledged.
-    case logLost = "log-lost"
-
-    private static let longestReason = 4_096
-
-    package func path(_ paths: MemberPaths) -> String { "\(paths.member)/\(rawValue)" }
-
-    /// Nil if the mark is not set.
-    package func reason(_ paths: MemberPaths, on disk: any Disk) -> String? {
-        guard disk.exists(path(paths)) else { return nil }
-        let file = try? disk.open(path(paths), .read)
-        defer { file?.close() }
-        let bytes = (try? file?.read(at: 0, count: Self.longestReason)) ?? []
-        return bytes.isEmpty ? "an earlier run has left \(path(paths))" : String(decoding: bytes, as: UTF8.self)
-    }
-
-    package func set(_ reason: String, _ paths: MemberPaths, on disk: any Disk) throws(DiskError) {
-        if !disk.exists(path(paths)) {
-            let file = try disk.open(path(paths), .create)
-            defer { file.close() }
-            // The name is what counts, and a full disk may have room for no more.
-            try? file.write(Array(reason.utf8.prefix(Self.longestReason)), at: 0)
-            try file.synchronize()
-        }
-        try disk.synchronizeDirectory(paths.member)
-    }
-
-    /// For a new member: an earlier one's marks are left when only `wal` and `snap` were removed.
-    static func removeAll(_ paths: MemberPaths, on disk: any Disk) throws(DiskError) {
-        for mark in allCases where disk.exists(mark.path(paths)) {
-            try disk.remove(mark.path(paths))
-            try disk.synchronizeDirectory(paths.member)
-        }
-    }
-}
-
 /// The data directory of a member whose log is whole and whose database is not. No other process can use it while this is open,
 /// because the log is locked.
 package struct DamagedDirectory {
@@ -54,11 +14,13 @@ package struct DamagedDirectory {
 
     package let paths: MemberPaths
     package let snapshots: SnapshotDirectory
-    package let cause: String
+    /// The history that this member had.
+    package let lineage: Lineage
     /// The peer URLs of the other members, as far as the log and the flags know them. There is at least one.
     package let peers: [[String]]
     /// The databases that earlier repairs have set aside.
     package let damagedFiles: Int
+    private let mark: RepairMark
     private var restored: RestoredLog
     private let stateMachine: StateMachineFiles
     /// The bytes that stay free for the log: two segments.
@@ -66,22 +28,25 @@ package struct DamagedDirectory {
 
     package var memberID: UInt64 { restored.memberID }
     package var clusterID: UInt64 { restored.clusterID }
+    package var damage: DatabaseDamage { mark.damage }
+    /// What an operator has decided by now.
+    package var decision: Decision? { mark.decision }
 
     /// Opens the log and marks the directory, so that the repair continues after a crash. Throws if no repair is possible;
     /// with `namesKeys` the error then says which keys are affected, as that of a failed start does by itself.
     package init(
-        _ configuration: MemberConfiguration, cause: String, namesKeys: Bool, disk: any Disk,
+        _ configuration: MemberConfiguration, damage: DatabaseDamage, namesKeys: Bool, disk: any Disk,
         logOptions: WriteAheadLog.Options
     ) throws(StartError) {
-        let paths = MemberPaths(configuration)
+        let (paths, cause) = (MemberPaths(configuration), damage.description)
         let snapshots = SnapshotDirectory(disk: disk, path: paths.snapshots)
         guard DataDirectory.exists(configuration, on: disk) else { throw StartError(cause) }
         restored = try .open(paths, disk: disk, options: logOptions, applied: 0)
         try restored.checkLog()
         peers = Self.peers(restored, configuration)
-        let mark = DirectoryMark.repair
+        let earlier = RepairMark(paths, on: disk)
         guard !configuration.forcesNewCluster else {
-            let anyway = disk.exists(mark.path(paths)) ? ", or remove \(mark.path(paths)) to use it as it is" : ""
+            let anyway = earlier == nil ? "" : ", or use it as it is with `etcdutl decide --keep`"
             throw StartError("\(cause); force the new cluster from a member whose database is whole\(anyway)")
         }
         // A failed start gives advice for a member that has others, and is not repaired.
@@ -94,20 +59,30 @@ package struct DamagedDirectory {
                 ? " (\(DamagedKeys.summary(ofDatabaseAt: paths.database, checksums: paths.checksums, on: disk)))" : ""
             throw StartError("\(cause)\(keys); there is no other voting member to repair this one from")
         }
-        let cause = String(cause[..<(advice?.lowerBound ?? cause.endIndex)])
+        var damage = damage
+        damage.description = String(cause[..<(advice?.lowerBound ?? cause.endIndex)])
+        let mark = earlier ?? RepairMark(damage, clusterID: restored.clusterID, paths, on: disk)
         damagedFiles = Self.damagedNumbers(paths, on: disk).count
         guard damagedFiles < Self.damagedFileLimit else {
             throw StartError(
-                "\(cause); this member was repaired \(damagedFiles) times: check its disk and memory, and move "
+                "\(damage); this member was repaired \(damagedFiles) times: check its disk and memory, and move "
                     + "\(paths.snapshots)/\(Self.damagedPrefix)* elsewhere")
         }
         try explaining("cannot begin the repair of \(paths.database)") {
-            try mark.set(cause, paths, on: disk)
+            do throws(DiskError) {
+                try mark.write()
+            } catch {
+                // The member says that it has no room, and nothing is replaced before the mark is there.
+                guard error.isOutOfSpace else { throw error }
+            }
             // Stores of an interrupted repair take the room. The next one is newer than any of them.
             try snapshots.removeUnfinished()
             try snapshots.removeDatabases(below: .max)
         }
-        (self.paths, self.snapshots, self.cause) = (paths, snapshots, cause)
+        self.paths = paths
+        self.snapshots = snapshots
+        self.mark = mark
+        lineage = HistoryFile(beside: paths.snapshots, on: disk).load(restored).lineage
         reserve = 2 * logOptions.segmentSize
         stateMachine = StateMachineFiles(
             configuration, disk: disk, snapshots: snapshots, database: paths.database, memberID: restored.memberID,
@@ -141,10 +116,13 @@ package struct DamagedDirectory {
     /// The bytes that a store may take.
     package var room: Int { max(0, ((try? snapshots.roomForDatabase()) ?? .max) - reserve) }
 
-    /// Makes the database that came with `snapshot` this member's, and returns where the damaged one is now, if there was one.
+    /// Removes the mark, and returns true, if the database may be used again: it reads well, is another file, or an operator keeps it.
+    package func releaseDatabase() -> Bool { !mark.holds(for: restored) && (try? mark.remove()) != nil }
+
+    /// Makes the database that came with `snapshot` and `lineage` this member's, and returns where the old one is now, if there was one.
     ///
     /// The mark is removed last, so after a crash at any step the repair begins again.
-    package mutating func install(_ snapshot: Snapshot) throws(StartError) -> String? {
+    package mutating func install(_ snapshot: Snapshot, of lineage: Lineage) throws(StartError) -> String? {
         let (place, disk) = (snapshot.metadata, snapshots.disk)
         let committed = max(restored.hardState.commit, restored.snapshot.metadata.index)
         guard place.index >= committed, place.confState.isWhole,
@@ -155,11 +133,12 @@ package struct DamagedDirectory {
                     + "committed index \(committed); \(RestoredLog.replacement)")
         }
         return try explaining("cannot finish the repair of \(paths.database)") {
+            try mark.write()
             let aside = try setDatabaseAside()
+            try HistoryFile(beside: paths.snapshots, on: disk).write(HistoryRecord(lineage))
             try record(snapshot)
             try stateMachine.takeSentDatabase(index: place.index).close()
-            try disk.remove(DirectoryMark.repair.path(paths))
-            try disk.synchronizeDirectory(paths.member)
+            try mark.remove()
             return aside
         }
     }

@@ -19,10 +19,15 @@ package struct MemberPaths: Sendable {
 
     /// The paths that `configuration` names.
     package init(_ configuration: MemberConfiguration) {
-        data = configuration.dataDirectory
+        self.init(data: configuration.dataDirectory, wal: configuration.walDirectory)
+    }
+
+    /// - Parameter wal: empty for the usual place.
+    package init(data: String, wal: String) {
+        self.data = data
         member = "\(data)/member"
         snapshots = "\(member)/snap"
-        wal = configuration.walDirectory.isEmpty ? "\(member)/wal" : configuration.walDirectory
+        self.wal = wal.isEmpty ? "\(member)/wal" : wal
     }
 }
 
@@ -55,6 +60,7 @@ package struct DataDirectory {
     package var stateMachine: StateMachineFiles
     /// The database, with everything that was applied.
     package var applier: Applier
+    package var history: HistoryRecord
 
     package var log: WriteAheadLog { restored.log }
     package var memberID: UInt64 { restored.memberID }
@@ -123,9 +129,12 @@ package struct DataDirectory {
             try makeNamesDurable(paths, disk)
         }
         let saved = SavedState(beside: paths.snapshots, on: disk, surroundings.thresholds)
+        let historyFile = HistoryFile(beside: paths.snapshots, on: disk)
+        var checksums = saved.checksums
+        if !isNew { checksums.beforeRenewal = { () throws(DiskError) in try historyFile.withdrawProof() } }
         var backend = try explaining("cannot open the database \(paths.database)") {
             try Backend(
-                disk: disk, path: paths.database, options: BackendOptions(checksums: saved.checksums),
+                disk: disk, path: paths.database, options: BackendOptions(checksums: checksums),
                 saved: saved.freeList,
                 waitingForLock: { surroundings.waitingForLock(paths.database) })
         }
@@ -138,7 +147,12 @@ package struct DataDirectory {
         // The lock on the database keeps other processes out, so nothing will finish the unfinished files here. They
         // are deleted first, because their space may be needed from here on.
         try explaining("cannot clear \(paths.snapshots)") { _ = try snapshots.removeUnfinished() }
-        if isNew { try explaining("cannot clear \(paths.member)") { try DirectoryMark.removeAll(paths, on: disk) } }
+        if isNew {
+            try explaining("cannot clear \(paths.member)") {
+                try DirectoryMark.removeAll(paths, on: disk)
+                try historyFile.remove()
+            }
+        }
         var restored: RestoredLog
         if !isNew {
             restored = try .open(paths, disk: disk, options: surroundings.logOptions, applied: backend.consistentIndex)
@@ -171,9 +185,13 @@ package struct DataDirectory {
         if let note = SavedState.note(onLeftovers: applier.store) { restored.notes.append(note) }
         try restored.checkLog()
         try restored.commitApplied(backend)
+        let history = try explaining("cannot read the database") { try historyFile.load(restored, applier) }
+        if history.opponents.isEmpty {
+            try explaining("cannot clear \(paths.member)") { try historyFile.decision.remove() }
+        }
         return DataDirectory(
             paths: paths, snapshots: snapshots, isNew: isNew, isDefragmented: isDefragmented, restored: restored,
-            stateMachine: stateMachine, applier: applier)
+            stateMachine: stateMachine, applier: applier, history: history)
     }
 }
 

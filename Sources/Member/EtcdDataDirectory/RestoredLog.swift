@@ -51,6 +51,17 @@ package struct RestoredLog {
         }
     }
 
+    /// The member that the log belongs to. That member may be running.
+    package static func memberID(_ paths: MemberPaths, on disk: any Disk) throws -> UInt64 {
+        var snapshots = SnapshotDirectory(disk: disk, path: paths.snapshots)
+        snapshots.setsDamageAside = false
+        let start = try LogStart(log: paths.wal, snapshots: snapshots)
+        return try ids(
+            in: WriteAheadLog.read(disk: disk, directory: paths.wal, at: start.place) { _ in false }.metadata
+        )
+        .member
+    }
+
     /// A member applies only what is on its own disk, and the only voter commits nothing else.
     private static func commitsAreDurable(_ contents: LogContents, from start: LogStart, applied: UInt64) -> Bool {
         let own = (try? ids(in: contents.metadata))?.member ?? 0

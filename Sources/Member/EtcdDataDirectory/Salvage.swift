@@ -90,5 +90,7 @@ extension ChecksumFile {
         let places = path == "\(folder)/db" ? [SavedState(beside: folder, on: disk).checksums.path] : []
         guard let found = (places + [path + ".checksums"]).first(where: disk.exists) else { return nil }
         self.init(disk: disk, path: found)
+        guard places.contains(found) else { return }
+        beforeRenewal = { () throws(DiskError) in try HistoryFile(beside: folder, on: disk).withdrawProof() }
     }
 }

@@ -70,6 +70,15 @@ package final class Lessor {
     /// The number of leases.
     package var count: Int { slots.count }
 
+    /// A hash of the leases' ids, by which members compare them. TTLs depend on each member's minimum.
+    package private(set) var digest: UInt64 = 0
+
+    /// Adds `id` to the digest, or takes it out. It is mixed first, since consecutive ids would cancel each other.
+    private func toggleInDigest(_ id: Int64) {
+        let product = UInt64(bitPattern: id).multipliedFullWidth(by: 0x9e37_79b9_7f4a_7c15)
+        digest ^= (product.high ^ product.low) &* 0xbf58_476d_1ce4_e5b9
+    }
+
     /// Whether there is a lease `id`.
     package func contains(_ id: Int64) -> Bool { slots[id] != nil }
 
@@ -80,6 +89,7 @@ package final class Lessor {
         rows = []
         freeSlots = []
         slots = [:]
+        digest = 0
         demote()
         for (key, value) in records {
             let record = try LeaseRecord(key: key, value: value)
@@ -115,6 +125,7 @@ package final class Lessor {
     /// Ends a lease whose keys are deleted, or will be before anything else happens.
     package func end(id: Int64) {
         guard let slot = slots.removeValue(forKey: id) else { return }
+        toggleInDigest(id)
         rows[Int(slot)].id = 0
         rows[Int(slot)].keys = LeasedKeys()
         expiries.remove(slot: slot)
@@ -185,6 +196,7 @@ package final class Lessor {
             rows.append(row)
         }
         slots[id] = slot
+        toggleInDigest(id)
         return slot
     }
 }

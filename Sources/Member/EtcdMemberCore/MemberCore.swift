@@ -8,6 +8,7 @@ import EtcdMVCC
 import EtcdMembership
 import EtcdRaft
 import EtcdRaftMessages
+import EtcdRepair
 
 /// One member: Raft, the state machine behind it, and what ties them together.
 ///
@@ -159,6 +160,10 @@ package final class MemberCore {
     var requestIDs: RequestIDs
     /// Snapshots that Raft has asked to be sent.
     var transfers = SnapshotTransfers()
+    package var history: OwnHistory
+    var recordsDigest = RecordsDigest()
+    /// What is wrong with the database, if ``isDamaged``.
+    var damageKind = DatabaseDamage.Kind.corrupt
     private var reads: ReadQueue
     private var held: [Held] = []
     var heldIDs: [UInt64] { held.map(\.id) }
@@ -208,7 +213,7 @@ package final class MemberCore {
     /// everything up to `snapshot`.
     package init(
         settings: Settings, raft: RawNode, log: MemoryLogStorage, applier: Applier, stateMachine: StateMachineFiles,
-        snapshot: SnapshotMetadata, requestIDs: RequestIDs
+        snapshot: SnapshotMetadata, history: HistoryRecord, requestIDs: RequestIDs
     ) {
         self.settings = settings
         quota = SpaceQuota(bytes: settings.quotaBytes)
@@ -221,6 +226,9 @@ package final class MemberCore {
         savedSnapshotIndex = (try? log.snapshot().metadata.index) ?? 0
         confState = snapshot.confState
         self.requestIDs = requestIDs
+        self.history = OwnHistory(
+            history, records: recordsDigest.value(of: applier), at: max(snapshot.index, applier.backend.consistentIndex)
+        )
         var seeds = requestIDs
         reads = ReadQueue(seed: seeds.next())
         watchdog = DiskWatchdog(electionTicks: settings.electionTicks)
@@ -297,6 +305,7 @@ package final class MemberCore {
         // Only the vote requests of a transfer have a context.
         if message.type == .vote && !message.context.isEmpty { transferTerm = message.term }
         if message.type == .propose && keepsForLater(message) { return }
+        if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }
     }
@@ -593,6 +602,7 @@ package final class MemberCore {
         }
         // As Raft committed it, so that a restore notices if it was applied otherwise.
         backupJournal?.record(committed.first ?? entry, isNew: isNew, of: applier, now: now)
+        history.applied(committed.first ?? entry, records: recordsDigest.value(of: applier))
         appliedIndex = entry.index
         bytesSinceSnapshot += entry.data.count
         bytesSinceDrop += entry.data.count

@@ -9,7 +9,7 @@ import EtcdWriteAheadLog
 /// A member's log lacks what the member has acknowledged. It has forgotten its promises, and must never vote again under its id.
 package struct LostLog: Error, CustomStringConvertible {
     package static let remedy =
-        "A member whose log was lost, or is an older copy, cannot go on as the member that it was: clear its data directory "
+        "A member whose log was lost, or is an older copy, cannot go on as the member that it was: move its data directory aside "
         + "and run `etcdctl member replace`, which gives it a new id."
 
     package let description: String
@@ -33,7 +33,7 @@ package struct OpenedMember {
         _ configuration: MemberConfiguration, _ surroundings: MemberSurroundings,
         joining joined: (cluster: RunningCluster, own: Member)? = nil, comparison: URLComparison = URLComparison()
     ) throws(StartError) -> OpenedMember {
-        try refuseMarked(configuration, on: surroundings.disk)
+        try refuseMarked(configuration, surroundings)
         var needs = DataDirectory.Surroundings(
             disk: surroundings.disk, waitingForLock: surroundings.waitingForLock)
         needs.logOptions = surroundings.logOptions
@@ -45,7 +45,10 @@ package struct OpenedMember {
         return OpenedMember(core: core, directory: directory)
     }
 
-    private static func refuseMarked(_ configuration: MemberConfiguration, on disk: any Disk) throws(StartError) {
+    private static func refuseMarked(_ configuration: MemberConfiguration, _ surroundings: MemberSurroundings)
+        throws(StartError)
+    {
+        let disk = surroundings.disk
         guard DataDirectory.exists(configuration, on: disk) else { return }
         let paths = MemberPaths(configuration)
         // The next leader would not know what this member had acknowledged.
@@ -54,9 +57,7 @@ package struct OpenedMember {
                 "\(reason) If its own log is back, or to force a new cluster from it, remove \(DirectoryMark.logLost.path(paths))."
             )
         }
-        if let reason = DirectoryMark.repair.reason(paths, on: disk) {
-            throw StartError(reason, isDatabaseCorrupt: true)
-        }
+        try RepairMark.refuseStart(configuration, on: disk, logOptions: surroundings.logOptions)
     }
 }
 
@@ -120,6 +121,7 @@ extension DataDirectory {
         return MemberCore(
             settings: settings,
             raft: raft, log: storage, applier: applier, stateMachine: stateMachine, snapshot: snapshot.metadata,
+            history: history,
             requestIDs: RequestIDs(memberID: memberID, startedAt: surroundings.unixMilliseconds, series: .member))
     }
 }

@@ -3,6 +3,7 @@ import EtcdDataDirectory
 import EtcdInvariants
 import EtcdMembership
 import EtcdRaftMessages
+import EtcdRepair
 
 /// How a leader's snapshot becomes this member's state.
 extension MemberCore {
@@ -35,6 +36,8 @@ extension MemberCore {
         state.applier.keyTree.takeWatchers(of: applier.keyTree)
         output.replaced = RestoredState(index: appliedIndex, applier: applier)
         applier = state.applier
+        history.installed(
+            at: place.index, records: recordsDigest.value(of: applier), applied: applier.backend.consistentIndex)
         // The snapshot includes the effects of these entries, even of one that was half applied here.
         route(committed.removeAll())
         appliedIndex = place.index

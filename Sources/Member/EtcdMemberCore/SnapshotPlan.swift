@@ -1,6 +1,8 @@
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdRaft
 import EtcdRaftMessages
+import EtcdRepair
 import EtcdStoreV2
 
 /// A snapshot of the log that is still to be encoded and saved. Its data, an image of the v2 store, takes long to
@@ -8,6 +10,8 @@ import EtcdStoreV2
 package struct SnapshotPlan: Sendable {
     let metadata: SnapshotMetadata
     let store: KeyTreeSnapshot
+    /// Saved first, since the entries that it was made from are dropped after the snapshot.
+    let history: HistoryRecord
 
     /// Encodes the snapshot. Call this once, on a thread that nothing waits for.
     package func snapshot() -> Snapshot { Snapshot(data: store.encoded(), metadata: metadata) }
@@ -26,7 +30,7 @@ extension MemberCore {
     package func planSnapshot() -> SnapshotPlan {
         bytesSinceSnapshot = 0
         snapshotIndex = appliedIndex
-        return SnapshotPlan(metadata: presentMetadata, store: applier.keyTree.snapshot)
+        return SnapshotPlan(metadata: presentMetadata, store: applier.keyTree.snapshot, history: history.record)
     }
 
     /// Whether another snapshot is due: more than `count` entries or ``snapshotBytes`` were applied since the last one,

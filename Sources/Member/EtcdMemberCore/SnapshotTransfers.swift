@@ -1,5 +1,6 @@
 import EtcdRaft
 import EtcdRaftMessages
+import EtcdRepair
 
 /// Snapshots on their way to other members.
 ///
@@ -25,6 +26,8 @@ struct SnapshotTransfers {
         var message: Message
         /// The index of the snapshot that Raft believes was sent; Raft sends entries from there on afterwards.
         var base: UInt64
+        /// The repair that it is for; nil if Raft has asked for it.
+        var repair: UInt64?
         var stage = Stage.waiting
     }
 
@@ -50,7 +53,7 @@ extension MemberCore {
         guard succeeded else { return }
         transfers.arrived[member] = (transfer.base, nil)
         // Raft knows nothing of a store for a repair, and would send another once the log is compacted up to it.
-        if !transfer.message.context.isEmpty { raft.probe(member, after: transfer.base) }
+        if transfer.repair != nil { raft.probe(member, after: transfer.base) }
     }
 
     /// The snapshot for `member` must not be sent now. It may not need one: Raft knows only what it has acknowledged.
@@ -65,7 +68,7 @@ extension MemberCore {
     }
 
     /// Keeps Raft's order to send a snapshot until a commit has made one.
-    func hold(_ message: Message) {
+    func hold(_ message: Message, repair: UInt64? = nil) {
         let base = message.snapshot?.metadata.index ?? 0
         let isBeingSent = transfers.underWay[message.to]?.stage == .sending
         let isNew = transfers.underWay[message.to] == nil
@@ -74,7 +77,7 @@ extension MemberCore {
             raft.reportSnapshot(message.to, succeeded: false)
             return
         }
-        transfers.underWay[message.to] = SnapshotTransfers.Transfer(message: message, base: base)
+        transfers.underWay[message.to] = SnapshotTransfers.Transfer(message: message, base: base, repair: repair)
     }
 
     /// Asks for the commit that waiting snapshots need, or hands them out if there is nothing to commit. Also stops
@@ -123,6 +126,8 @@ extension MemberCore {
         let snapshot = presentSnapshot()
         for (member, transfer) in transfers.underWay where transfer.stage == .waiting {
             transfers.underWay[member]?.message.snapshot = snapshot
+            transfers.underWay[member]?.message.context =
+                SnapshotLabel(history.record.lineage, repair: transfer.repair).encoded
             transfers.underWay[member]?.stage = .committing
         }
     }

@@ -51,6 +51,8 @@ package struct ChecksumFile: Sendable {
     let sizes: Sizes
     /// The name under which a rewritten file is made.
     let unfinished: String
+    /// Called before checksums are made from a database as it was found.
+    package var beforeRenewal: (@Sendable () throws(DiskError) -> Void)?
 
     /// The file at `path`, which need not exist.
     package init(disk: any Disk, path: String, sizes: Sizes = Sizes()) {

@@ -43,6 +43,8 @@ final class DatabaseChecksums {
             (contents, isNext) = (next, true)
         }
         self.place = place
+        // A defragmentation's copy gets its checksums from verified pages.
+        self.place.beforeRenewal = nil
         states = (meta, meta)
         if let contents, try contents.belong(to: database, meta) {
             (origin, table) = (.stored, contents.table)
@@ -61,6 +63,7 @@ final class DatabaseChecksums {
             }
             return
         }
+        try place.beforeRenewal?()
         table = try ChecksumTable(of: database, meta)
         try store(meta, after: meta, synchronizes: true)
     }

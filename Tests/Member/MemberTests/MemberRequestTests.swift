@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdMVCC
 import EtcdMembership
+import EtcdRepair
 import EtcdStoreV2
 import Synchronization
 import Testing

@@ -1,4 +1,6 @@
+import EtcdDataDirectory
 import EtcdMembership
+import EtcdRepair
 import Testing
 
 @testable import EtcdMemberCore
@@ -16,8 +18,8 @@ import Testing
         scene = try SnapshotTests.Scene()
         leader.core.decideClusterVersion([.server, .server, .server], now: leader.now)
         try scene.trio.settle()
-        leader.core.peerActiveSince = { _ in 0 }
-        leader.loop.pace.comparisonPause = HashComparisons.usualPause
+        leader.core.history.record.lineage.isProven = false
+        leader.loop.pace.comparisonPause = Integrity.usualPause
         leader.actsUnasked = true
         scene.trio.cut = []
     }

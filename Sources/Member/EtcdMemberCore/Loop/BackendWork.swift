@@ -1,6 +1,7 @@
 import EtcdBackend
 import EtcdBolt
 import EtcdConfiguration
+import EtcdDataDirectory
 import EtcdDisk
 import EtcdMVCC
 import EtcdRaftMessages
@@ -24,6 +25,9 @@ package final class BackendWork {
         case defragment(Defragmentation)
         /// Removes old files. The snapshot at this index is the newest that is both recorded in the log and in use.
         case purge(snapshotIndex: UInt64)
+        case saveHistory(HistoryRecord)
+        /// Looks whether an operator has decided a dispute.
+        case readDecision
     }
 
     /// The progress of an order, for its owner to measure.
@@ -43,6 +47,7 @@ package final class BackendWork {
     package enum Postponed {
         case segment
         case removal
+        case history
     }
 
     /// How many old files stay; 0 keeps all.
@@ -88,6 +93,7 @@ package final class BackendWork {
             try job.run(entering: entering)
             defragmentation?.follow(job)
             reached(.committed)
+            if let plan { save(plan.history, reached) }
             let snapshot = plan?.snapshot()
             if let snapshot {
                 reached(.madeSnapshot)
@@ -110,6 +116,8 @@ package final class BackendWork {
             // The segment is then created on demand, and there may be space by that time.
             do { try log.prepareNextSegment() } catch { reached(.postponed(.segment, error)) }
         case .defragment(let work): defragmentation = work
+        case .saveHistory(let record): save(record, reached)
+        case .readDecision: if let decision = history.decision.read() { tell(.decided(decision)) }
         case .purge(let index):
             if kept.segments > 0 {
                 removing(reached) {
@@ -138,6 +146,18 @@ package final class BackendWork {
     package func cancelDefragmentation() {
         defragmentation?.cancel()
         defragmentation = nil
+    }
+
+    private var history: HistoryFile { HistoryFile(beside: snapshots.path, on: disk) }
+
+    /// A start that finds an older record cannot prove its history, and learns it again from the other members.
+    private func save(_ record: HistoryRecord, _ reached: (Stage) -> Void) {
+        do {
+            if record.opponents.isEmpty { try history.decision.remove() }
+            try history.write(record)
+        } catch {
+            reached(.postponed(.history, error))
+        }
     }
 
     /// Old files that cannot be removed now are tried again next time.

@@ -5,6 +5,7 @@ import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdRaftMessages
+import EtcdRepair
 
 /// Why a member's loop ends. So does its process, unless the error is ``DatabaseDamage``.
 package struct EndReason {
@@ -109,7 +110,7 @@ package enum MemberNote {
     case noSuccessor
     /// The result of this leader's attempt to promote a learner.
     case promotion(failure: MembershipChangeError?)
-    case hashCheck(HashCheckNote)
+    case integrity(Integrity.Note)
     case removed
     case disk(DiskNotice, hasFailed: Bool)
     /// The member exits for this reason once another member leads.
@@ -118,10 +119,6 @@ package enum MemberNote {
     case finishedDefragmentation(DefragmentationReport, DefragmentationSizes)
     case failedDefragmentation(DefragmentationError)
     case defragmentationOvertaken
-    /// This member has compared its history up to `revision`; the members `differing` have another.
-    case comparedHistory(HistoryVerdict, revision: Int64, differing: [UInt64])
-    /// This leader sends its store to a member that repairs itself.
-    case donatesStore(to: UInt64)
     case clusterVersion(ClusterVersion, before: ClusterVersion?)
     /// A downgrade to this version has begun, or has ended.
     case downgrade(to: ClusterVersion?)

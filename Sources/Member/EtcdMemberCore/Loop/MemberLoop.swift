@@ -7,6 +7,7 @@ import EtcdLease
 import EtcdMVCC
 import EtcdMembership
 import EtcdRaftMessages
+import EtcdRepair
 
 /// Everything a member decides from one moment to the next: what it proposes and what it refuses, what is sent before
 /// it is on disk and what waits for the disk, when the backend is committed, what a leader's snapshot waits for, and
@@ -50,6 +51,8 @@ package final class MemberLoop {
         case versions([ClusterVersion?])
         /// Another member says that this one was removed from the cluster.
         case removedByPeers
+        /// An operator has decided a dispute.
+        case decided(Decision)
     }
 
     /// The loop's intervals and step sizes, which the simulator makes smaller than a server's.
@@ -75,7 +78,7 @@ package final class MemberLoop {
         /// After this many batches in close succession, the only voter writes a commit index with the next entries.
         package var steadyBatches = CommitDeferral.steadyStream.batches
         /// The pause between two comparisons of hashes, in milliseconds.
-        package var comparisonPause = HashComparisons.usualPause
+        package var comparisonPause = Integrity.usualPause
         /// How long a request that was with the last leader may at least still take once the next one commits, in milliseconds. A leader that
         /// steps down forwards what reaches it late, and that usually succeeds.
         package var failoverGrace: Int64 = 500
@@ -118,14 +121,14 @@ package final class MemberLoop {
     var logged = LoggedRequests()
     var leaseForwarding: LeaseForwarding<LeaseCaller>
     var leaseClock: LeaseClock
-    var hashChecks: HashChecks
+    var integrity: Integrity
+    /// Who waits for ``integrity`` to confirm a base of the backup.
+    var baseReplies: [UInt64: MemberRequest.Reply<Bool>] = [:]
     var storeV2: StoreV2Requests
     /// Whether ``finish()`` has given the last orders.
     private(set) var hasFinished = false
     var membership = MembershipCalls()
     var defragmentations = DefragmentationCalls()
-    var comparisons = HashComparisons()
-    var donations = Donations()
     var failover = Failover()
     var autopilot: AutopilotDuties
     /// What waits until this member, whose disk has failed, no longer leads.
@@ -167,7 +170,7 @@ package final class MemberLoop {
         let election = core.settings.electionMilliseconds
         leaseForwarding = LeaseForwarding(timeout: core.settings.requestTimeout, resendInterval: 2 * election)
         leaseClock = LeaseClock(heartbeat: intervals.heartbeat, election: election, now: now)
-        hashChecks = HashChecks(configuration.corruptionChecks)
+        integrity = Integrity(configuration.corruptionChecks)
         storeV2 = StoreV2Requests(isServed: configuration.v2.isEnabled)
     }
 
@@ -200,7 +203,6 @@ package final class MemberLoop {
         case .committed(let job, let snapshot): finishCommit(job, snapshot)
         case .restored(let state):
             tellWritten(schedule.finishRestoration(), restored: state)
-            compareWholeStoreSoon()
             takeWritten()
         case .snapshotSaved(let snapshot):
             schedule.snapshotSaved()
@@ -218,6 +220,7 @@ package final class MemberLoop {
         case .snapshotReported(let peer, let succeeded): core.reportSnapshot(to: peer, succeeded: succeeded)
         case .versions(let servers): versions.take(servers, core, now: now)
         case .removedByPeers: stopAsRemoved()
+        case .decided(let decision): follow(decision)
         }
     }
 
@@ -309,13 +312,13 @@ package final class MemberLoop {
         forwardLeaseQuestions()
         finishLogged(output)
         followStoreV2(output)
-        attendToDamage()
+        pending.becomesReady = publication.becomesReady(core, after: output) && core.fitsItsCluster()
+        if let damage = core.damage { endAfterHandover(EndReason(damage)) }
         noteDisk(output.diskNotices)
         runAutopilot(after: output)
         if output.wantsCommit { schedule.want() }
         if versions.note(core, &pending.notes) { wantsTurn = true }
-        pending.becomesReady = publication.becomesReady(core, after: output)
-        if pending.becomesReady { startHashChecks() }
+        if pending.becomesReady { carryOut(integrity.becomeReady()) }
         // A callback may make new requests of the core.
         if !pending.callbacks.isEmpty { wantsTurn = true }
         swap(&pending.applied, &output)
@@ -355,7 +358,7 @@ package final class MemberLoop {
     /// The only voter need not wait out an election timeout to find that nobody else leads.
     private func begin() {
         hasBegun = true
-        noteChecksumOrigin()
+        carryOut(integrity.start(integrityFacts, opponents: core.history.record.opponents))
         if core.confState.voters == [core.settings.memberID] {
             core.campaign()
             wantsTurn = true
@@ -475,7 +478,7 @@ package final class MemberLoop {
     private func snapshots(for messages: [Message]) -> [(Message, BackendSnapshot)] {
         var found: [(Message, BackendSnapshot)] = []
         for message in messages {
-            guard !core.isDamaged, !isDisputed, !awaitsComparison(before: message) else {
+            guard !core.withholdsSnapshot(from: message.to, integrity, now: now) else {
                 core.withholdSnapshot(from: message.to)
                 continue
             }
@@ -517,6 +520,7 @@ package final class MemberLoop {
     /// The state machine was replaced.
     private func followRestoration() {
         runningCompaction = nil
+        pending.backendWork.append(.saveHistory(core.history.record))
         note(.appliedSnapshot(index: core.snapshotIndex, appliedIndex: core.appliedIndex))
     }
 

@@ -5,6 +5,7 @@ import EtcdBolt
 import EtcdLease
 import EtcdMVCC
 import EtcdRaftMessages
+import EtcdRepair
 
 /// What the continuous backup asks of a member.
 package enum BackupRequest: Sendable {
@@ -25,9 +26,10 @@ extension MemberLoop {
                 let result = Result { try core.usingStore(baseSource) }
                 answer(reply, result.map(\.source))
                 guard case .success(let (source, compacted)) = result else { return }
-                confirmBase(revision: source.moment.revision, compacted: compacted) { [unowned self] in
-                    answer(confirmed, $0)
-                }
+                let id = core.nextRequestID()
+                baseReplies[id] = confirmed
+                carryOut(
+                    integrity.confirmBase(id, revision: source.moment.revision, compacted: compacted, integrityFacts))
             }
         }
     }

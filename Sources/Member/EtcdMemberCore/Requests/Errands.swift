@@ -1,5 +1,6 @@
 import EtcdMVCC
 import EtcdMembership
+import EtcdRepair
 
 /// Work that the loop cannot do itself, because it needs the network or takes long. The owner does it elsewhere and reports
 /// back exactly once, with ``MemberLoop/finishErrand(_:_:)``.

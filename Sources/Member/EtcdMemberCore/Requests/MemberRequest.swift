@@ -2,8 +2,10 @@ import EtcdAPI
 import EtcdApplier
 import EtcdAuth
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdRaft
+import EtcdRepair
 import EtcdStoreV2
 
 /// The requests to a ``MemberLoop`` other than those that come in batches: proposals, reads and renewals.
@@ -83,6 +85,9 @@ package struct MemberOverview: Sendable {
     package var fileSize: Int
     package var sizeInUse: Int
     package var alarms: [Alarm]
+    package var contents: StoreContents
+    /// The members whose stores differ from this one's, while no majority shows which is right.
+    package var opponents: Set<UInt64>
 }
 
 /// The store's file at a commit.
@@ -115,7 +120,7 @@ extension MemberLoop {
         case .checkAttaching(let leases, let caller, let reply): answer(reply, refusal(of: caller, attachingTo: leases))
         case .leasesForPeer(let questions, let reply): answerAsLeader(questions, answering(reply))
         case .promoteForPeer(let id, let reply): promoteHere(id, answering(reply))
-        case .reportHistory(let span, let reply): report(span, answering(reply))
+        case .reportHistory(let span, let reply): report(span, reply)
         case .offerStore(let request, let reply): answer(reply, offerStore(for: request))
         case .readStoreV2(let request, let reply): readStoreV2(request, reply)
         case .proposeStoreV2(let request, let reply): proposeStoreV2(request, reply)
@@ -123,7 +128,7 @@ extension MemberLoop {
         case .endWatchStoreV2(let id): endWatchStoreV2(id)
         case .statisticsOfStoreV2(let reply): answer(reply, KeysText.statistics(core.applier.keyTree))
         case .prepareToStop(let reply):
-            hashChecks.isStopped = true
+            integrity.stopJudging()
             handOver { [unowned self] in answer(reply, ()) }
         case .diskFailed(let reply): diskFailed { [unowned self] in answer(reply, ()) }
         }
@@ -152,7 +157,8 @@ extension MemberLoop {
         return MemberOverview(
             header: header, cluster: applier.cluster, leader: core.leader, committedIndex: core.committedIndex,
             appliedIndex: core.appliedIndex, storageVersion: applier.toldStorageVersion,
-            fileSize: applier.backend.fileSize, sizeInUse: applier.backend.sizeInUse, alarms: applier.raisedAlarms)
+            fileSize: applier.backend.fileSize, sizeInUse: applier.backend.sizeInUse, alarms: applier.raisedAlarms,
+            contents: core.contents, opponents: core.history.record.opponents)
     }
 
     private func databaseCopy() -> DatabaseCopy {

@@ -7,6 +7,7 @@ import EtcdRPC
 struct CallGuards {
     var leaders: LeaderRequirement
     var learners: LearnerRestriction
+    var disputes: DisputeRestriction
     var auth: AuthGuard
     var audit: AuditTrail?
 
@@ -14,7 +15,8 @@ struct CallGuards {
     func guarding(_ methods: [String: Method]) -> [String: Method] {
         var guarded = methods
         for (path, method) in methods {
-            let served = learners.guarding(leaders.guarding(auth.guarding(method, at: path)), at: path)
+            let permitted = disputes.guarding(auth.guarding(method, at: path), at: path)
+            let served = learners.guarding(leaders.guarding(permitted), at: path)
             guarded[path] = audit?.guarding(served, at: path, auth.authority) ?? served
         }
         return guarded

@@ -1,14 +1,17 @@
 import EtcdAPI
 import EtcdAuth
 import EtcdConfiguration
+import EtcdDataDirectory
 import EtcdGoText
 import EtcdJSONGateway
 import EtcdJSONMapping
 import EtcdLogOutput
 import EtcdMemberCore
+import EtcdMembership
 import EtcdMetrics
 import EtcdProfiling
 import EtcdRPC
+import EtcdRepair
 import Logging
 import NIOCore
 
@@ -30,13 +33,15 @@ final class HTTPService: Sendable {
     private let audit: AuditTrail?
     /// Whether the process is the member's own. Another program's command line and log are not for the member's clients.
     private let ownsProcess: Bool
+    private let paths: MemberPaths
 
     init(
         batchers: RequestBatchers, member: MemberThread, status: MemberStatus, metrics: MemberMetrics,
         settings: HTTPSettings, auth: AuthPublisher, v2: StoreV2Service?, audit: AuditTrail?, bodyLimit: Int,
-        ownsProcess: Bool, logger: Logger
+        ownsProcess: Bool, paths: MemberPaths, logger: Logger
     ) {
         self.ownsProcess = ownsProcess
+        self.paths = paths
         self.batchers = batchers
         self.member = member
         self.metrics = metrics
@@ -100,6 +105,7 @@ final class HTTPService: Sendable {
         switch path {
         case "/version": version(call)
         case "/metrics": metrics(call)
+        case Standing.path: standing(call)
         case "/debug/vars" where ownsProcess: variables(call)
         case "/config/local/log" where ownsProcess: setLogLevel(call)
         default: call.respond(.notFound)
@@ -114,6 +120,18 @@ final class HTTPService: Sendable {
                     HTTPResponse(
                         status: 200, headers: [("Content-Type", "application/json; charset=utf-8")],
                         body: Array(DebugVariables.text(status).utf8)))
+            })
+    }
+
+    private func standing(_ call: HTTPCall) {
+        member.ask(
+            .overview { [paths] overview in
+                var standing = Standing(
+                    overview.opponents.isEmpty ? .serving : .disputed, memberID: overview.header.memberID,
+                    clusterID: overview.header.clusterID, paths)
+                standing.opponents = overview.opponents.sorted().map(Identity.text)
+                standing.contents = overview.contents
+                standing.answer(call, database: paths.database)
             })
     }
 

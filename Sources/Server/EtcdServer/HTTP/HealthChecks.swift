@@ -72,6 +72,7 @@ final class HealthChecks: Sendable {
         }
         if status.isDamaged.load(ordering: .relaxed) { return report(call, "DATABASE DAMAGED") }
         if isSerializable { return report(call, nil) }
+        if status.isDisputed.load(ordering: .relaxed) { return report(call, "STORE DISPUTED") }
         if status.leader.load(ordering: .relaxed) == 0 { return report(call, "RAFT NO LEADER") }
         readLinearizably(call) { [self] error in report(call, error.map { "RANGE ERROR:\($0)" }) }
     }
@@ -110,6 +111,12 @@ final class HealthChecks: Sendable {
         }
     }
 
+    private var corruption: String? {
+        if status.isCorrupt.load(ordering: .relaxed) { return "alarm activated: CORRUPT" }
+        if status.isDamaged.load(ordering: .relaxed) { return "the database is damaged" }
+        return status.isDisputed.load(ordering: .relaxed) ? "the store differs from another member's" : nil
+    }
+
     private func finish(_ checks: [Check], _ kind: String, _ call: HTTPCall, linearizable: String?) {
         var text = ""
         var isGood = true
@@ -117,9 +124,7 @@ final class HealthChecks: Sendable {
             let failure: String? =
                 switch check {
                 case .dataCorruption:
-                    status.isCorrupt.load(ordering: .relaxed)
-                        ? "alarm activated: CORRUPT"
-                        : status.isDamaged.load(ordering: .relaxed) ? "the database is damaged" : nil
+                    corruption
                 // The published view can be read from the start.
                 case .serializableRead: nil
                 case .linearizableRead: linearizable

@@ -1,6 +1,7 @@
 import EtcdMemberCore
 import EtcdMembership
 import EtcdPeerTransport
+import EtcdRepair
 import FoundationEssentials
 import Logging
 import NIOCore

@@ -1,6 +1,7 @@
 import EtcdMVCC
 import EtcdMemberCore
 import EtcdMembership
+import EtcdRepair
 import Logging
 
 /// The log lines of corruption checks.

@@ -5,6 +5,7 @@ import EtcdMemberCore
 import EtcdMembership
 import EtcdMetrics
 import EtcdPeerTransport
+import EtcdRepair
 import FoundationEssentials
 import Glibc
 import Logging

@@ -1,5 +1,6 @@
 import EtcdMemberCore
 import EtcdMembership
+import EtcdRepair
 import Logging
 import NIOCore
 
@@ -13,7 +14,10 @@ struct DataInconsistency: Error, CustomStringConvertible {
 extension ErrandRunner {
     /// Compares this member's data with that of the members `others`, of which some or all may not answer yet. This comes
     /// before the member's loop runs, which makes the later comparisons.
-    func checkBeforeServing(others: [Member], timeout: Int64) async throws {
+    ///
+    /// Returns the members that differ: the comparisons then show which side is wrong, and this one refuses clients until they have.
+    /// If those are all members of etcd, which take no part in that, it throws as etcd does.
+    func checkBeforeServing(others: [Member], timeout: Int64) async throws -> [UInt64] {
         let log = HashCheckLog(logger: logger, memberID: status.memberID, timeout: timeout)
         logger.info("starting initial corruption check", metadata: log.metadata())
         let own = try await hashes.hash(at: 0).get()
@@ -29,7 +33,14 @@ extension ErrandRunner {
         for answer in answers where differing.contains(answer.memberID) {
             logger.warning("found different hash values from remote peer", metadata: log.metadata(own, answer))
         }
-        guard differing.isEmpty else { throw DataInconsistency(memberID: status.memberID) }
-        logger.info("initial corruption checking passed; no corruption", metadata: log.metadata())
+        guard !differing.isEmpty else {
+            logger.info("initial corruption checking passed; no corruption", metadata: log.metadata())
+            return []
+        }
+        let nothing = HistorySpan(after: own.revision, through: own.revision)
+        for other in others where differing.contains(other.id) {
+            if case .history = await run(.ask(other, .history(nothing), timeout: timeout)) { return differing }
+        }
+        throw DataInconsistency(memberID: status.memberID)
     }
 }

@@ -36,9 +36,10 @@ package final class MemberSupervisor: Sendable {
         var run = MemberRun()
         var isStopping = false
         var abandons = false
+        var hasRun = false
     }
 
-    private let configuration: MemberConfiguration
+    private let given: MemberConfiguration
     private let logger: Logger
     private let group: MultiThreadedEventLoopGroup?
     private let isKnownToBeNew: Bool
@@ -54,7 +55,7 @@ package final class MemberSupervisor: Sendable {
         _ configuration: MemberConfiguration, logger: Logger, group: MultiThreadedEventLoopGroup? = nil,
         isKnownToBeNew: Bool = false, events: Events
     ) {
-        self.configuration = DefaultHost.advertise(in: configuration, logger: logger)
+        given = DefaultHost.advertise(in: configuration, logger: logger)
         self.logger = logger
         self.group = group
         self.isKnownToBeNew = isKnownToBeNew
@@ -79,6 +80,13 @@ package final class MemberSupervisor: Sendable {
         await stopped.wait()
     }
 
+    /// `--force-new-cluster` is for the first start alone. The member has other members again by the time of a repair.
+    private var configuration: MemberConfiguration {
+        var configuration = given
+        if state.withLock({ $0.hasRun }) { configuration.forcesNewCluster = false }
+        return configuration
+    }
+
     private var isStopping: Bool { state.withLock { $0.isStopping } }
 
     private func supervise() async {
@@ -90,7 +98,7 @@ package final class MemberSupervisor: Sendable {
             events.serves(nil)
             await member.take()?.abandon()
             do {
-                member = try await start(after: damage.description)
+                member = try await start(after: damage)
             } catch {
                 logger.critical("the member cannot be repaired", metadata: ["error": .string("\(error)")])
                 events.ended("\(error)")
@@ -100,7 +108,7 @@ package final class MemberSupervisor: Sendable {
     }
 
     /// Repairs and starts the member until it serves. Nil if it was stopped or removed in a repair.
-    private func start(after damage: String?) async throws -> RunningMember? {
+    private func start(after damage: DatabaseDamage?) async throws -> RunningMember? {
         var (cause, wasRunning) = (damage, damage != nil)
         while true {
             if let cause, try await !repair(cause, wasRunning: wasRunning) { return nil }
@@ -111,23 +119,24 @@ package final class MemberSupervisor: Sendable {
                 let member = try await RunningMember.start(
                     configuration, logger: logger, group: group, isKnownToBeNew: isKnownToBeNew, run: run,
                     repairs: metrics, events: events)
+                state.withLock { $0.hasRun = true }
                 guard let damage = run.damage else {
                     events.serves(member.clients)
                     return member
                 }
                 await member.abandon()
-                (cause, wasRunning) = (damage.description, true)
+                (cause, wasRunning) = (damage, true)
             } catch let error as StartError where error.isDatabaseCorrupt {
-                (cause, wasRunning) = (error.description, false)
+                (cause, wasRunning) = (DatabaseDamage(error.description), false)
             }
         }
     }
 
-    private func repair(_ cause: String, wasRunning: Bool) async throws -> Bool {
+    private func repair(_ cause: DatabaseDamage, wasRunning: Bool) async throws -> Bool {
         let repair = RepairRun(
             configuration: configuration, compression: events.compression, metrics: metrics, logger: logger)
         switch try await repair.run(cause: cause, wasRunning: wasRunning, until: { self.isStopping }) {
-        case .repaired: return true
+        case .repaired, .released: return true
         case .stopped: return false
         case .removed:
             events.removed()

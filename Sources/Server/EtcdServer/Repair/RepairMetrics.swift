@@ -2,11 +2,13 @@ import EtcdDataDirectory
 import EtcdDisk
 import EtcdMemberCore
 import EtcdMetrics
+import EtcdRepair
 import Synchronization
 
 /// The metrics of repairs. They belong to the process, while a member's others begin anew after each repair.
 final class RepairMetrics: Sendable {
     let isInProgress = Atomic(false)
+    let isUndecided = Atomic(false)
     let finished = Atomic(0)
     private let verdicts = Mutex<[HistoryVerdict: Int]>([:])
     private let paths: MemberPaths
@@ -24,6 +26,10 @@ final class RepairMetrics: Sendable {
         registry.observed(
             "swift_etcd_repair_in_progress", "Whether this member waits for a store to replace its damaged one."
         ) { self.isInProgress.load(ordering: .relaxed) ? 1 : 0 }
+        registry.observed(
+            "swift_etcd_decision_needed",
+            "Whether this member serves no clients because it cannot tell whose store is right."
+        ) { self.isUndecided.load(ordering: .relaxed) ? 1 : 0 }
         registry.observed(
             "swift_etcd_repairs_total", "Total number of times that this member replaced a damaged database.", .counter
         ) { Double(self.finished.load(ordering: .relaxed)) }

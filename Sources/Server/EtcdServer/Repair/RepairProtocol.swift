@@ -1,6 +1,7 @@
 import EtcdMemberCore
 import EtcdMembership
 import EtcdPeerTransport
+import EtcdRepair
 import FoundationEssentials
 import NIOCore
 
@@ -9,7 +10,8 @@ enum RepairProtocol {
     /// Takes a ``HistorySpan`` and returns a ``HistoryReport``.
     static let historyPath = "/swift-etcd/v1/history"
     /// Takes a ``StoreRequest`` and returns a ``StoreOffer``.
-    static let storePath = "/swift-etcd/v1/store"
+    /// Version 1 knew no lineage: its members gave way to any majority.
+    static let storePath = "/swift-etcd/v2/store"
 
     /// Nil if the member at `urls` gives no usable answer.
     static func ask<Answer: Decodable>(

@@ -7,6 +7,7 @@ import EtcdMetrics
 import EtcdPeerTransport
 import EtcdRPC
 import EtcdRaftMessages
+import EtcdRepair
 import EtcdSnapshotTransfer
 import EtcdWriteAheadLog
 import Logging
@@ -17,7 +18,7 @@ import Synchronization
 /// Carries out a ``StoreRepair``. Meanwhile the peer port takes nothing but a snapshot, and the other ports answer probes and scrapes.
 struct RepairRun {
     enum Outcome {
-        case repaired, stopped, removed
+        case repaired, released, stopped, removed
     }
 
     /// How often a lasting obstacle is logged, and how often a pause looks up, in milliseconds.
@@ -29,46 +30,56 @@ struct RepairRun {
     let metrics: RepairMetrics
     let logger: Logger
 
-    /// The last snapshot that has arrived with its database.
+    /// What the ports' thread and the repair share.
     private final class Arrival: Sendable {
+        /// The last snapshot that has arrived with its database.
         let message = Mutex<Message?>(nil)
+        /// Why the member waits for a person, if it does.
+        let relation = Mutex<Lineage.Relation?>(nil)
     }
 
-    func run(cause: String, wasRunning: Bool, until isStopped: () -> Bool) async throws -> Outcome {
+    func run(cause: DatabaseDamage, wasRunning: Bool, until isStopped: () -> Bool) async throws -> Outcome {
         let start = Clock.milliseconds
         let disk = POSIXDisk(synchronizes: !configuration.unsafeNoFsync)
         let directory = try DamagedDirectory(
-            configuration, cause: cause, namesKeys: wasRunning, disk: disk, logOptions: WriteAheadLog.Options())
+            configuration, damage: cause, namesKeys: wasRunning, disk: disk, logOptions: WriteAheadLog.Options())
         defer { directory.close() }
         var repair = StoreRepair(directory, number: .random(in: 1...UInt64(Int64.max)))
         logger.error(
             "repairing this member from its cluster",
             metadata: [
-                "local-member-id": .string(Identity.text(directory.memberID)), "cause": .string(directory.cause),
-                "next": "it serves again when a healthy majority has given it a store; the damaged file is kept",
+                "local-member-id": .string(Identity.text(directory.memberID)),
+                "cause": .string(directory.damage.description),
+                "next":
+                    "it serves again when a majority has given it a store that continues its history; its own file is kept",
             ])
         metrics.isInProgress.store(true, ordering: .relaxed)
-        defer { metrics.isInProgress.store(false, ordering: .relaxed) }
-        let snapshot: Snapshot
+        defer {
+            metrics.isInProgress.store(false, ordering: .relaxed)
+            metrics.isUndecided.store(false, ordering: .relaxed)
+        }
+        let message: Message
         switch try await fetch(&repair, until: isStopped) {
-        case .store(let sent): snapshot = sent
+        case .store(let sent): message = sent
         case .none(let outcome): return outcome
         }
-        let aside = try repair.directory.install(snapshot)
+        let aside = try repair.install(message)
         metrics.finished.add(1, ordering: .relaxed)
         logger.warning(
             "repaired this member",
             metadata: [
-                "snapshot-index": .stringConvertible(snapshot.metadata.index), "damaged-file": .string(aside ?? ""),
+                "snapshot-index": .stringConvertible(message.snapshot?.metadata.index ?? 0),
+                "damaged-file": .string(aside ?? ""),
                 "took": .string("\(Clock.milliseconds - start)ms"),
-                "advice":
-                    "check this machine's disk and memory, and delete the damaged file when you no longer need it",
+                "advice": directory.damage.kind == .corrupt
+                    ? "find out what has damaged the file; it is kept"
+                    : "the former file is kept; `etcdutl export` reads its keys",
             ])
         return .repaired
     }
 
     private enum Fetched {
-        case store(Snapshot)
+        case store(Message)
         case none(Outcome)
     }
 
@@ -85,7 +96,7 @@ struct RepairRun {
         let result: Result<Fetched, any Error>
         do {
             for socket in peerSockets { try await peers.accept(from: socket.take(), tls: tls.forPeers(socket.url)) }
-            try await listeners.serveProbes(probes, probeHandlers(repair.directory.memberID), tls)
+            try await listeners.serveProbes(probes, probeHandlers(repair.directory, arrival), tls)
             result = .success(await ask(&repair, through: peers, arrival, until: isStopped))
         } catch {
             result = .failure(error)
@@ -124,10 +135,8 @@ struct RepairRun {
             let step = repair.next()
             let due = Clock.milliseconds + step.pause
             while true {
-                if let message = arrival.message.withLock({ $0.take() }), repair.accepts(message),
-                    let snapshot = message.snapshot
-                {
-                    return .store(snapshot)
+                if let message = arrival.message.withLock({ $0.take() }), repair.accepts(message) {
+                    return .store(message)
                 }
                 if isStopped() { return .none(.stopped) }
                 if Clock.milliseconds >= due { break }
@@ -138,28 +147,46 @@ struct RepairRun {
             let offer: StoreOffer? = await RepairProtocol.ask(
                 step.request, at: RepairProtocol.storePath, of: step.urls, cluster: repair.directory.clusterID,
                 through: peers, timeout: .milliseconds(timeout))
-            guard let obstacle = repair.take(offer) else { continue }
+            let obstacle = repair.take(offer)
+            let relation: Lineage.Relation? = if case .undecided(let relation) = obstacle { relation } else { nil }
+            arrival.relation.withLock { $0 = relation }
+            metrics.isUndecided.store(relation != nil, ordering: .relaxed)
+            guard let obstacle else { continue }
             let (reason, advice) = obstacle.explanation
+            guard obstacle != .released else {
+                logger.warning("the repair is not needed", metadata: ["reason": .string(reason)])
+                return .none(.released)
+            }
             if Clock.milliseconds >= reminders[advice] ?? .min {
                 reminders[advice] = Clock.milliseconds + Self.reminderPause
                 logger.warning(
-                    "the repair is waiting", metadata: ["reason": .string(reason), "advice": .string(advice)])
+                    relation == nil ? "the repair is waiting" : "this member waits for a decision",
+                    metadata: ["reason": .string(reason), "advice": .string(advice)])
             }
             if obstacle == .removed { return .none(.removed) }
         }
     }
 
     /// The member is alive, so that no liveness probe ends the repair, and neither ready nor healthy.
-    private func probeHandlers(_ memberID: UInt64) -> HTTPHandlers {
+    private func probeHandlers(_ directory: DamagedDirectory, _ arrival: Arrival) -> HTTPHandlers {
         let registry = Registry()
         metrics.show(in: registry)
-        registry.showServerID(memberID)
+        registry.showServerID(directory.memberID)
+        let (damage, database) = (directory.damage, directory.paths.database)
+        let known = Standing(.repairing, memberID: directory.memberID, clusterID: directory.clusterID, directory.paths)
         return HTTPHandlers { call in
             let isLiveness = HTTPQuery(call.request.query).first("serializable") == "true"
             switch call.request.path {
             case "/metrics":
                 let headers = [("Content-Type", Registry.contentType)]
                 call.respond(HTTPResponse(status: 200, headers: headers, body: Array(registry.text().utf8)))
+            case Standing.path:
+                var standing = known
+                standing.relation = arrival.relation.withLock { $0 }
+                standing.state = standing.relation == nil ? .repairing : .undecided
+                standing.damage = damage.kind
+                standing.contents = damage.contents
+                standing.answer(call, database: database)
             case "/livez", "/livez/serializable_read": call.respond(.plain(status: 200, "ok\n"))
             // What kubeadm probed before there was `/livez`.
             case "/health" where isLiveness:
@@ -195,6 +222,12 @@ extension StoreRepair.Obstacle {
             ("the store has not arrived", "none if the next attempt works; the leader's log has the cause")
         case .notAMember:
             ("the leader does not know this member", "check that the data directory belongs to this cluster")
+        case .undecided(let relation):
+            (
+                "the leader offers a store, but \(relation.description)",
+                "every file is in its place; `etcdctl doctor` shows both sides, and the command for each choice"
+            )
+        case .released: ("the database reads well again, is another file, or an operator has decided for it", "none")
         case .removed: ("this member was removed from its cluster", "none; it stops")
         }
     }

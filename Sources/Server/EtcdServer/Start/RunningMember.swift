@@ -9,6 +9,7 @@ import EtcdMembership
 import EtcdMetrics
 import EtcdPeerTransport
 import EtcdRPC
+import EtcdRepair
 import EtcdSnapshotTransfer
 import EtcdThreads
 import EtcdTracing
@@ -98,7 +99,8 @@ final class RunningMember: @unchecked Sendable {
         if configuration.corruptionChecks.initial {
             let timeout = opened.core.settings.requestTimeout
             do {
-                try await member.parts.errands.checkBeforeServing(others: others, timeout: timeout)
+                let opponents = try await member.parts.errands.checkBeforeServing(others: others, timeout: timeout)
+                opened.core.history.record.opponents.formUnion(opponents)
             } catch {
                 // Damage that the hash has met ends the loop in its first turn.
                 guard opened.core.isDamaged else { throw error }
@@ -202,7 +204,8 @@ final class RunningMember: @unchecked Sendable {
                     configuration, member: member, status: status, large: large, requests: settings.requestMemory,
                     metrics: metrics.storeV2, observation: $0)
             },
-            audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup, logger: logger)
+            audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup, paths: opened.paths,
+            logger: logger)
         let hashes = HashStore(
             hashers: hashers, readers: readers, publisher: publisher, logger: logger, metrics: metrics.store)
         self.hashes = hashes
@@ -232,8 +235,10 @@ final class RunningMember: @unchecked Sendable {
                 configuration: configuration, logger: logger,
                 observation: observation, audit: audit))
         notice = services.notice
+        let disputes = DisputeRestriction(status: status)
         let guards = CallGuards(
-            leaders: leaders, learners: LearnerRestriction(status: status), auth: AuthGuard(batchers: batchers),
+            leaders: leaders, learners: LearnerRestriction(status: status), disputes: disputes,
+            auth: AuthGuard(batchers: batchers),
             audit: audit)
         let methods = guards.guarding(services.methods)
         clients = Server(
@@ -243,6 +248,7 @@ final class RunningMember: @unchecked Sendable {
         parts = MemberThread.Parts(
             loop: MemberLoop(opened.core, configuration, now: Clock.milliseconds), log: threads.log,
             backend: threads.backend, watch: watch, peers: peers, batchers: batchers, status: status, leaders: leaders,
+            disputes: disputes,
             errands: ErrandRunner(peers: peers, hashes: hashes, status: status, logger: logger),
             hashes: hashes, metrics: metrics, slow: observation.slow,
             askVersions: { [peers] in await PeerQueries(peers, logger: logger).versions(of: $0).map { $0?.server } },

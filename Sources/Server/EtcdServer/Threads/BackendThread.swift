@@ -213,6 +213,7 @@ final class BackendThread: Sendable {
             logger.warning(
                 "failed to preallocate the next segment of the write-ahead log",
                 metadata: ["error": .string("\(error)")])
+        case .history: logger.warning("failed to write member/history", metadata: ["error": .string("\(error)")])
         case .removal: logger.warning("failed to purge files", metadata: ["error": .string("\(error)")])
         }
     }

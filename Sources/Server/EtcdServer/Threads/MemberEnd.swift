@@ -29,7 +29,7 @@ final class MemberEnd: Sendable {
         guard !isReported.exchange(true, ordering: .sequentiallyConsistent) else { return }
         if let damage = DatabaseDamage(error) {
             logger.error(
-                "the database is damaged; this member stops serving",
+                "\(EndReason(damage).what); this member stops serving",
                 metadata: ["path": .string(paths.database), "error": .string("\(damage)")])
             return run.end(with: damage)
         }

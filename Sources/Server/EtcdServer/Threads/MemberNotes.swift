@@ -1,5 +1,6 @@
 import EtcdMemberCore
 import EtcdMembership
+import EtcdRepair
 import Logging
 
 /// Logs what happens to a member, and updates the peer connections when the membership changes.
@@ -55,32 +56,47 @@ extension MemberThread {
         case .refusedMembershipChange, .movesLeader, .movedLeader, .noSuccessor, .removed: logCluster(note)
         case .promotion(nil): running.metrics.server.learnerPromotions.add()
         case .promotion(let failure?): running.metrics.server.failedLearnerPromotions[failure.clientError.message].add()
-        case .hashCheck(let note):
-            HashCheckLog(logger: logger, memberID: running.status.memberID, timeout: core.settings.requestTimeout)
-                .write(note)
+        case .integrity(let note): log(note)
         case .disk(let notice, let hasFailed): log(notice, hasFailed: hasFailed)
-        case .comparedHistory(let verdict, let revision, let differing):
-            running.repairs.count(verdict)
-            guard verdict == .undecided, !differing.isEmpty else { return }
-            running.peers.warn(
-                "this member's keys differ from those of other members, and no majority shows which are right",
-                about: "",
-                [
-                    "revision": .stringConvertible(revision),
-                    "remote-peer-ids": .array(differing.map { .string(Identity.text($0)) }),
-                    "advice":
-                        "bring back the members that are down, or stop the one whose keys are wrong; until then this one sends no snapshots",
-                ])
-        case .donatesStore(let member):
-            logger.info(
-                "sending the store to a damaged member, since a majority has the same",
-                metadata: ["remote-peer-id": .string(Identity.text(member))])
         case .givesUp(let reason):
             logger.error(
                 "\(reason.what); giving up leadership before stopping", metadata: ["error": .string("\(reason.error)")])
         case .startsDefragmentation, .finishedDefragmentation, .failedDefragmentation, .defragmentationOvertaken:
             logDefragmentation(note)
         case .clusterVersion, .downgrade, .readyToDowngrade: logVersion(note)
+        }
+    }
+
+    private func log(_ note: Integrity.Note) {
+        switch note {
+        case .check(let note):
+            HashCheckLog(logger: logger, memberID: running.status.memberID, timeout: core.settings.requestTimeout)
+                .write(note)
+        case .compared(let verdict, let revision, let differing):
+            running.repairs.count(verdict)
+            guard verdict == .undecided, !differing.isEmpty else { return }
+            running.peers.warn(
+                "this member's store differs from that of other members, and no majority shows which are right",
+                about: "",
+                [
+                    "revision": .stringConvertible(revision),
+                    "remote-peer-ids": .array(differing.map { .string(Identity.text($0)) }),
+                    "advice": "bring back the members that are down; `etcdctl doctor` shows both sides",
+                ])
+        case .refusesClients(let refuses):
+            running.repairs.isUndecided.store(refuses, ordering: .relaxed)
+            guard refuses else { return logger.warning("the dispute is over; this member serves clients again") }
+            logger.error(
+                "this member waits for a decision",
+                metadata: [
+                    "reason": "its store differs from that of other members, and no majority shows which are right",
+                    "advice":
+                        "bring back the members that are down; `etcdctl doctor` shows both sides, and the command for each choice",
+                ])
+        case .donates(let member):
+            logger.info(
+                "sending the store to a damaged member, since a majority has the same",
+                metadata: ["remote-peer-id": .string(Identity.text(member))])
         }
     }
 

@@ -25,6 +25,8 @@ final class MemberStatus: Sendable {
     let isCorrupt = Atomic<Bool>(false)
     /// Whether damage was found in this member's database.
     let isDamaged = Atomic<Bool>(false)
+    /// Whether it refuses clients because its store differs from another member's.
+    let isDisputed = Atomic<Bool>(false)
     /// Whether this member is a learner.
     let isLearner = Atomic<Bool>(false)
     /// Whether a linearizable read may take the published view without asking, as of the last turn.

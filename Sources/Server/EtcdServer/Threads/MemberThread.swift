@@ -47,6 +47,7 @@ final class MemberThread: @unchecked Sendable {
         var batchers: RequestBatchers
         var status: MemberStatus
         var leaders: LeaderRequirement
+        var disputes: DisputeRestriction
         var errands: ErrandRunner
         var hashes: HashStore
         var metrics: MemberMetrics
@@ -337,6 +338,7 @@ final class MemberThread: @unchecked Sendable {
         status.isOutOfSpace.store(core.applier.isOutOfSpace, ordering: .relaxed)
         status.isCorrupt.store(core.applier.isCorrupt, ordering: .relaxed)
         status.isDamaged.store(core.isDamaged, ordering: .relaxed)
+        running.disputes.note(refusesClients: loop.refusesClients)
         if orders.expiredLeases > 0 { status.expiredLeases.add(UInt64(orders.expiredLeases), ordering: .relaxed) }
         if orders.timedOutRequests > 0 {
             status.failedProposals.add(UInt64(orders.timedOutRequests), ordering: .relaxed)

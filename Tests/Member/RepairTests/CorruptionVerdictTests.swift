@@ -1,7 +1,7 @@
 import EtcdMVCC
 import Testing
 
-@testable import EtcdMemberCore
+@testable import EtcdRepair
 
 /// Who is found wrong when members compare their hashes. The leader is member 1.
 @Suite struct CorruptionVerdictTests {

@@ -67,7 +67,7 @@ package enum CorruptionVerdict {
             members[own.matches(peer.hash) ? own.hash : peer.hash, default: []].append(peer.memberID)
         }
         if members.count == 1 { return comparable.count == peers.count ? .equal : .incomplete }
-        let quorum = (peers.count + 1) / 2 + 1
+        let quorum = HashPoll.majority(of: peers.count + 1)
         guard let right = members.first(where: { $0.value.count >= quorum })?.key else { return .undecided }
         return .corrupt(members.filter { $0.key != right }.flatMap(\.value).sorted())
     }

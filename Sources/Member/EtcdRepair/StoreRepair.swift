@@ -5,8 +5,8 @@ import EtcdRaftMessages
 /// The damaged member's side of a repair: whom it asks for a store and when, and which store it takes.
 ///
 /// Meanwhile the member takes no part in Raft. To the others it is down, so nothing that it has promised can change. Its owner
-/// repeats ``next()`` and ``take(_:)`` until a snapshot arrives that this ``accepts(_:)``, has the ``directory`` install that, and opens the
-/// member as after any stop.
+/// repeats ``next()`` and ``take(_:)`` until a snapshot arrives that this ``accepts(_:)``, calls ``install(_:)``,
+/// and opens the member as after any stop.
 package struct StoreRepair {
     /// Ask the member at `urls` after `pause` milliseconds.
     package struct Step {
@@ -23,6 +23,10 @@ package struct StoreRepair {
         case noRoom(needed: Int, free: Int)
         case transferFailed
         case notAMember
+        /// Nothing shows that the cluster's store continues this member's history, so a person has to decide.
+        case undecided(Lineage.Relation)
+        /// The repair is over, since the database may be used again.
+        case released
         /// The repair is over, since the member was removed from its cluster.
         case removed
     }
@@ -30,8 +34,10 @@ package struct StoreRepair {
     /// The timeout of a request, and the pause between two of them, in milliseconds. A request is answered from memory.
     package static let timeout: Int64 = 2_000
     private static let pollPause: Int64 = 200
+    /// A corrupt file is read again after this many fruitless requests, and then less and less often, since it may be large.
+    private static let rereadPeriods = 16...4_096
 
-    package var directory: DamagedDirectory
+    package private(set) var directory: DamagedDirectory
     private var request: StoreRequest
     private var pause: Int64
     /// The leader as it was named last. It may have joined after the end of this member's log.
@@ -40,17 +46,20 @@ package struct StoreRepair {
     private var position = 0
     /// Requests since a leader last answered.
     private var misses = 0
+    private var reread = (period: rereadPeriods.lowerBound, left: rereadPeriods.lowerBound)
 
     /// - Parameter number: a random number.
     package init(_ directory: DamagedDirectory, number: UInt64) {
         self.directory = directory
-        request = StoreRequest(member: directory.memberID, repair: number, room: 0)
+        request = StoreRequest(member: directory.memberID, repair: number, room: 0, lineage: directory.lineage)
         // A disk that spoils every store costs the cluster less and less: a second after 100 repairs, 25 after 500.
         pause = Int64(directory.damagedFiles * directory.damagedFiles / 10)
     }
 
     package mutating func next() -> Step {
         request.room = directory.room
+        request.isDecided = directory.decision == .giveWay
+        request.isAhead = directory.damage.kind == .ahead
         asksLeader = !leader.isEmpty
         if !asksLeader { position += 1 }
         let urls = asksLeader ? leader : directory.peers[position % directory.peers.count]
@@ -59,6 +68,15 @@ package struct StoreRepair {
 
     /// Takes the answer to the last step, nil if there was none.
     package mutating func take(_ offer: StoreOffer?) -> Obstacle? {
+        let obstacle = follow(offer)
+        if obstacle != nil { reread.left -= 1 }
+        guard obstacle != .removed, reread.left <= 0 || directory.decision == .keep else { return obstacle }
+        reread.period = min(2 * reread.period, Self.rereadPeriods.upperBound)
+        reread.left = reread.period
+        return directory.releaseDatabase() ? .released : obstacle
+    }
+
+    private mutating func follow(_ offer: StoreOffer?) -> Obstacle? {
         pause = Self.pollPause
         let earlierMisses = misses
         misses = 0
@@ -70,6 +88,7 @@ package struct StoreRepair {
         case .failed: return .transferFailed
         case .notAMember: return .notAMember
         case .removed: return .removed
+        case .otherHistory(let relation): return .undecided(relation)
         case .notLeader(let named) where !asksLeader && !named.isEmpty:
             leader = named
             pause = 0
@@ -81,5 +100,16 @@ package struct StoreRepair {
     }
 
     /// Whether `message` came with the store for this repair. Snapshots that Raft has sent were not compared with a majority.
-    package func accepts(_ message: Message) -> Bool { message.type == .snapshot && message.context == request.context }
+    package func accepts(_ message: Message) -> Bool {
+        guard let label = SnapshotLabel(message), label.repair == request.repair else { return false }
+        return request.refusal(of: label.lineage) == nil
+    }
+
+    /// Makes the store that came with `message` this member's, and returns where the old one is now, if there was one.
+    package mutating func install(_ message: Message) throws(StartError) -> String? {
+        guard accepts(message), let label = SnapshotLabel(message), let snapshot = message.snapshot else {
+            throw StartError("the decision to give way was taken back")
+        }
+        return try directory.install(snapshot, of: label.lineage)
+    }
 }

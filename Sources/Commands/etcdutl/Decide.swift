@@ -1,0 +1,49 @@
+import EtcdCommandLine
+import EtcdConfiguration
+import EtcdDataDirectory
+import EtcdDisk
+import EtcdMembership
+import EtcdWriteAheadLog
+
+/// `etcdutl decide`.
+enum Decide {
+    private static let givesWay = Flag(
+        "give-way", nil, false, "set the member's db aside, and take the cluster's store")
+    private static let keeps = Flag("keep", nil, false, "go on with the member's db")
+    private static let member = Flag("member", nil, "", "refuse the directory of any member but the one with this id")
+
+    static let command = Command(
+        "decide", "<data-dir>", "Tells a member that cannot tell whose store is right what to do",
+        flags: [givesWay.definition, keeps.definition, member.definition, SnapshotFile.walDirectory.definition]
+    ) { invocation in
+        guard invocation[givesWay] != invocation[keeps] else {
+            throw CommandFailure(.error, "pass either --give-way or --keep")
+        }
+        let (directory, disk) = (invocation.arguments[0], POSIXDisk())
+        let paths = MemberPaths(data: directory, wal: invocation[SnapshotFile.walDirectory])
+        guard disk.exists(paths.snapshots) else { throw CommandFailure(.error, "\(directory) is no data directory") }
+        if !invocation[member].isEmpty {
+            let found = try RestoredLog.memberID(paths, on: disk)
+            guard UInt64(invocation[member], radix: 16) == found else {
+                throw CommandFailure(
+                    .error, "\(directory) belongs to the member \(Identity.text(found)); nothing was changed")
+            }
+        }
+        let history = HistoryFile(beside: paths.snapshots, on: disk)
+        guard RepairMark(paths, on: disk) != nil || history.read()?.opponents.isEmpty == false else {
+            throw CommandFailure(.error, "the member in \(directory) waits for no decision; nothing was changed")
+        }
+        try history.decision.write(invocation[keeps] ? .keep : .giveWay)
+        StandardOutput.write(
+            invocation[keeps]
+                ? "The member goes on with its db. It stops again if other members still contradict it.\n"
+                : "The member takes the store of a majority as soon as there is one, and keeps its db as db.damaged.N.\n"
+        )
+    }.with {
+        $0.argumentCount = 1
+        $0.details = """
+            For a member that logs that it waits for a decision, or that no majority shows which store is right. `etcdctl doctor` shows
+            both sides. The member may be running, and follows within seconds; a stopped one does at its next start. Nothing is deleted.
+            """
+    }
+}

@@ -1,0 +1,134 @@
+import EtcdApplier
+import EtcdBackend
+import EtcdBolt
+import EtcdChecksum
+import EtcdDisk
+import EtcdMVCC
+import EtcdRaftMessages
+import EtcdWireFormat
+import EtcdWriteAheadLog
+
+/// What a member knows about its store beside the store itself.
+package struct HistoryRecord: Equatable, Sendable {
+    package var lineage: Lineage
+    /// The members whose stores differ from this one, while no majority shows which is right.
+    package var opponents: Set<UInt64> = []
+
+    package init(_ lineage: Lineage) { self.lineage = lineage }
+}
+
+/// The file `member/history`: a ``HistoryRecord`` as of the last snapshot or later. The WAL has the rest.
+///
+/// It is a protobuf message with the lineage in field 1 and the opponents in field 2, and then its CRC-32C in four bytes, little-endian.
+package struct HistoryFile: Sendable {
+    private let disk: any Disk
+    private let member: String
+    private let file: SmallFile
+
+    /// The file that belongs to the database in the folder `snapshots`.
+    package init(beside snapshots: String, on disk: any Disk) {
+        self.disk = disk
+        member = parentDirectory(of: snapshots)
+        file = SmallFile("history", in: member, on: disk)
+    }
+
+    /// Nil if there is no file, or it is not intact.
+    package func read() -> HistoryRecord? {
+        guard let bytes = file.read(), bytes.count > 4, case let body = Array(bytes.dropLast(4)),
+            Self.sealed(body) == bytes
+        else { return nil }
+        return try? body.withUnsafeBytes { body in
+            var lineage: Lineage?
+            var opponents: [UInt64] = []
+            var reader = WireReader(body)
+            while let tag = try reader.next() {
+                switch tag.field {
+                case 1: lineage = Lineage(decoding: try reader.bytes(tag))
+                case 2: try reader.appendVarints(tag, to: &opponents)
+                default: try reader.skip(tag)
+                }
+            }
+            var record = lineage.map(HistoryRecord.init)
+            record?.opponents = Set(opponents)
+            return record
+        }
+    }
+
+    package func write(_ record: HistoryRecord) throws(DiskError) {
+        var writer = WireWriter()
+        writer.alwaysBytes(1, record.lineage.encoded)
+        for opponent in record.opponents.sorted() { writer.alwaysVarint(2, opponent) }
+        try file.write(Self.sealed(writer.bytes))
+    }
+
+    package var decision: DecisionFile { DecisionFile(in: member, on: disk) }
+
+    private static func sealed(_ body: [UInt8]) -> [UInt8] {
+        body + withUnsafeBytes(of: CRC32C.update(0, body).littleEndian, Array.init)
+    }
+
+    func remove() throws(DiskError) { try file.remove() }
+
+    private var stored: HistoryRecord { read() ?? HistoryRecord(Lineage(origin: nil)) }
+
+    /// The database is about to get new checksums, after which nothing would show that it may be another file.
+    func withdrawProof() throws(DiskError) {
+        var record = stored
+        record.lineage.isProven = false
+        do throws(DiskError) {
+            try write(record)
+        } catch {
+            // A member with a full disk must start, to get its space back.
+            guard error.isOutOfSpace else { throw error }
+            try remove()
+        }
+    }
+
+    /// The record with all entries of `log` that are known as committed.
+    func load(_ log: RestoredLog) -> HistoryRecord { continuing(stored, log) }
+
+    /// The same for a database that is open. At the first start after a restore, that is where the history begins.
+    func load(_ log: RestoredLog, _ applier: Applier) throws -> HistoryRecord {
+        var record = stored
+        let (start, backend) = (log.snapshot.metadata, applier.backend)
+        let isNewFile = backend.database.hasNewChecksums
+        // Only a restore leaves a snapshot in term 1, which has no leader.
+        if start.term == 1, backend.consistentIndex <= start.index, isNewFile || record.lineage.origin == nil {
+            let revision = applier.store.currentRevision
+            let hash = try applier.store.view().hashByRevision(revision).hash
+            let origin = UInt64(truncatingIfNeeded: revision) << 32 | UInt64(hash)
+            record = HistoryRecord(Lineage(origin: origin, through: start.index))
+            try? write(record)
+        } else if isNewFile {
+            record.lineage.isProven = backend.consistentIndex == 0
+        }
+        return continuing(record, log)
+    }
+
+    /// The entries up to the snapshot, if the log still shows that the store began empty. That tells the history of a directory
+    /// that etcd or an earlier release has left. A log that is kept longer than etcd's default is not read, since it may be huge.
+    private func entriesFromBeginning(of restored: RestoredLog) -> [Entry]? {
+        let (start, folder) = (restored.snapshot.metadata, restored.log.path)
+        guard start.index > 0 else { return [] }
+        guard let names = try? disk.list(folder),
+            names.count(where: { $0.hasSuffix(".wal") }) <= WriteAheadLog.keptSegments,
+            let all = try? WriteAheadLog.read(disk: disk, directory: folder).entries, all.first?.index == 1,
+            case let entries = Array(all.prefix { $0.index <= start.index }),
+            entries.count == start.index, entries.last?.term == start.term,
+            let snapshots = try? WriteAheadLog.validSnapshotEntries(disk: disk, directory: folder),
+            !snapshots.contains(where: { $0.term == 1 })
+        else { return nil }
+        return entries
+    }
+
+    private func continuing(_ stored: HistoryRecord, _ log: RestoredLog) -> HistoryRecord {
+        var record = stored
+        if record.lineage.origin == nil, let entries = entriesFromBeginning(of: log) {
+            record.lineage = Lineage(origin: Lineage.empty, isProven: record.lineage.isProven)
+            for entry in entries { record.lineage.note(entry) }
+        }
+        record.lineage = record.lineage.at(log.snapshot.metadata.index)
+        for entry in log.entries where entry.index <= log.hardState.commit { record.lineage.note(entry) }
+        return record
+    }
+}

@@ -1,0 +1,188 @@
+import EtcdChecksum
+import EtcdInvariants
+import EtcdRaftMessages
+import EtcdWireFormat
+
+/// The history that made a store: what it began with, and the entries that were applied to that.
+///
+/// Ids, indexes and terms cannot tell histories apart. Members that are restored, emptied or rolled back get the same ones again.
+///
+/// This folder contains what a member knows about its store outside `db`, so that it outlasts the loss of that file.
+package struct Lineage: Codable, Equatable, Sendable {
+    /// The entries of one term that have data. A term is one run of one leader, so its first entry tells which run.
+    package struct Term: Codable, Equatable, Sendable {
+        package var number: UInt64
+        package var first: UInt64
+        package var last: UInt64
+        /// The CRC-32C of the first entry, which has a request id with the time in it.
+        package var fingerprint: UInt32
+    }
+
+    /// How a store relates to that of a member which would give way to it.
+    package enum Relation: String, Codable, Sendable {
+        /// It began the same, and has applied every entry that the member has.
+        case continues
+        /// Nothing contradicts that, and nothing shows it.
+        case unknown
+        /// It began with other keys.
+        case otherOrigin
+        /// The two have applied different entries at one index.
+        case otherLog
+
+        /// For a message about the other store.
+        package var description: String {
+            switch self {
+            case .continues: "its store continues this member's history"
+            case .unknown: "nothing shows that its store has all that this member's had"
+            case .otherOrigin: "its store did not begin with the same keys as this member's"
+            case .otherLog: "it has other log entries than this member has applied"
+            }
+        }
+    }
+
+    /// The origin of a store that began without keys.
+    package static let empty: UInt64 = 1
+    /// A member that has missed more elections than this waits for a person. It keeps a report at a few kilobytes.
+    package static let maximumTerms = 128
+
+    /// ``empty``, the hash of a restored backup, or a number that a leader chose for a store of unknown origin.
+    package var origin: UInt64?
+    /// Whether `db` is known to be what this history made. It is not once another program has written or replaced the file.
+    package var isProven: Bool
+    /// The newest, in order.
+    package private(set) var terms: [Term] = []
+    /// The last entry that is accounted for.
+    package private(set) var through: UInt64
+
+    package init(origin: UInt64?, isProven: Bool = true, through: UInt64 = 0) {
+        self.origin = origin
+        self.isProven = isProven
+        self.through = through
+    }
+
+    /// `entry` is committed. Entries come in order, and may come again after a start.
+    package mutating func note(_ entry: Entry) {
+        guard entry.index > through else { return }
+        through = entry.index
+        guard !entry.data.isEmpty else { return }
+        if terms.last?.number == entry.term { return terms[terms.count - 1].last = entry.index }
+        append(
+            Term(number: entry.term, first: entry.index, last: entry.index, fingerprint: CRC32C.update(0, entry.data)))
+    }
+
+    private mutating func append(_ term: Term) {
+        terms.append(term)
+        terms.removeFirst(max(0, terms.count - Self.maximumTerms))
+    }
+
+    /// The history of a store that is at `index`. If this one ends earlier, it proves nothing about that store.
+    package func at(_ index: UInt64) -> Lineage {
+        var result = self
+        result.isProven = isProven && origin != nil && through >= index
+        result.through = index
+        result.terms.removeAll { $0.first > index }
+        for place in result.terms.indices { result.terms[place].last = min(result.terms[place].last, index) }
+        return result
+    }
+
+    /// From now on the store counts as made from `origin`, whatever it was before.
+    package mutating func begin(with origin: UInt64) {
+        invariant(!isProven, "a proven history is given up")
+        self.origin = origin
+        isProven = true
+    }
+
+    /// The whole store was found equal to that of a member with the history `other`.
+    package mutating func adopt(_ other: Lineage) {
+        invariant(other.isProven, "a history is adopted only from a member that can prove it")
+        var adopted = other.at(min(through, other.through))
+        for term in terms where term.last > adopted.through {
+            if adopted.terms.last?.number == term.number {
+                adopted.terms[adopted.terms.count - 1].last = term.last
+            } else {
+                adopted.append(term)
+            }
+        }
+        adopted.through = through
+        self = adopted
+    }
+
+    /// Whether the store has never had a key. The entries of term 1 only add the first members.
+    private var holdsNothing: Bool { origin == Self.empty && terms.allSatisfy { $0.number == 1 } }
+
+    package func relation(to earlier: Lineage) -> Relation {
+        if forks(from: earlier) { return .otherLog }
+        if earlier.holdsNothing { return .continues }
+        guard isProven, let origin, let earlierOrigin = earlier.origin else { return .unknown }
+        guard origin == earlierOrigin else { return .otherOrigin }
+        // Terms before the oldest here are forgotten. The newest must be here in any case.
+        let oldest = terms.first?.number ?? .max
+        let needed = earlier.terms.filter { $0.number >= oldest || $0 == earlier.terms.last }
+        let hasAll = needed.allSatisfy { term in
+            terms.contains {
+                ($0.number, $0.first, $0.fingerprint) == (term.number, term.first, term.fingerprint)
+                    && $0.last >= term.last
+            }
+        }
+        return hasAll ? .continues : .unknown
+    }
+
+    /// In one log, terms grow with the index, and an index has one entry.
+    package func forks(from other: Lineage) -> Bool {
+        terms.contains { own in
+            other.terms.contains { theirs in
+                guard own.number != theirs.number else {
+                    return own.first == theirs.first && own.fingerprint != theirs.fingerprint
+                }
+                return own.number < theirs.number ? own.last >= theirs.first : theirs.last >= own.first
+            }
+        }
+    }
+
+    /// Whether it is as ``note(_:)`` makes them. What comes from a file or another member is not used otherwise.
+    package var isWellFormed: Bool {
+        terms.count <= Self.maximumTerms && terms.allSatisfy { $0.first <= $0.last && $0.last <= through }
+            && zip(terms, terms.dropFirst()).allSatisfy { $0.last < $1.first }
+    }
+}
+
+extension Lineage {
+    package var encoded: [UInt8] {
+        var writer = WireWriter()
+        if let origin { writer.alwaysVarint(1, origin) }
+        writer.bool(2, isProven)
+        writer.varint(3, through)
+        for term in terms {
+            for number in [term.number, term.first, term.last, UInt64(term.fingerprint)] {
+                writer.alwaysVarint(4, number)
+            }
+        }
+        return writer.bytes
+    }
+
+    package init?(decoding bytes: UnsafeRawBufferPointer) {
+        self.init(origin: nil, isProven: false)
+        var numbers: [UInt64] = []
+        var reader = WireReader(bytes)
+        do {
+            while let tag = try reader.next() {
+                switch tag.field {
+                case 1: origin = try reader.varint(tag)
+                case 2: isProven = try reader.bool(tag)
+                case 3: through = try reader.varint(tag)
+                case 4: try reader.appendVarints(tag, to: &numbers)
+                default: try reader.skip(tag)
+                }
+            }
+        } catch {
+            return nil
+        }
+        guard numbers.count % 4 == 0 else { return nil }
+        terms = stride(from: 0, to: numbers.count, by: 4).map {
+            Term(
+                number: numbers[$0], first: numbers[$0 + 1], last: numbers[$0 + 2],
+                fingerprint: UInt32(truncatingIfNeeded: numbers[$0 + 3]))
+        }
+        guard isWellFormed else { return nil }
+    }
+}

@@ -1,0 +1,112 @@
+import EtcdApplier
+import EtcdAuth
+import EtcdBackend
+import EtcdDataDirectory
+import EtcdMVCC
+import EtcdMembership
+import EtcdRaftMessages
+import EtcdRepair
+
+/// What the core knows about its store's integrity. The protocols that act on it are in `EtcdRepair`.
+extension MemberCore {
+    /// What any thread has found wrong with the database, or that other members have other data.
+    var damage: DatabaseDamage? {
+        guard let text = applier.backend.damage.first ?? applier.store.damage.map({ "\($0)" }) else { return nil }
+        return DatabaseDamage(text, kind: damageKind, contents: contents)
+    }
+
+    /// Whether the database is damaged. The loop then ends as soon as this member no longer leads.
+    package var isDamaged: Bool { applier.backend.damage.first != nil || applier.store.damage != nil }
+
+    package var contents: StoreContents {
+        StoreContents(keys: applier.store.keyCount, revision: applier.store.currentRevision)
+    }
+
+    /// The store is whole, and must not be used all the same.
+    func distrustStore(_ kind: DatabaseDamage.Kind, _ reason: String) {
+        guard applier.backend.damage.first == nil else { return }
+        damageKind = kind
+        applier.backend.damage.note(DatabaseDamage(reason))
+    }
+
+    /// Whether a leader's snapshot may replace the store. If not, the member stops using that too, since it cannot follow.
+    func admitsSnapshot(_ message: Message) -> Bool {
+        guard let refusal = history.refusal(of: message) else { return true }
+        distrustStore(.differs, "the leader \(Identity.text(message.from)) has sent a snapshot, but \(refusal)")
+        return false
+    }
+
+    /// To be called once an entry of this run is applied. That comes after all that was committed before the start, so a database
+    /// that is still further on has its entries from elsewhere.
+    func fitsItsCluster() -> Bool {
+        guard appliedIndex < applier.backend.consistentIndex else { return true }
+        distrustStore(
+            .ahead,
+            "it has applied entries up to index \(applier.backend.consistentIndex), but its cluster has reached only \(appliedIndex)"
+        )
+        return false
+    }
+
+    /// After a start the database is ahead of the applied index.
+    func position(recordsAt asked: UInt64? = nil) -> HistoryReport {
+        let index = max(appliedIndex, applier.backend.consistentIndex)
+        return HistoryReport(
+            index: index, revision: applier.store.currentRevision,
+            records: asked ?? index <= index ? history.records(at: asked ?? index) : nil,
+            lineage: history.record.lineage)
+    }
+
+    func integrityFacts(now: Int64, pause: Int64) -> Integrity.Facts {
+        let others = applier.cluster.sortedMembers.filter { $0.id != settings.memberID }
+        var facts = Integrity.Facts(memberID: settings.memberID, position: position())
+        facts.now = now
+        facts.leader = leader
+        facts.isVoter = confState.voters.contains(settings.memberID)
+        facts.otherVoters = others.filter { !$0.isLearner }.map(\.id)
+        facts.otherMembers = others.map(\.id)
+        facts.removed = Set(applier.cluster.removed)
+        facts.compactedRevision = applier.store.compactedRevision
+        facts.generation = history.generation
+        facts.isDamaged = isDamaged
+        facts.firstIndex = log.firstIndex
+        facts.receivers = Set(transfers.underWay.keys)
+        facts.fileSize = applier.backend.fileSize
+        facts.requestTimeout = settings.requestTimeout
+        facts.pause = pause
+        return facts
+    }
+
+    /// Whether the snapshot for `member` must wait until the store is confirmed. One for a repair has been.
+    func withholdsSnapshot(from member: UInt64, _ integrity: Integrity, now: Int64) -> Bool {
+        if isDamaged { return true }
+        if transfers.underWay[member]?.repair != nil { return false }
+        // A leader that is not ready after two election timeouts may need the receiver for its quorum.
+        let mayWait = integrity.isReady || now < (electedAt ?? now) + 2 * settings.electionMilliseconds
+        return integrity.isDisputed || integrity.isUnverified && mayWait
+    }
+
+    /// Sends the store for a repair. The log is kept from the snapshot's index on, so that the member can continue with entries.
+    func donateStore(to member: UInt64, repair: UInt64) {
+        var message = Message(type: .snapshot, to: member, term: term)
+        message.from = settings.memberID
+        message.snapshot = Snapshot(
+            data: [], metadata: SnapshotMetadata(confState: confState, index: appliedIndex, term: term))
+        hold(message, repair: repair)
+    }
+}
+
+/// The hash of leases, users and roles. It is asked for after every entry, and users and roles rarely change.
+struct RecordsDigest {
+    private var auth: (state: AuthState, digest: UInt64)?
+
+    mutating func value(of applier: Applier) -> UInt64 {
+        if auth?.state !== applier.auth.state { auth = (applier.auth.state, applier.auth.state.digest) }
+        return applier.lessor.digest ^ (auth?.digest ?? 0)
+    }
+}
+
+extension EndReason {
+    package init(_ damage: DatabaseDamage) {
+        self.init(damage.kind == .corrupt ? "the database is damaged" : "the database differs from its cluster", damage)
+    }
+}

@@ -1,0 +1,117 @@
+import EtcdDataDirectory
+import EtcdMembership
+import EtcdRepair
+
+/// Carries out what ``Integrity`` decides, and brings it the results.
+extension MemberLoop {
+    var integrityFacts: Integrity.Facts { core.integrityFacts(now: now, pause: pace.comparisonPause) }
+
+    func carryOut(_ actions: [Integrity.Action]) {
+        for action in actions {
+            switch action {
+            case .work(let ticket, let work): start(work, as: ticket)
+            case .note(let event): note(.integrity(event))
+            case .stop(let reason): core.distrustStore(.differs, reason)
+            case .dispute(let opponents): core.history.record.opponents = opponents
+            case .adopt(let lineage): core.history.record.lineage.adopt(lineage)
+            case .chooseOrigin: core.history.record.lineage.begin(with: core.nextRequestID())
+            case .readDecision: pending.backendWork.append(.readDecision)
+            case .sendStore(let member, let repair): core.donateStore(to: member, repair: repair)
+            case .confirmBase(let id, let isConfirmed):
+                if let reply = baseReplies.removeValue(forKey: id) { answer(reply, isConfirmed) }
+            case .raiseAlarm(let member): core.raiseCorruptAlarm(for: member, now: now)
+            }
+            if action.changesHistory { pending.backendWork.append(.saveHistory(core.history.record)) }
+            if action.changesCore { asksForTurn() }
+        }
+    }
+
+    private func start(_ work: Integrity.Work, as ticket: Ticket) {
+        let finish = { [unowned self] (result: Integrity.Result) in
+            guard errands.isClosed else { return carryOut(integrity.take(ticket, result, integrityFacts)) }
+            carryOut(integrity.end())
+        }
+        if case .pause(let milliseconds) = work { return pause(milliseconds) { finish(.done) } }
+        if work == .catchUp {
+            return whenCurrent(timeout: core.settings.requestTimeout) { finish($0 == nil ? .done : .failed) }
+        }
+        guard let errand = Errand.Work(work, in: core.applier.cluster) else { return pause(0) { finish(.failed) } }
+        order(errand) { finish(Integrity.Result($0)) }
+    }
+
+    /// Answers another member's comparison.
+    func report(_ span: HistorySpan, _ reply: @escaping MemberRequest.Reply<HistoryReport?>) {
+        var report = core.position(recordsAt: span.index)
+        order(.digest(span)) { [unowned self] outcome in
+            if case .digest(let digest) = outcome { report.digest = digest }
+            answer(reply, core.isDamaged ? nil : report)
+        }
+    }
+
+    func offerStore(for request: StoreRequest) -> StoreOffer {
+        let urls = core.applier.cluster.members[core.leader]?.peerURLs ?? []
+        let (offer, actions) = integrity.offerStore(for: request, leaderURLs: urls, integrityFacts)
+        carryOut(actions)
+        return offer
+    }
+
+    func follow(_ decision: Decision) {
+        guard integrity.isDisputed else { return }
+        if decision == .keep { return carryOut(integrity.keepStore()) }
+        core.distrustStore(
+            .differs, "its store differs from that of another member, and an operator has decided against it")
+    }
+
+    /// Whether the store may be wrong, so that clients must go to other members.
+    package var refusesClients: Bool { integrity.refusesClients }
+
+    /// Whether this member is comparing or sending its store for a repair.
+    package var isDonating: Bool { integrity.isDonating(receivers: Set(core.transfers.underWay.keys)) }
+}
+
+extension Integrity.Action {
+    fileprivate var changesHistory: Bool {
+        switch self {
+        case .dispute, .adopt, .chooseOrigin: true
+        default: false
+        }
+    }
+
+    fileprivate var changesCore: Bool {
+        switch self {
+        case .stop, .sendStore, .raiseAlarm: true
+        default: false
+        }
+    }
+}
+
+extension Errand.Work {
+    /// Nil for what the loop does itself, and for a member that is gone.
+    fileprivate init?(_ work: Integrity.Work, in cluster: Cluster) {
+        switch work {
+        case .pause, .catchUp: return nil
+        case .digest(let span): self = .digest(span)
+        case .hashStore: self = .hashStore
+        case .listCompactionHashes: self = .listCompactionHashes
+        case .history(let id, let span, let timeout):
+            guard let member = cluster.members[id] else { return nil }
+            self = .ask(member, .history(span), timeout: timeout)
+        case .hash(let id, let revision, let timeout):
+            guard let member = cluster.members[id] else { return nil }
+            self = .ask(member, .hash(revision: revision), timeout: timeout)
+        }
+    }
+}
+
+extension Integrity.Result {
+    fileprivate init(_ outcome: Errand.Outcome) {
+        switch outcome {
+        case .digest(let digest): self = .digest(digest)
+        case .ownHash(let hash): self = .ownHash(hash)
+        case .compactionHashes(let hashes): self = .compactionHashes(hashes)
+        case .history(let report): self = .history(report)
+        case .peerHash(let hash): self = .hash(hash)
+        default: self = .failed
+        }
+    }
+}

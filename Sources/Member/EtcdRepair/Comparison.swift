@@ -1,0 +1,51 @@
+/// One comparison of this member's history with the voters'. It asks as few as make a majority, and the rest only if those do not agree.
+struct Comparison {
+    let span: HistorySpan
+    /// That of the store which is compared.
+    let generation: Int
+    private(set) var poll: HashPoll
+    private let timeout: Int64
+    private var unasked: ArraySlice<UInt64>
+    /// Whether members that give no report are still to be asked for etcd's hash.
+    private var mayAskEtcd: Bool
+
+    /// - Parameters:
+    ///   - earlier: the facts at the place that is compared.
+    ///   - after: see ``HistorySpan/after``.
+    ///   - preferred: voters to ask first.
+    init(
+        at earlier: Integrity.Facts, after: Int64?, timeout: Int64, preferred: [UInt64], asksEtcd: Bool,
+        _ facts: Integrity.Facts, _ out: inout Outbox
+    ) {
+        span = HistorySpan(after: after, through: earlier.position.revision, index: earlier.position.index)
+        generation = earlier.generation
+        self.timeout = timeout
+        mayAskEtcd = asksEtcd
+        poll = HashPoll(facts)
+        poll.own = earlier.position
+        let rank = { (voter: UInt64) in (preferred.firstIndex(of: voter) ?? .max, voter) }
+        unasked = facts.otherVoters.sorted { rank($0) < rank($1) }[...]
+        ask(poll.needed, &out)
+        poll.ask(facts.memberID, .digest(span), &out)
+    }
+
+    private mutating func ask(_ count: Int, _ out: inout Outbox) {
+        for voter in unasked.prefix(count) { poll.ask(voter, .history(of: voter, span, timeout: timeout), &out) }
+        unasked = unasked.dropFirst(count)
+    }
+
+    /// Returns whether this result has ended the comparison.
+    mutating func take(
+        _ ticket: Ticket, _ result: Integrity.Result, _ facts: Integrity.Facts, _ out: inout Outbox
+    ) -> Bool {
+        guard poll.take(ticket, result, now: facts.now, &out), poll.isComplete else { return false }
+        if poll.verdict != .agreed { ask(unasked.count, &out) }
+        if poll.isComplete, poll.verdict == .undecided, mayAskEtcd {
+            mayAskEtcd = false
+            for voter in poll.asked where poll.reports[voter] == nil {
+                poll.ask(voter, facts.hash(of: voter, at: span.through, compacted: facts.compactedRevision), &out)
+            }
+        }
+        return poll.isComplete
+    }
+}

@@ -1,0 +1,206 @@
+import EtcdDataDirectory
+import EtcdInvariants
+import EtcdMembership
+
+/// Each member compares its history with that of the voters, and stops using its store if a majority has another.
+///
+/// It compares the revisions since its last comparison, so the work follows the writes. All that the store keeps is compared after a
+/// start or a leader's snapshot, once a day, when revisions were skipped, and to learn the store's lineage.
+struct Comparisons {
+    /// A member asks about the state that it had this part of a pause ago, which the others have reached by now.
+    private static let lead: Int64 = 4
+    /// A late answer only makes the comparison undecided, and the next one covers its revisions.
+    private static let timeout: Int64 = 3_000
+    /// After this many comparisons without a verdict their revisions are skipped, so that the work stays bounded.
+    private static let attempts = 4
+    private static let day: Int64 = 24 * 3_600_000
+    /// Comparisons of the whole store take at most this part of the time.
+    private static let wholeShare: Int64 = 20
+
+    private enum State {
+        case idle
+        case pausing(Ticket)
+        /// The others get time to reach the place in these facts.
+        case leading(Ticket, Integrity.Facts)
+        case comparing(Comparison, Integrity.Facts)
+    }
+
+    var dispute = Dispute([])
+    /// New checksums vouch for earlier damage too, and a copy of that would outvote the member that is right.
+    private(set) var isUnverified = false
+    /// False if it compares only to learn its lineage.
+    private let judges: Bool
+    private var state = State.idle
+    private var whole: Comparison?
+    private var generation = 0
+    /// Revisions up to here need no comparison of their own.
+    private var revision: Int64 = 0
+    private var undecided = 0
+    private var wholeIsDue = Int64.min
+    private var wholeMayBegin = Int64.min
+    private var wholeFailures: Int64 = 0
+    /// The voters that agreed last. They are asked early, so that one which is down delays a single comparison.
+    private var agreeing: [UInt64] = []
+
+    init(judges: Bool) {
+        self.judges = judges
+        if !judges { wholeIsDue = .max }
+    }
+
+    mutating func start(_ facts: Integrity.Facts, opponents: Set<UInt64>, _ out: inout Outbox) {
+        guard case .idle = state else { invariantFailure("comparisons start once") }
+        dispute = Dispute(opponents)
+        revision = facts.position.revision
+        isUnverified = judges && !facts.isProven && revision > 1 && !facts.otherVoters.isEmpty
+        if dispute.refusesClients { out.note(.refusesClients(true)) }
+        rest(facts, &out)
+    }
+
+    mutating func take(_ ticket: Ticket, _ result: Integrity.Result, _ facts: Integrity.Facts, _ out: inout Outbox) {
+        guard !facts.isDamaged else { return }
+        if generation != facts.generation {
+            // A leader's snapshot had no checksums between its arrival and its installation.
+            generation = facts.generation
+            if judges { wholeIsDue = .min }
+            dispute.close(&out)
+        }
+        if whole?.take(ticket, result, facts, &out) == true, let finished = whole.take() {
+            return finish(whole: finished, facts, &out)
+        }
+        switch state {
+        case .pausing(ticket):
+            dispute.follow(facts, &out)
+            guard !facts.otherVoters.isEmpty else { return standAlone(facts, &out) }
+            state = .leading(out.order(.pause(facts.pause / Self.lead)), facts)
+        case .leading(ticket, let earlier):
+            if facts.compactedRevision > revision { skip(to: facts.compactedRevision) }
+            let comparison = Comparison(
+                at: earlier, after: revision, timeout: Self.timeout, preferred: [facts.leader] + agreeing,
+                asksEtcd: false, facts, &out)
+            state = .comparing(comparison, earlier)
+        case .comparing(var comparison, let earlier):
+            guard comparison.take(ticket, result, facts, &out) else { return state = .comparing(comparison, earlier) }
+            finish(new: comparison, at: earlier, facts, &out)
+        // The result belongs to another protocol.
+        case .idle, .pausing, .leading: return
+        }
+    }
+
+    private mutating func rest(_ facts: Integrity.Facts, _ out: inout Outbox) {
+        state = .pausing(out.order(.pause(facts.pause)))
+    }
+
+    /// The only voter is its own majority.
+    private mutating func standAlone(_ facts: Integrity.Facts, _ out: inout Outbox) {
+        revision = facts.position.revision
+        isUnverified = false
+        if facts.isLeader && !facts.isProven { out.add(.chooseOrigin) }
+        rest(facts, &out)
+    }
+
+    private mutating func skip(to skipped: Int64) {
+        undecided = 0
+        guard skipped > revision else { return }
+        revision = skipped
+        if judges { wholeIsDue = .min }
+        dispute.needsWholeStore = true
+    }
+
+    private mutating func finish(
+        new comparison: Comparison, at earlier: Integrity.Facts, _ facts: Integrity.Facts, _ out: inout Outbox
+    ) {
+        let poll = comparison.poll
+        // A voter that needs a snapshot has nothing to compare before it gets one.
+        if poll.reports.values.allSatisfy({ $0.index < facts.firstIndex - 1 }) { isUnverified = false }
+        let verdict = conclude(comparison, facts, &out)
+        guard verdict != .outvoted || !isJudging else { return state = .idle }
+        undecided = verdict == .agreed ? 0 : undecided + 1
+        if verdict == .agreed { revision = max(revision, comparison.span.through) }
+        if undecided >= Self.attempts { skip(to: comparison.span.through) }
+        let teacher = lineageSource(among: poll.agreeing, in: poll, facts)
+        let lacksLineage = teacher != nil || verdict == .agreed && facts.isLeader && !facts.isProven
+        // Members of etcd never answer, and the whole store is not read for them.
+        let isDue = (facts.now >= wholeIsDue || lacksLineage) && !poll.reports.isEmpty || dispute.isOpen
+        if whole == nil, isDue, facts.now >= wholeMayBegin {
+            if judges { wholeIsDue = facts.now + Self.day }
+            whole = Comparison(
+                at: earlier, after: nil, timeout: facts.wholeTimeout,
+                preferred: (teacher.map { [$0.member] } ?? []) + [facts.leader] + agreeing, asksEtcd: dispute.isOpen,
+                facts, &out)
+        }
+        rest(facts, &out)
+    }
+
+    private mutating func finish(whole comparison: Comparison, _ facts: Integrity.Facts, _ out: inout Outbox) {
+        invariant(comparison.span.after == nil, "a part of the store is taken for the whole")
+        let (poll, verdict) = (comparison.poll, conclude(comparison, facts, &out))
+        wholeFailures = verdict == .agreed ? 0 : min(wholeFailures + 1, 10)
+        if judges, verdict != .agreed { wholeIsDue = .min }
+        if !poll.agreeing.isEmpty || !poll.differing.isEmpty || wholeFailures >= Self.attempts { isUnverified = false }
+        // A dispute is to end soon after the deciding voter is back, however long that took.
+        let doublings = min(wholeFailures, dispute.isOpen ? 1 : .max)
+        // What took longer than reading the file was a stall, not work.
+        let work = min(poll.work, facts.maximumRead)
+        wholeMayBegin = facts.now + max((facts.pause << doublings) / 2, work * Self.wholeShare)
+        guard comparison.generation == facts.generation, verdict != .outvoted else { return }
+        if let teacher = lineageSource(among: poll.agreeing, in: poll, facts) {
+            out.add(.adopt(teacher.lineage))
+        } else if verdict == .agreed, facts.isLeader, !facts.isProven {
+            out.add(.chooseOrigin)
+        }
+    }
+
+    /// Whose lineage to take if the stores are equal. A member that cannot prove its own takes any that is proven. Otherwise it takes
+    /// the leader's if that could not repair it, so that all end with one.
+    private func lineageSource(
+        among members: [UInt64], in poll: HashPoll, _ facts: Integrity.Facts
+    ) -> (member: UInt64, lineage: Lineage)? {
+        guard let own = facts.position.lineage else { return nil }
+        for member in members {
+            guard let theirs = poll.reports[member]?.wellFormedLineage, theirs.isProven else { continue }
+            let common = own.at(min(own.through, theirs.through))
+            let isStranger = theirs.origin != own.origin || theirs.relation(to: common) != .continues
+            if !own.isProven || member == facts.leader && isStranger { return (member, theirs) }
+        }
+        return nil
+    }
+
+    /// The initial corruption check opens disputes whatever the other flags say.
+    private var isJudging: Bool { judges || dispute.isOpen }
+
+    private mutating func conclude(
+        _ comparison: Comparison, _ facts: Integrity.Facts, _ out: inout Outbox
+    ) -> HistoryVerdict {
+        invariant(comparison.poll.isComplete, "a comparison is concluded before all have answered")
+        // A leader's snapshot may have replaced the store meanwhile.
+        guard comparison.generation == facts.generation else { return .undecided }
+        let (poll, isWhole) = (comparison.poll, comparison.span.after == nil)
+        let (verdict, differing) = (poll.verdict, poll.differing)
+        agreeing = poll.agreeing
+        guard isJudging else { return verdict }
+        out.note(.compared(verdict, revision: comparison.span.through, differing: differing))
+        if verdict != .outvoted, isWhole || !dispute.needsWholeStore {
+            dispute.drop(verdict == .agreed ? dispute.opponents : Set(agreeing), &out)
+        }
+        if verdict == .undecided, !differing.isEmpty {
+            dispute.add(differing, inWholeStore: isWhole, now: facts.now, &out)
+        }
+        guard verdict == .outvoted else { return verdict }
+        let what =
+            switch differing.first.flatMap(poll.vote) {
+            case .otherLog: "log entries"
+            case .otherRecords: "leases, users or roles"
+            default: "keys"
+            }
+        let members = differing.map(Identity.text).joined(separator: ", ")
+        out.add(
+            .stop(
+                "its \(what) at revision \(comparison.span.through) differ from those of a majority, the members \(members)"
+            ))
+        return verdict
+    }
+}
+
+extension Integrity.Facts {
+    fileprivate var isProven: Bool { position.lineage?.isProven ?? false }
+}

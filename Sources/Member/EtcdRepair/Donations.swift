@@ -1,0 +1,100 @@
+import EtcdDataDirectory
+import EtcdInvariants
+
+/// The leader's side of repairs. It gives its store only if that continues the damaged member's history, a quorum without that member
+/// has confirmed that it is current, and a majority of the voters has the same hash. The store travels as any snapshot does.
+struct Donations {
+    private enum Stage {
+        case catchingUp(Ticket)
+        case comparing(HashPoll, generation: Int)
+        case sending
+        case pausing(until: Int64, StoreOffer)
+    }
+
+    private struct Donation {
+        let repair: UInt64
+        var stage = Stage.pausing(until: .min, .failed)
+        var attempts: Int64 = 0
+
+        /// Each attempt reads the whole store, so the pause after one doubles up to half a minute.
+        var backoff: Int64 { 250 << min(attempts, 7) }
+        /// The time that the others get to reach the revision that is compared.
+        var lead: Int64 { 25 << min(attempts, 5) }
+    }
+
+    /// By the member that has asked.
+    private var all: [UInt64: Donation] = [:]
+
+    func isBusy(receivers: Set<UInt64>) -> Bool {
+        all.contains { member, donation in
+            switch donation.stage {
+            case .catchingUp, .comparing: true
+            case .sending, .pausing: receivers.contains(member)
+            }
+        }
+    }
+
+    mutating func offer(
+        for request: StoreRequest, leaderURLs: [String], _ facts: Integrity.Facts, _ out: inout Outbox
+    ) -> StoreOffer {
+        let member = request.member
+        if facts.removed.contains(member) { return .removed }
+        guard facts.isLeader, let lineage = facts.position.lineage else { return .notLeader(leader: leaderURLs) }
+        guard facts.otherMembers.contains(member) else { return .notAMember }
+        if let relation = request.refusal(of: lineage) { return .otherHistory(relation) }
+        guard facts.fileSize <= request.room else { return .noRoom(bytes: facts.fileSize) }
+        all = all.filter { facts.otherMembers.contains($0.key) }
+        var donation =
+            all[member].flatMap { $0.repair == request.repair ? $0 : nil } ?? Donation(repair: request.repair)
+        defer { all[member] = donation }
+        switch donation.stage {
+        case .catchingUp, .comparing: return .comparing
+        case .sending:
+            if !facts.receivers.contains(member) {
+                donation.stage = .pausing(until: facts.now + donation.backoff, .failed)
+            }
+            return .sending
+        case .pausing(let until, let offer):
+            guard facts.now >= until else { return offer }
+            donation.attempts += 1
+            donation.stage = .catchingUp(out.order(.catchUp))
+            return .comparing
+        }
+    }
+
+    mutating func take(_ ticket: Ticket, _ result: Integrity.Result, _ facts: Integrity.Facts, _ out: inout Outbox) {
+        for (member, donation) in all {
+            let refused = Stage.pausing(until: facts.now + donation.backoff, .noMajority)
+            switch donation.stage {
+            case .catchingUp(ticket):
+                guard case .done = result else { return all[member, default: donation].stage = refused }
+                let poll = poll(without: member, after: donation.lead, facts, &out)
+                all[member]?.stage = .comparing(poll, generation: facts.generation)
+            case .comparing(var poll, let generation):
+                guard poll.take(ticket, result, now: facts.now, &out) else { continue }
+                if poll.verdict == .agreed, facts.isLeader, !facts.isDamaged, generation == facts.generation {
+                    invariant(!poll.asked.contains(member), "a damaged member has voted on its own repair")
+                    all[member]?.stage = .sending
+                    out.note(.donates(to: member))
+                    out.add(.sendStore(to: member, repair: donation.repair))
+                } else {
+                    all[member]?.stage = poll.isComplete ? refused : .comparing(poll, generation: generation)
+                }
+            case .catchingUp, .sending, .pausing: continue
+            }
+        }
+    }
+
+    private func poll(without member: UInt64, after lead: Int64, _ facts: Integrity.Facts, _ out: inout Outbox)
+        -> HashPoll
+    {
+        var poll = HashPoll(facts)
+        let revision = facts.position.revision
+        poll.ask(facts.memberID, .digest(HistorySpan(after: nil, through: revision)), after: [lead], &out)
+        for voter in facts.otherVoters where voter != member {
+            poll.ask(
+                voter, facts.hash(of: voter, at: revision, compacted: facts.compactedRevision), after: [lead], &out)
+        }
+        return poll
+    }
+}

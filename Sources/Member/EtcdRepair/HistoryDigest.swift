@@ -1,0 +1,44 @@
+import EtcdChecksum
+import EtcdMVCC
+
+/// The part of a store's history that members compare.
+package struct HistorySpan: Codable, Equatable, Sendable {
+    /// The changes after this revision count. Nil is for all that the store keeps, which takes reading the whole file.
+    package var after: Int64?
+    package var through: Int64
+    /// The entry after which leases, users and roles are compared, if they are.
+    package var index: UInt64?
+
+    package init(after: Int64?, through: Int64, index: UInt64? = nil) {
+        self.after = after
+        self.through = through
+        self.index = index
+    }
+}
+
+/// The hash of a ``HistorySpan`` as it is stored. Two of them can be compared if they have the same base.
+package struct HistoryDigest: Codable, Hashable, Sendable {
+    /// The revision after which every change counts.
+    package var base: Int64
+    package var hash: UInt32
+}
+
+extension HistoryDigest {
+    /// Nil if `view` does not have all of `span`, if it is damaged, or if `goesOn` returns false.
+    package init?(of span: HistorySpan, in view: StoreView, while goesOn: () -> Bool = { true }) {
+        guard (1...view.currentRevision).contains(span.through) else { return nil }
+        guard let after = span.after else {
+            guard let whole = try? view.hashByRevision(span.through, while: goesOn) else { return nil }
+            (base, hash) = (whole.compactRevision, whole.hash)
+            return
+        }
+        guard after >= max(0, view.compactedRevision), after <= span.through else { return nil }
+        // A stored key-value names its key and its revision.
+        var crc: UInt32 = 0
+        let end = try? view.changes(from: after + 1, through: span.through, byteLimit: .max) {
+            crc = CRC32C.update(crc, $0.encoded)
+        }
+        guard end != nil else { return nil }
+        (base, hash) = (after, crc)
+    }
+}

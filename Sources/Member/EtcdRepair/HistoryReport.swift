@@ -1,0 +1,61 @@
+import EtcdDataDirectory
+
+/// What a member says about its history.
+package struct HistoryReport: Codable, Equatable, Sendable {
+    /// The last entry that its store contains, and the revision after it.
+    package var index: UInt64
+    package var revision: Int64
+    package var digest: HistoryDigest?
+    /// The hash of its leases, users and roles after the entry that was asked about, if it still knows that.
+    package var records: UInt64?
+    /// Nil from an earlier release.
+    package var lineage: Lineage?
+
+    package init(
+        index: UInt64, revision: Int64, digest: HistoryDigest? = nil, records: UInt64? = nil, lineage: Lineage? = nil
+    ) {
+        self.index = index
+        self.revision = revision
+        self.digest = digest
+        self.records = records
+        self.lineage = lineage
+    }
+
+    /// How another member's history relates to this one.
+    package enum Vote: Hashable {
+        case same
+        /// It has applied other entries.
+        case otherLog
+        /// The same entries cannot have made both revisions.
+        case otherRevision(Int64, index: UInt64)
+        case otherKeys(HistoryDigest)
+        case otherRecords(UInt64)
+
+        /// Whether the two members may have one history.
+        func fits(_ second: Vote) -> Bool {
+            guard case .otherRevision(let revision, let index) = self,
+                case .otherRevision(let secondRevision, let secondIndex) = second
+            else { return self == second }
+            return HistoryReport(index: index, revision: revision)
+                .fits(HistoryReport(index: secondIndex, revision: secondRevision))
+        }
+    }
+
+    /// Whether one store can have been at both places. An entry makes one revision at most.
+    private func fits(_ other: HistoryReport) -> Bool {
+        guard index <= other.index else { return other.fits(self) }
+        return revision <= other.revision && UInt64(bitPattern: other.revision &- revision) <= other.index - index
+    }
+
+    var wellFormedLineage: Lineage? { lineage?.isWellFormed == true ? lineage : nil }
+
+    /// Nil if `other` shows nothing: it lags, or has compacted elsewhere.
+    package func vote(of other: HistoryReport) -> Vote? {
+        if let theirs = other.wellFormedLineage, lineage?.forks(from: theirs) == true { return .otherLog }
+        let theirs = other.digest.flatMap { $0.base == digest?.base ? $0 : nil }
+        if let theirs, theirs != digest { return .otherKeys(theirs) }
+        if !fits(other) { return .otherRevision(other.revision, index: other.index) }
+        if let records, let theirs = other.records, theirs != records { return .otherRecords(theirs) }
+        return theirs == nil || other.index < index ? nil : .same
+    }
+}

@@ -1,0 +1,231 @@
+import EtcdConfiguration
+import EtcdDataDirectory
+import EtcdInvariants
+import EtcdMVCC
+
+/// Everything that a running member does to find out whether its store is right, and to help a member whose store is not.
+///
+/// Facts go in and actions come out. Each protocol is a state machine that waits for the results of its own tickets:
+/// ``Comparisons`` of this store with the voters', ``Donations`` of it to damaged members, ``BaseConfirmation`` for backups, and
+/// etcd's ``HashCheck``s. All count answers by one ``HashPoll``. The damaged member's side is ``StoreRepair``.
+package struct Integrity {
+    /// Milliseconds between two comparisons of new revisions. With their timeouts, a difference is found within ten seconds.
+    package static let usualPause: Int64 = 2_000
+
+    /// The member and its cluster at one moment. Times are in milliseconds.
+    package struct Facts {
+        package var now: Int64 = 0
+        package var memberID: UInt64
+        /// 0 for none.
+        package var leader: UInt64 = 0
+        package var isVoter = true
+        /// Both in ascending order.
+        package var otherVoters: [UInt64] = []
+        package var otherMembers: [UInt64] = []
+        package var removed: Set<UInt64> = []
+        /// Without a digest.
+        package var position: HistoryReport
+        package var compactedRevision: Int64 = 0
+        /// ``OwnHistory/generation``.
+        package var generation = 0
+        package var isDamaged = false
+        /// Where the log in memory begins. A member that is further behind needs a snapshot.
+        package var firstIndex: UInt64 = 1
+        /// The members to which a snapshot is on its way.
+        package var receivers: Set<UInt64> = []
+        package var fileSize = 0
+        package var requestTimeout: Int64 = 7_000
+        package var pause = Integrity.usualPause
+
+        package init(memberID: UInt64, position: HistoryReport) {
+            self.memberID = memberID
+            self.position = position
+        }
+
+        var isLeader: Bool { leader == memberID }
+        /// A slow disk reads 10 MB a second.
+        var maximumRead: Int64 { Int64(fileSize / 10_000) }
+        /// How long a member may take to hash its whole store.
+        var wholeTimeout: Int64 { requestTimeout + maximumRead }
+
+        /// For the revision of a compaction, members give that compaction's hash, and etcd 3.4 none. Their current one is the same as
+        /// this store's until the next write.
+        func hash(of member: UInt64, at revision: Int64, compacted: Int64) -> Work {
+            .hash(of: member, revision: revision > compacted ? revision : 0, timeout: wholeTimeout)
+        }
+    }
+
+    /// What the owner does, and then reports exactly once.
+    package enum Work: Equatable {
+        case pause(Int64)
+        /// Wait until the store has all that the cluster had committed.
+        case catchUp
+        case digest(HistorySpan)
+        case hashStore
+        case listCompactionHashes
+        /// Only members of this project answer this.
+        case history(of: UInt64, HistorySpan, timeout: Int64)
+        case hash(of: UInt64, revision: Int64, timeout: Int64)
+    }
+
+    package enum Result {
+        case failed
+        case done
+        case digest(HistoryDigest)
+        case ownHash(RevisionHash)
+        case compactionHashes([RevisionHash])
+        case history(HistoryReport)
+        case hash(MemberHash)
+    }
+
+    package enum Action: Equatable {
+        case work(Ticket, Work)
+        case note(Note)
+        /// Stop using the store, for this reason.
+        case stop(String)
+        /// Keep on disk that these members contradict this one.
+        case dispute(Set<UInt64>)
+        /// Ask for what an operator has decided, and tell ``Integrity/keepStore()``.
+        case readDecision
+        /// The store is that of a member with this history.
+        case adopt(Lineage)
+        /// Give the store a new origin: a majority has the same, and nobody can prove where it came from.
+        case chooseOrigin
+        case sendStore(to: UInt64, repair: UInt64)
+        case confirmBase(UInt64, Bool)
+        case raiseAlarm(member: UInt64)
+    }
+
+    /// An event for the member's log.
+    package enum Note: Equatable {
+        /// This member has compared its history up to `revision`; the members `differing` have another.
+        case compared(HistoryVerdict, revision: Int64, differing: [UInt64])
+        /// This member refuses clients from now on because of a dispute, or serves them again.
+        case refusesClients(Bool)
+        /// This leader sends its store to a member that repairs itself.
+        case donates(to: UInt64)
+        case check(HashCheckNote)
+    }
+
+    private let settings: CorruptionChecks
+    private var comparisons: Comparisons
+    private var donations = Donations()
+    private var checks: [HashCheck] = []
+    private var bases: [(id: UInt64, confirmation: BaseConfirmation)] = []
+    private var out = Outbox()
+    private var isStopped = false
+    package private(set) var isReady = false
+
+    package init(_ settings: CorruptionChecks) {
+        self.settings = settings
+        // Whoever sets these flags wants the alarm, which a member that repairs itself would forestall.
+        comparisons = Comparisons(judges: settings.periodMilliseconds == 0 && !settings.compactions)
+    }
+
+    /// Whether the store may be wrong, so that clients must go to other members.
+    package var refusesClients: Bool { comparisons.dispute.refusesClients }
+
+    /// Whether a snapshot must wait. A copy of a disputed store would decide by chance.
+    package var isDisputed: Bool { comparisons.dispute.isOpen }
+
+    /// Whether the store came without checksums, and no other member has been asked about all of it since.
+    package var isUnverified: Bool { comparisons.isUnverified && !isStopped }
+
+    /// Whether this member is comparing or sending its store for a repair.
+    package func isDonating(receivers: Set<UInt64>) -> Bool { donations.isBusy(receivers: receivers) }
+
+    /// To be called in the first turn: a member that parted from its cluster may never become ready.
+    ///
+    /// - Parameter opponents: the members that are known to contradict this one.
+    package mutating func start(_ facts: Facts, opponents: Set<UInt64>) -> [Action] {
+        comparisons.start(facts, opponents: opponents, &out)
+        return out.take()
+    }
+
+    /// The member serves from now on.
+    package mutating func becomeReady() -> [Action] {
+        invariant(!isReady, "a member becomes ready once")
+        isReady = true
+        if settings.periodMilliseconds > 0 {
+            checks.append(HashCheck(.currentRevision, every: settings.periodMilliseconds, &out))
+        }
+        if settings.compactions {
+            checks.append(HashCheck(.compactions, every: settings.compactionsMilliseconds, &out))
+        }
+        return out.take()
+    }
+
+    /// The member is about to stop: it judges nothing more. What others wait for goes on.
+    package mutating func stopJudging() { isStopped = true }
+
+    /// The member has stopped, and no more results come.
+    package mutating func end() -> [Action] {
+        defer { bases = [] }
+        return bases.map { .confirmBase($0.id, false) }
+    }
+
+    package mutating func take(_ ticket: Ticket, _ result: Result, _ facts: Facts) -> [Action] {
+        if !isStopped {
+            comparisons.take(ticket, result, facts, &out)
+            for place in checks.indices { checks[place].take(ticket, result, facts, &out) }
+        }
+        donations.take(ticket, result, facts, &out)
+        for place in bases.indices { bases[place].confirmation.take(ticket, result, facts, &out) }
+        return finishBases()
+    }
+
+    /// An operator has decided for this member's store.
+    package mutating func keepStore() -> [Action] {
+        comparisons.dispute.close(&out)
+        return out.take()
+    }
+
+    /// Answers a damaged member. `leaderURLs` are those of the leader, if this member knows one.
+    package mutating func offerStore(
+        for request: StoreRequest, leaderURLs: [String], _ facts: Facts
+    ) -> (StoreOffer, [Action]) {
+        if request.isDecided { comparisons.dispute.drop([request.member], &out) }
+        let offer = donations.offer(for: request, leaderURLs: leaderURLs, facts, &out)
+        return (offer, out.take())
+    }
+
+    /// Finds out whether the cluster confirms the snapshot just taken, which has the history from `compacted` to `revision`.
+    /// ``Action/confirmBase(_:_:)`` tells, with `id`.
+    package mutating func confirmBase(_ id: UInt64, revision: Int64, compacted: Int64, _ facts: Facts) -> [Action] {
+        invariant(!bases.contains { $0.id == id }, "a base is confirmed once")
+        bases.append((id, BaseConfirmation(revision: revision, compacted: compacted, facts, &out)))
+        return finishBases()
+    }
+
+    private mutating func finishBases() -> [Action] {
+        for (id, confirmation) in bases {
+            if let isConfirmed = confirmation.outcome { out.add(.confirmBase(id, isConfirmed)) }
+        }
+        bases.removeAll { $0.confirmation.outcome != nil }
+        return out.take()
+    }
+}
+
+/// Names one ``Integrity/Work``.
+package typealias Ticket = UInt64
+
+/// The actions of one step.
+struct Outbox {
+    private var actions: [Integrity.Action] = []
+    private var lastTicket: Ticket = 0
+
+    mutating func add(_ action: Integrity.Action) { actions.append(action) }
+
+    mutating func note(_ note: Integrity.Note) { add(.note(note)) }
+
+    mutating func order(_ work: Integrity.Work) -> Ticket {
+        lastTicket += 1
+        add(.work(lastTicket, work))
+        return lastTicket
+    }
+
+    mutating func take() -> [Integrity.Action] {
+        defer { actions = [] }
+        return actions
+    }
+}

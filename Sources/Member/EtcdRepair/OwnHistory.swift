@@ -1,0 +1,58 @@
+import EtcdDataDirectory
+import EtcdInvariants
+import EtcdRaftMessages
+
+/// What a running member knows about its own history. It follows every entry that is applied, and every snapshot of a leader.
+package struct OwnHistory {
+    /// The changes of leases, users and roles that are remembered at least. Others ask half a second later, and a member takes some
+    /// 50,000 grants a second.
+    private static let rememberedChanges = 32_768
+    /// Raft installs one snapshot at a time, and a few may arrive meanwhile.
+    private static let rememberedLabels = 4
+
+    /// What belongs into `member/history`.
+    package var record: HistoryRecord
+    /// Counts the leaders' snapshots that have replaced the store.
+    package private(set) var generation = 0
+    /// The hash of leases, users and roles from each index on, in order.
+    private var records: [(index: UInt64, digest: UInt64)]
+    private var labels: [Lineage] = []
+
+    /// - Parameter records: the hash of leases, users and roles in the store, which has the entries up to `index`.
+    package init(_ record: HistoryRecord, records: UInt64, at index: UInt64) {
+        self.record = record
+        self.records = [(index, records)]
+    }
+
+    package mutating func applied(_ entry: Entry, records digest: UInt64) {
+        record.lineage.note(entry)
+        guard let last = records.last, last.digest != digest, entry.index > last.index else { return }
+        if records.count == 2 * Self.rememberedChanges { records.removeFirst(Self.rememberedChanges) }
+        records.append((entry.index, digest))
+    }
+
+    /// The hash of leases, users and roles after the entry at `index`, which is applied. Nil if that is forgotten.
+    package func records(at index: UInt64) -> UInt64? { records.last { $0.index <= index }?.digest }
+
+    /// Why the snapshot in `message` must not replace this store; nil if it may.
+    ///
+    /// Only evidence refuses one. Members of etcd have none to give, and a follower that needs a snapshot has no other way on.
+    package mutating func refusal(of message: Message) -> String? {
+        if record.opponents.contains(message.from) { return "its store was seen to differ from this one" }
+        guard let label = SnapshotLabel(message) else { return nil }
+        let relation = label.lineage.relation(to: record.lineage)
+        if relation == .otherLog || relation == .otherOrigin && record.lineage.isProven { return relation.description }
+        labels = labels.suffix(Self.rememberedLabels - 1) + [label.lineage]
+        return nil
+    }
+
+    /// A leader's snapshot at `index` has replaced the store, with a database that has the entries up to `applied`.
+    package mutating func installed(at index: UInt64, records digest: UInt64, applied: UInt64) {
+        invariant(applied >= index, "a leader's database is behind its snapshot")
+        var unlabelled = record.lineage.at(index)
+        unlabelled.isProven = false
+        record = HistoryRecord(labels.last { $0.through == index } ?? unlabelled)
+        records = [(applied, digest)]
+        generation += 1
+    }
+}

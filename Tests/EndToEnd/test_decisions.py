@@ -1,0 +1,173 @@
+"""Where nothing shows whose store is right, a member stops serving, keeps every file, and waits for a person."""
+
+import json
+import shutil
+import urllib.request
+
+import pytest
+
+from harness.api import Failure
+from harness.cluster import OURS
+from harness.waiting import wait_until
+from test_checksums import etcdutl
+from test_damage import MARK, damage
+from test_repair import REPAIRED, database, filled, injure, other_value, reconnect, set_aside, status_of, value_of
+
+pytestmark = pytest.mark.ours_only
+
+WAITS = "this member waits for a decision"
+
+
+def standing(member) -> dict:
+    with urllib.request.urlopen(f"http://{member.endpoint}/swift-etcd/v1/standing", timeout=5) as response:
+        return json.load(response)
+
+
+def assert_waits(member, **expected) -> None:
+    wait_until(lambda: WAITS in member.log(), f"{member} to wait for a decision")
+    found = standing(member)
+    assert {name: found.get(name) for name in expected} == expected
+    assert [status_of(member, path) for path in ("/livez", "/readyz", "/health")] == [200, 503, 503]
+    assert value_of(member, "swift_etcd_decision_needed") == 1
+    assert member.call("KV.Range", key=b"k20", serializable=True).code == "UNAVAILABLE"
+    assert set_aside(member) == []
+
+
+def decide(member, choice: str) -> None:
+    result = etcdutl("decide", choice, member.data_dir)
+    assert result.returncode == 0, result.stderr
+
+
+def serves(member) -> str | None:
+    member.wait_healthy()
+    reconnect(member)
+    return member.get("k20")
+
+
+@pytest.mark.parametrize("choice", ["give way", "force a new cluster"])
+def test_empty_members_do_not_outvote_a_restored_one(cluster_with, choice):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    member = cluster.members[0]
+    backup = member.directory / "backup.db"
+    for one in cluster.members:
+        one.stop()
+    shutil.copy(database(member), backup)
+    for one in cluster.members:
+        shutil.rmtree(one.data_dir)
+    result = etcdutl(
+        "snapshot", "restore", backup, "--skip-hash-check", "--name", member.name, "--data-dir", member.data_dir,
+        "--initial-cluster", member.initial_cluster, "--initial-advertise-peer-urls", member.peer_url,
+        "--initial-cluster-token", member.options["initial-cluster-token"])
+    assert result.returncode == 0, result.stderr
+    for one in cluster.members:
+        one.launch()
+    assert_waits(member, state="undecided", relation="otherOrigin", contents={"keys": 60, "revision": 61})
+    assert etcdutl("decide", "--give-way", "--member", "1", member.data_dir).returncode == 1
+    assert etcdutl("decide", "--give-way", cluster.members[1].data_dir).returncode == 1
+    if choice == "give way":
+        decide(member, "--give-way")
+        assert serves(member) is None
+        assert MARK.decode() in etcdutl("export", set_aside(member)[0]).stdout
+    else:
+        for one in cluster.members:
+            one.stop()
+        member.launch("--force-new-cluster")
+        assert serves(member).startswith(MARK.decode())
+
+
+def test_members_that_have_begun_again_do_not_outvote_the_survivor(cluster_with):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    survivor, *others = cluster.members
+    for one in cluster.members:
+        one.stop()
+    for one in others:
+        shutil.rmtree(one.data_dir)
+        one.launch()
+    for one in others:
+        assert serves(one) is None
+    # In a later term than the survivor's, so that it does not become their leader.
+    for one in others * 2:
+        cluster.move_leader(one)
+    survivor.launch()
+    assert_waits(survivor, state="undecided", relation="otherLog")
+    assert MARK in database(survivor).read_bytes()
+
+
+def test_a_database_that_is_ahead_of_its_cluster_is_not_served(cluster_with):
+    (other,) = filled(cluster_with, OURS).members
+    other.stop()
+    cluster = cluster_with(OURS, OURS, OURS)
+    member = cluster.followers()[0]
+    member.stop()
+    shutil.copy(database(other), database(member))
+    member.launch()
+    assert_waits(member, state="undecided", damage="ahead")
+    assert "ready to serve" not in member.log()
+    decide(member, "--give-way")
+    assert serves(member) is None
+
+
+def test_a_dispute_outlasts_restarts_until_it_is_decided(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS, snapshot_count=20, snapshot_catchup_entries=5)
+    wrong, right, behind = cluster.members
+    cluster.move_leader(wrong)
+    behind.stop()
+    for number in range(60):
+        wrong.put(f"k{number:02}", MARK.decode())
+    wrong.stop()
+    other_value(database(wrong))
+    wrong.launch()
+    for member, opponent in ((wrong, right), (right, wrong)):
+        wait_until(lambda member=member: WAITS in member.log(), "a dispute")
+        assert_waits(member, state="disputed", opponents=[standing(opponent)["member"]])
+    behind.launch()
+    right.stop()
+    right.launch()
+    wait_until(lambda: "ready to serve" in right.log(), "the restart")
+    assert_waits(right, state="disputed")
+    assert MARK.upper() not in database(behind).read_bytes()
+    decide(wrong, "--give-way")
+    assert [serves(member) for member in cluster.members] == [MARK.decode()] * 3
+
+
+def test_a_file_that_reads_well_again_is_used(cluster_with):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    member, other = cluster.followers()
+    other.stop()
+    injure(member)
+    wait_until(lambda: "the repair is waiting" in member.log(), "the member to wait for a majority")
+    content = database(member).read_bytes()
+    place = content.index(MARK) // 4096 * 4096
+    with open(database(member), "r+b") as file:
+        file.seek(place)
+        file.write(bytes([content[place] ^ 1]))
+    assert serves(member).startswith(MARK.decode())
+    assert member.starts == 1 and set_aside(member) == []
+
+
+def test_a_forced_member_is_repaired_by_those_that_have_joined_it(cluster_with):
+    cluster = filled(cluster_with, OURS)
+    (member,) = cluster.members
+    member.stop()
+    member.start("--force-new-cluster")
+    reconnect(member)
+    cluster.add(OURS)
+    cluster.add(OURS)
+    member.ask("Maintenance.Defragment")
+    damage(member)
+    assert isinstance(member.call("KV.Range", key=b"k20", serializable=True), Failure)
+    wait_until(lambda: REPAIRED in member.log(), "the repair")
+    assert serves(member).startswith(MARK.decode())
+
+
+def test_a_difference_in_users_is_found(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS)
+    member = cluster.followers()[0]
+    member.ask("Auth.RoleAdd", name="role-as-written")
+    member.ask("Auth.RoleGet", role="role-as-written")
+    member.stop()
+    database(member).write_bytes(database(member).read_bytes().replace(b"role-as-written", b"role-is-changed"))
+    (member.data_dir / "member/checksums").unlink()
+    member.launch()
+    wait_until(lambda: REPAIRED in member.log(), "the repair")
+    assert "leases, users or roles" in member.log()

@@ -1,0 +1,183 @@
+import EtcdConfiguration
+import EtcdDataDirectory
+import EtcdMVCC
+import Testing
+
+@testable import EtcdRepair
+
+/// Member 1 beside voters that answer at once, and what it decides in which second.
+private struct Scene {
+    enum Peer {
+        case ours(hash: UInt32, Lineage = Lineage(".a"))
+        case etcd(hash: UInt32)
+        case down
+    }
+
+    var peers: [Peer]
+    var facts = Integrity.Facts(memberID: 1, position: HistoryReport(index: 10, revision: 5))
+    private var integrity: Integrity
+    private var due: [(time: Int64, ticket: Ticket, work: Integrity.Work)] = []
+    private var lines: [String] = []
+
+    init(
+        _ peers: Peer..., lineage: Lineage = Lineage(".a"), leader: UInt64 = 2, opponents: Set<UInt64> = [],
+        period: Int64 = 0
+    ) {
+        self.peers = peers
+        facts.leader = leader
+        facts.position.lineage = lineage
+        facts.otherVoters = peers.indices.map { UInt64($0 + 2) }
+        facts.otherMembers = facts.otherVoters
+        integrity = Integrity(
+            CorruptionChecks(initial: false, periodMilliseconds: period, compactions: false, compactionsMilliseconds: 0)
+        )
+        follow(integrity.start(facts, opponents: opponents))
+        follow(integrity.becomeReady())
+    }
+
+    mutating func pass(seconds: Int64) -> [String] {
+        let end = facts.now + seconds * 1_000
+        while let next = due.indices.min(by: { due[$0].time < due[$1].time }), due[next].time <= end {
+            let (time, ticket, work) = due.remove(at: next)
+            facts.now = time
+            follow(integrity.take(ticket, result(of: work), facts))
+        }
+        facts.now = end
+        defer { lines = [] }
+        return lines
+    }
+
+    mutating func offer(to lineage: Lineage, isDecided: Bool = false) -> StoreOffer {
+        var request = StoreRequest(member: 2, repair: 9, room: 1, lineage: lineage)
+        request.isDecided = isDecided
+        let (offer, actions) = integrity.offerStore(for: request, leaderURLs: [], facts)
+        follow(actions)
+        return offer
+    }
+
+    mutating func confirmBase() { follow(integrity.confirmBase(1, revision: 5, compacted: 0, facts)) }
+
+    /// This member's hash is 7.
+    private func result(of work: Integrity.Work) -> Integrity.Result {
+        switch work {
+        case .pause, .catchUp: return .done
+        case .digest(let span): return .digest(HistoryDigest(base: span.after ?? -1, hash: 7))
+        case .hashStore: return .ownHash(RevisionHash(hash: 7, revision: 5, compactRevision: -1, currentRevision: 5))
+        case .listCompactionHashes: return .compactionHashes([])
+        case .history(let member, let span, _):
+            guard case .ours(let hash, let lineage) = peers[Int(member - 2)] else { return .failed }
+            // The stores differ in an old revision.
+            let digest = HistoryDigest(base: span.after ?? -1, hash: span.after == nil ? hash : 7)
+            return .history(HistoryReport(index: 10, revision: 5, digest: digest, lineage: lineage))
+        case .hash(let member, _, _):
+            switch peers[Int(member - 2)] {
+            case .ours(let hash, _), .etcd(let hash):
+                return .hash(MemberHash(memberID: member, hash: hash, compactRevision: -1, currentRevision: 5))
+            case .down: return .failed
+            }
+        }
+    }
+
+    private mutating func follow(_ actions: [Integrity.Action]) {
+        for action in actions {
+            var line: String?
+            switch action {
+            case .work(let ticket, let work):
+                let pause: Int64 = if case .pause(let milliseconds) = work { milliseconds } else { 0 }
+                due.append((facts.now + pause, ticket, work))
+            case .stop: (line, facts.isDamaged) = ("stop", true)
+            case .dispute(let opponents): line = "dispute \(opponents.sorted())"
+            case .note(.refusesClients(let refuses)): line = refuses ? "refuse clients" : "serve clients"
+            case .adopt(let lineage):
+                facts.position.lineage?.adopt(lineage)
+                line = "adopt origin \(lineage.origin ?? 0)"
+            case .chooseOrigin:
+                facts.position.lineage?.begin(with: 99)
+                line = "choose origin"
+            case .sendStore(let member, _): line = "send store to \(member)"
+            case .confirmBase(_, let isConfirmed): line = "base \(isConfirmed)"
+            case .raiseAlarm(let member): line = "alarm for \(member)"
+            case .note, .readDecision: break
+            }
+            if let line { lines.append("\(facts.now / 1_000): \(line)") }
+        }
+    }
+}
+
+@Suite struct IntegrityTranscriptTests {
+    @Test func aMemberStopsOnlyIfAMajorityHasAnotherStore() {
+        var (outvoted, right) = (Scene(.ours(hash: 8), .ours(hash: 8)), Scene(.ours(hash: 8), .ours(hash: 7)))
+        #expect(outvoted.pass(seconds: 60) == ["2: stop"])
+        #expect(right.pass(seconds: 60) == [])
+    }
+
+    @Test func anIdleMemberFindsThatTheOthersHaveBegunAgain() {
+        var scene = Scene(.ours(hash: 7), .ours(hash: 7))
+        #expect(scene.pass(seconds: 60) == [])
+        scene.peers = [.ours(hash: 7, Lineage(".x")), .ours(hash: 7, Lineage(".x"))]
+        #expect(scene.pass(seconds: 10) == ["62: stop"])
+    }
+
+    @Test func aDisputeOutlastsItsOpponentAndEndsWithAMajority() {
+        var scene = Scene(.ours(hash: 8), .down)
+        #expect(scene.pass(seconds: 10) == ["2: dispute [2]", "7: refuse clients"])
+        scene.peers = [.down, .down]
+        #expect(scene.pass(seconds: 600) == [])
+        scene.peers = [.down, .ours(hash: 7)]
+        #expect(scene.pass(seconds: 10) == ["612: dispute []", "612: serve clients"])
+    }
+
+    @Test func aDisputeOutlastsARestartAndAMemberOfEtcdMayEndIt() {
+        var scene = Scene(.ours(hash: 8), .etcd(hash: 7), opponents: [2])
+        #expect(scene.pass(seconds: 10) == ["0: refuse clients", "2: dispute []", "2: serve clients"])
+    }
+
+    @Test func twoAgainstTwoIsADispute() {
+        var scene = Scene(.ours(hash: 7), .ours(hash: 8), .ours(hash: 8))
+        #expect(scene.pass(seconds: 10) == ["2: dispute [3, 4]", "7: refuse clients"])
+    }
+
+    @Test func aDisputeEndsWhenTheOpponentGivesWayOrIsRemoved() {
+        var (decided, removed) = (Scene(.down, .down, opponents: [2]), Scene(.down, .down, opponents: [2]))
+        _ = decided.offer(to: Lineage(".a"), isDecided: true)
+        #expect(decided.pass(seconds: 5) == ["0: refuse clients", "0: dispute []", "0: serve clients"])
+        removed.facts.removed = [2]
+        #expect(removed.pass(seconds: 5) == ["0: refuse clients", "2: dispute []", "2: serve clients"])
+    }
+
+    @Test func aLineageIsLearnedOnlyFromAnEqualStore() {
+        let unknown = Lineage(".a", origin: nil, isProven: false)
+        var follower = Scene(.ours(hash: 7, Lineage(".a", origin: 5)), .down, lineage: unknown)
+        #expect(follower.pass(seconds: 60) == ["2: adopt origin 5"])
+        var leader = Scene(.ours(hash: 7, unknown), .down, lineage: unknown, leader: 1)
+        #expect(leader.pass(seconds: 60) == ["2: choose origin"])
+        var stranger = Scene(.ours(hash: 8), .down, lineage: unknown, leader: 1)
+        #expect(stranger.pass(seconds: 60) == ["2: dispute [2]", "7: refuse clients"])
+    }
+
+    @Test func aLeaderGivesItsStoreOnlyWithinOneHistoryAndWithAMajority() {
+        var scene = Scene(.down, .down, leader: 1)
+        #expect(scene.offer(to: Lineage(".a", origin: 5)) == .otherHistory(.otherOrigin))
+        #expect(scene.offer(to: Lineage(".a")) == .comparing)
+        #expect(scene.pass(seconds: 1) == [])
+        scene.peers = [.down, .etcd(hash: 7)]
+        #expect(scene.offer(to: Lineage(".a")) == .comparing)
+        #expect(scene.pass(seconds: 1) == ["1: send store to 2"])
+        #expect(scene.offer(to: Lineage(".a")) == .sending)
+    }
+
+    @Test func aBaseNeedsAMajorityAndWaitsForAMemberThatLags() {
+        var (wrong, late) = (Scene(.etcd(hash: 8), .etcd(hash: 8)), Scene(.down, .down))
+        wrong.confirmBase()
+        #expect(wrong.pass(seconds: 10) == ["2: base false"])
+        late.confirmBase()
+        #expect(late.pass(seconds: 1) == [])
+        late.peers = [.down, .etcd(hash: 7)]
+        #expect(late.pass(seconds: 10) == ["2: base true"])
+    }
+
+    @Test func etcdsPeriodicCheckRaisesTheAlarmInsteadOfStopping() {
+        var scene = Scene(.ours(hash: 8), .ours(hash: 8), leader: 1, period: 6_000)
+        #expect(scene.pass(seconds: 10) == ["6: alarm for 2"])
+    }
+}

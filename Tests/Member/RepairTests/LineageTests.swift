@@ -1,0 +1,106 @@
+import EtcdDataDirectory
+import EtcdRaftMessages
+import EtcdRepair
+import Testing
+
+extension Lineage {
+    /// A letter for each entry: its data, or `.` for none. A space begins the next term, and the first is term 2.
+    init(_ log: String, origin: UInt64? = Lineage.empty, isProven: Bool = true) {
+        self.init(origin: origin, isProven: isProven)
+        for (number, term) in log.split(separator: " ", omittingEmptySubsequences: false).enumerated() {
+            for letter in term.utf8 {
+                note(Entry(term: UInt64(number + 2), index: through + 1, data: letter == 0x2e ? [] : [letter]))
+            }
+        }
+    }
+}
+
+/// Which store may take the place of which.
+@Suite struct LineageTests {
+    @Test(arguments: [
+        (Lineage(".ab"), Lineage(".ab"), Lineage.Relation.continues), (Lineage(".abc .d"), Lineage(".ab"), .continues),
+        // A term without writes is no part of a history.
+        (Lineage(".ab  .c"), Lineage(".ab ."), .continues),
+        // It lacks a write.
+        (Lineage(".a"), Lineage(".ab"), .unknown),
+        // Emptied members have elected a leader in the same term again.
+        (Lineage(".xbcd"), Lineage(".ab"), .otherLog), (Lineage(".xbc .d"), Lineage(".abc .d"), .otherLog),
+        // Members have gone on from older copies of their directories.
+        (Lineage(".a .xyz"), Lineage(".abc"), .otherLog),
+        // One was restored from a backup, and the other was not.
+        (Lineage(".ab"), Lineage(".ab", origin: 7), .otherOrigin),
+        (Lineage(".ab", origin: 7), Lineage(".a"), .otherOrigin),
+        (Lineage(".ab"), Lineage("", origin: 7), .otherOrigin),
+        // Its file was replaced, or the member's origin is not known.
+        (Lineage(".ab", isProven: false), Lineage(".a"), .unknown),
+        (Lineage(".ab"), Lineage(".a", origin: nil), .unknown),
+        // What counts is the history that the member had, whatever has become of its file.
+        (Lineage(".ab"), Lineage(".a", isProven: false), .continues),
+        // A member that joins has nothing to lose.
+        (Lineage(".ab", origin: 7), Lineage(""), .continues),
+    ])
+    func aStoreContinuesOnlyItsOwnHistory(store: Lineage, member: Lineage, expected: Lineage.Relation) {
+        #expect(store.relation(to: member) == expected)
+    }
+
+    @Test func aMemberThatHasMissedTooManyElectionsIsNotContinued() {
+        let log = { (terms: Int) in Lineage(Array(repeating: ".a", count: terms).joined(separator: " ")) }
+        #expect(log(Lineage.maximumTerms + 1).relation(to: log(2)) == .continues)
+        #expect(log(Lineage.maximumTerms + 2).relation(to: log(2)) == .unknown)
+    }
+
+    @Test func anAdoptedHistoryIsTheTeachersAtAnyDistance() {
+        let whole = Lineage(".abc .de .f", origin: 7)
+        for own in 0...whole.through {
+            for theirs in 0...whole.through {
+                var learner = whole.at(own)
+                (learner.origin, learner.isProven) = (nil, false)
+                learner.adopt(whole.at(theirs))
+                #expect(learner == whole.at(own), "\(own) from \(theirs)")
+            }
+        }
+    }
+
+    @Test func aRecordThatEndsBeforeTheSnapshotProvesNothing() { #expect(!Lineage(".ab").at(4).isProven) }
+
+    @Test func aChangedEncodingIsRefusedOrWellFormed() {
+        let lineage = Lineage(".abc .de .f", origin: .max)
+        let bytes = lineage.encoded
+        #expect(bytes.withUnsafeBytes { Lineage(decoding: $0) } == lineage)
+        for place in bytes.indices {
+            for value in UInt8.min...UInt8.max {
+                var changed = bytes
+                changed[place] = value
+                guard var decoded = changed.withUnsafeBytes({ Lineage(decoding: $0) }) else { continue }
+                decoded.adopt(lineage)
+                #expect(decoded.at(3).through == 3)
+            }
+        }
+    }
+
+    @Test(arguments: [
+        (Lineage(".ab"), false, false, Lineage.Relation?.none), (Lineage(".ab"), true, false, .unknown),
+        (Lineage(".ab"), true, true, nil), (Lineage(".ab", origin: 7), false, false, .otherOrigin),
+        (Lineage(".ab", origin: 7), false, true, nil), (Lineage(".xb"), false, true, .otherLog),
+    ])
+    func anOperatorDecidesAllButAnotherLog(own: Lineage, isAhead: Bool, isDecided: Bool, refusal: Lineage.Relation?) {
+        var request = StoreRequest(member: 2, repair: 1, room: 0, lineage: own)
+        (request.isAhead, request.isDecided) = (isAhead, isDecided)
+        #expect(request.refusal(of: Lineage(".abc")) == refusal)
+    }
+
+    @Test(arguments: [
+        (Lineage?.some(Lineage(".abc")), false), (Lineage(".abc", origin: 7), true), (Lineage(".xbc"), true),
+        (Lineage(".abc", origin: 7, isProven: false), false), (nil, false),
+    ])
+    func onlyEvidenceRefusesASnapshot(leader: Lineage?, isRefused: Bool) {
+        var history = OwnHistory(HistoryRecord(Lineage(".a")), records: 0, at: 2)
+        var message = Message(
+            type: .snapshot, to: 2, context: leader.map { SnapshotLabel($0, repair: nil).encoded } ?? [])
+        message.snapshot = Snapshot(data: [], metadata: SnapshotMetadata(confState: ConfState(), index: 4, term: 2))
+        #expect((history.refusal(of: message) != nil) == isRefused)
+        guard !isRefused else { return }
+        history.installed(at: 4, records: 0, applied: 4)
+        #expect(history.record.lineage.isProven == (leader?.isProven ?? false))
+    }
+}
