@@ -85,7 +85,9 @@ enum MemberReplace {
                 announce(id, cluster, wish, connection.output)
                 if connection.invocation[noWait] { return say("Then run this command again without --no-wait.") }
             case .wait(let reason):
-                say(reason.prefix(1).uppercased() + reason.dropFirst() + " …")
+                say(
+                    (reason.hasPrefix(wish.name + " ") ? reason : reason.prefix(1).uppercased() + reason.dropFirst())
+                        + " …")
                 try await Task.sleep(for: pause)
             case .done(let id, let text):
                 let json = "{\"member\":\"\(NumberText.hex(id))\",\"done\":true}\n"
