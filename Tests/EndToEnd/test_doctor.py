@@ -128,6 +128,15 @@ def test_the_commands_mend_a_full_store(cluster_with, kind):
     assert Report([member.endpoint]).code == 0
 
 
+def test_the_commands_mend_a_store_near_its_quota(cluster_with):
+    [member] = cluster_with(OURS, quota_backend_bytes=8_000_000).members
+    while member.ask("Maintenance.Status").dbSize < 6_500_000:
+        member.put("key", "x" * 200_000)
+        member.ask("Maintenance.Hash")  # brings it into the file
+    typed(Report([member.endpoint]).commands("quota"))
+    assert Report([member.endpoint]).code == 0
+
+
 def test_the_commands_mend_a_full_store_beside_a_learner(cluster_with):
     cluster = cluster_with(OURS, quota_backend_bytes=2_000_000)
     [voter] = cluster.members

@@ -400,6 +400,54 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
         #expect(diagnosis.level == .critical && !diagnosis.text.contains("--force-new-cluster"))
     }
 
+    /// The commands of the findings about members, when each of `standings` has the state and the opponents given.
+    private func choices(
+        of count: Int = 3, _ standings: [Int: String], _ change: (inout ClusterFacts) -> Void = { _ in }
+    ) -> [String] {
+        var facts = ClusterFacts.healthy(count)
+        for (number, fields) in standings {
+            let json = #"{"member":"\#(number)","cluster":"c1","dataDirectory":"/a b",\#(fields)}"#
+            facts.standings += [MemberStanding(json: Array(json.utf8))].compactMap(\.self)
+            facts.endpoints[number - 1].read = .failure(Obstacle(.refusal, "unavailable"))
+        }
+        change(&facts)
+        let diagnosis = Diagnosis(facts, commands: CommandWriter())
+        #expect(diagnosis.level == .critical && diagnosis.findings.allSatisfy { $0.commands.count <= 1 })
+        return diagnosis.findings.flatMap(\.commands)
+    }
+
+    @Test func eachChoiceInADisputeCanWork() {
+        func against(_ ids: String...) -> String { #""state":"disputed","opponents":\#(ids)"# }
+        let giveWay = [
+            "etcdutl decide --give-way --member=1 '/a b'  # on a",
+            "etcdutl decide --give-way --member=2 '/a b'  # on b",
+        ]
+        #expect(choices([1: against("2"), 2: against("1")]) { $0.kill(3) } == giveWay)
+        #expect(
+            choices([1: against("2")]) { $0.kill(2) } == [
+                giveWay[0], "etcdutl decide --keep --member=1 '/a b'  # on a",
+            ])
+        #expect(choices([1: against("2")]) { $0.hide(2) } == [giveWay[0]])
+        #expect(
+            choices(of: 2, [1: against("2"), 2: against("1")]) == [
+                "etcdctl --endpoints=http://b:2379 member remove 1",
+                "etcdctl --endpoints=http://a:2379 member remove 2",
+            ])
+        let tie = choices(
+            of: 4, [1: against("3", "4"), 2: against("3", "4"), 3: against("1", "2"), 4: against("1", "2")])
+        #expect(tie.map { $0.suffix(15) } == (1...4).map { "member remove \($0)" })
+    }
+
+    @Test(arguments: [
+        ("otherOrigin", "differs", ["decide --give-way --member=3", "snapshot save 1-"]),
+        ("otherLog", "differs", ["member replace c", "snapshot save 1-"]),
+        ("unknown", "corrupt", ["decide --give-way --member=3", "salvage '/a b' 3-"]),
+    ])
+    func aMemberThatWaitsHasTwoChoices(relation: String, damage: String, words: [String]) {
+        let commands = choices([3: #""state":"undecided","relation":"\#(relation)","damage":"\#(damage)""#])
+        #expect(commands.count == 2 && zip(commands, words).allSatisfy { $0.contains($1) }, "\(commands)")
+    }
+
     @Test func aNameStaysText() {
         var facts = ClusterFacts.healthy()
         facts.kill(3)

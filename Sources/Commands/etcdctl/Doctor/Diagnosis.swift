@@ -96,7 +96,7 @@ struct Examination {
     mutating func add(_ level: Diagnosis.Level, _ member: MemberView? = nil, _ text: String, _ commands: [String] = [])
     {
         // Dropping history, changing members or moving the leader could destroy the right data, or spread the wrong one.
-        let waits = check != .hashes && !stores.sides.isEmpty && !commands.isEmpty
+        let waits = check != .hashes && !commands.isEmpty && !(stores.sides.isEmpty && view.undecided.isEmpty)
         let text = waits ? "\(text) But first mend the difference between the members' data." : text
         findings.append(
             .init(check: check, level: level, member: member?.id, text: text, commands: waits ? [] : commands))
@@ -104,6 +104,11 @@ struct Examination {
 
     mutating func add(_ level: Diagnosis.Level, _ text: String, _ commands: [String] = []) {
         add(level, nil, text, commands)
+    }
+
+    /// One way to end a difference. Each has a finding of its own, so that nobody pastes them all.
+    mutating func offer(_ member: MemberView, _ text: String, _ commands: [String]) {
+        findings.append(.init(check: check, level: .critical, member: member.id, text: text, commands: commands))
     }
 
     /// Says that all is well, if nothing else was found and no member was overlooked.

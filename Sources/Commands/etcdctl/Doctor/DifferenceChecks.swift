@@ -18,11 +18,12 @@ extension Examination {
 
     private mutating func report(_ sides: [[MemberView]]) {
         let lead = "Members differ in their \(stores.differences.map(\.rawValue).joined(separator: ", "))"
-        guard let majority = sides.first(where: { outvotes($0, sides) }) else {
+        guard view.undecided.isEmpty, let majority = sides.first(where: { outvotes($0, sides) }) else {
+            let last = view.undecided.isEmpty ? "restore the cluster from the right one" : "choose under members"
             return add(
                 .critical,
                 "\(lead): \(sides.map(described).joined(separator: " against ")). Nothing shows which side is right. Save "
-                    + "each one's data, look at it with etcdutl export, and restore the cluster from the right one.",
+                    + "each one's data, look at it with etcdutl export, and \(last).",
                 sides.joined().flatMap(saving))
         }
         let others = sides.filter { $0.first?.id != majority.first?.id }.joined()
@@ -57,19 +58,22 @@ extension Examination {
         return sides.allSatisfy { revision($0) <= revision(side) }
     }
 
-    private func described(_ side: [MemberView]) -> String {
-        let extents = side.compactMap { facts.extents[$0.id] }
+    /// The members with the newest revision, the keys and the last write that any of them is known to have.
+    func described(_ side: [MemberView]) -> String {
+        let extents = side.compactMap { $0.standing?.contents ?? facts.extents[$0.id] }
         let revision = extents.map(\.revision).max().map { "revision \($0)" }
         let keys = extents.compactMap(\.keys).first.map { "\($0) \($0 == 1 ? "key" : "keys")" }
-        let parts = [revision, keys].compactMap(\.self)
+        let written = side.compactMap(\.standing?.writtenAt).max().map { "file written \(Self.time(Double($0)))" }
+        let parts = [revision, keys, written].compactMap(\.self)
         return Self.names(side) + (parts.isEmpty ? "" : " (\(parts.joined(separator: ", ")))")
     }
 
-    /// The time in the name keeps a later run from overwriting the file.
-    private func saving(_ member: MemberView) -> [String] {
-        guard let url = member.endpoint?.url else { return [] }
-        return [writer.line(["snapshot", "save", "\(NumberText.hex(member.id))-\(Int(facts.now)).db"], at: [url])]
+    func saving(_ member: MemberView) -> [String] {
+        member.endpoint.map { [writer.line(["snapshot", "save", savedFile(of: member)], at: [$0.url])] } ?? []
     }
+
+    /// The time in the name keeps a later run from overwriting the file.
+    func savedFile(of member: MemberView) -> String { "\(NumberText.hex(member.id))-\(Int(facts.now)).db" }
 
     /// One finding for each reason why voters were not compared in something.
     private mutating func reportUncompared() {

@@ -81,7 +81,7 @@ extension Examination {
         conclude(first.map { "The first expires at \(Self.time($0))." } ?? "None is in use.")
     }
 
-    private static func time(_ seconds: Double) -> String {
+    static func time(_ seconds: Double) -> String {
         // Go's times in nanoseconds end in the year 2262.
         GoTime.text(Int64(min(max(seconds, 0), 9e9)) * 1_000_000_000)
     }

@@ -53,6 +53,7 @@ extension Examination {
 
     private mutating func examine(_ member: MemberView) {
         let (name, id) = (member.label, NumberText.hex(member.id))
+        if let standing = member.standing, member.awaitsDecision { return choices(for: member, standing) }
         if member.isUnderRepair {
             return add(
                 .warning, member,
@@ -117,7 +118,7 @@ extension Examination {
 
     mutating func quorum() {
         guard view.hasQuorum else { return missingQuorum() }
-        for member in view.members where !member.isUnderRepair {
+        for member in view.members where !member.isUnderRepair && !member.awaitsDecision {
             if member.status?.hasLeader == false {
                 add(
                     .critical, member,
@@ -155,6 +156,10 @@ extension Examination {
     private mutating func missingQuorum() {
         guard view.isListed || !view.members.allSatisfy(\.isUnderRepair) else {
             return add(.unchecked, "A member under repair does not know whether the others have one.")
+        }
+        guard !view.undecided.contains(where: { $0.standing?.isDisputed == true }) else {
+            return add(
+                .critical, "No member serves clients until their difference is decided; see the check of members.")
         }
         let hasFailed = view.endpoints.contains { ($0.read?.failure?.kind ?? .access) != .access }
         guard hasFailed || !view.members.contains(where: { $0.state?.hasLeader == true }) else {

@@ -60,7 +60,7 @@ extension Examination {
 
     /// Why disarming CORRUPT might let wrong data be served; nil if it cannot.
     private func doubtAboutDisarming(raisedFor named: [MemberView]) -> String? {
-        guard stores.sides.isEmpty else {
+        guard stores.sides.isEmpty, view.undecided.isEmpty else {
             return "Leave it on while members differ. It may name one that only differs from a corrupt leader: go by "
                 + "the check of hashes, and run the doctor again."
         }

@@ -4,6 +4,8 @@ struct ClusterFacts: Sendable {
     var endpoints: [EndpointFacts] = []
     /// What `/metrics` said, by URL.
     var metrics: [String: Observed<MemberMetrics>] = [:]
+    /// What members of swift-etcd have told about their stores.
+    var standings: [MemberStanding] = []
     /// The attempts to compare hashes, each by member.
     var hashes: [[UInt64: Observed<StoreHash>]] = []
     /// The attempts to compare what hashes do not cover, each with the items that each member has.
@@ -103,7 +105,7 @@ enum StoreAspect: String, CaseIterable, Sendable {
 }
 
 /// How much a store holds.
-struct StoreExtent: Equatable, Sendable {
+struct StoreExtent: Decodable, Equatable, Sendable {
     var revision: Int
     /// Nil if they could not be counted.
     var keys: Int?

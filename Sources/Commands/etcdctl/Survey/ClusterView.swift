@@ -24,7 +24,12 @@ struct ClusterView {
         let known =
             list
             ?? Dictionary(grouping: responding, by: \.id).map { ListedMember(id: $0, isLearner: $1[0].isLearner) }
-        members = known.sorted { ($0.name, $0.id) < ($1.name, $1.id) }.map { MemberView($0, endpoints, metrics) }
+        members = known.sorted { ($0.name, $0.id) < ($1.name, $1.id) }.map { listed in
+            let standing = facts.standings.first {
+                $0.id == listed.id && [0, UInt64($0.cluster, radix: 16)].contains(clusterID)
+            }
+            return MemberView(listed, endpoints, metrics, standing)
+        }
         (self.clusterID, self.endpoints, self.strangers, isListed) = (clusterID, endpoints, strangers, list != nil)
     }
 
@@ -38,6 +43,9 @@ struct ClusterView {
 
     var voters: [MemberView] { members.filter { !$0.listed.isLearner } }
     var leader: MemberView? { members.filter { $0.state?.isLeader == true }.max { $0.term < $1.term } }
+
+    /// The members that serve no clients until a person has chosen between stores.
+    var undecided: [MemberView] { members.filter(\.awaitsDecision) }
 
     /// Whether a linearizable read has succeeded.
     var hasQuorum: Bool { endpoints.contains { $0.read?.value != nil } }
@@ -59,11 +67,15 @@ struct MemberView {
     /// The endpoints that it advertises.
     let advertised: [EndpointFacts]
     let metrics: MemberMetrics?
+    let standing: MemberStanding?
     /// Whether other members hear from it; nil if that is not known.
     let isConnected: Bool?
 
-    fileprivate init(_ listed: ListedMember, _ endpoints: [EndpointFacts], _ all: [MemberMetrics]) {
+    fileprivate init(
+        _ listed: ListedMember, _ endpoints: [EndpointFacts], _ all: [MemberMetrics], _ standing: MemberStanding?
+    ) {
         self.listed = listed
+        self.standing = standing
         advertised = endpoints.filter { endpoint in listed.clientURLs.contains { Self.isSame($0, endpoint.url) } }
         endpoint = (advertised + endpoints).first { $0.status.value?.id == listed.id }
         metrics = all.first { $0.state.id == listed.id }
@@ -88,6 +100,7 @@ struct MemberView {
     /// Metrics need no login, which is impossible on a learner or without a quorum. Under repair they only name the member.
     var state: MemberState? { status ?? (isUnderRepair ? nil : metrics?.state) }
     var isUnderRepair: Bool { metrics?.isUnderRepair == true }
+    var awaitsDecision: Bool { standing.map { $0.isDisputed || $0.isUndecided } ?? false }
     fileprivate var term: UInt64 { state?.term ?? 0 }
 
     /// Why there is no status, if its own URLs say so.

@@ -166,6 +166,12 @@ final class MemberCalls: Sendable {
         }
     }
 
+    func standing(_ url: String) async -> MemberStanding? {
+        await Self.observing(within: timeout) { [tls = connection.configuration.tls] in
+            try await PlainRequest(endpoint: try Etcd.Endpoint(url), path: MemberStanding.path).send(tls: tls).body
+        }.value.flatMap(MemberStanding.init(json:))
+    }
+
     private func observe<Field, Value>(
         _ type: Field.Type, _ reply: Observed<[UInt8]>, _ read: (Message<Field>) throws -> Value
     ) -> Observed<Value> {

@@ -39,6 +39,8 @@ struct Surveyor: Sendable {
         let view = ClusterView(facts)
         let committed = view.members.compactMap(\.status?.committed).max() ?? 0
         facts.endpoints = await each(view.endpoints) { await examine($0, committed: committed) } + view.strangers
+        let ours = facts.metrics.filter { $0.value.value.map { $0.isSwiftEtcd || $0.isUnderRepair } ?? false }
+        facts.standings = await each(ours.keys.sorted()) { await calls.standing($0) }.compactMap(\.self)
         return facts
     }
 

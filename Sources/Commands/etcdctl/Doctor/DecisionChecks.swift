@@ -1,0 +1,99 @@
+import EtcdCommandLine
+
+/// Members that wait for a person to choose between stores: both sides, and a finding for each choice. No choice deletes a file.
+extension Examination {
+    mutating func choices(for member: MemberView, _ standing: MemberStanding) {
+        if standing.isDisputed { dispute(of: member, standing) } else { withdrawal(of: member, standing) }
+    }
+
+    /// Each member of a dispute has the choice against itself, so those of all make up the whole.
+    private mutating func dispute(of member: MemberView, _ standing: MemberStanding) {
+        let name = member.label
+        let opponents = view.members.filter { standing.opponentIDs.contains($0.id) }
+        let others = opponents.isEmpty ? "another member" : opponents.map { described([$0]) }.joined(separator: ", ")
+        let lead =
+            "\(described([member])) refuses clients: it differs from \(others), and no majority shows which is right."
+        // A store is given only by a quorum that agrees, and those who share this member's will not.
+        let allies = view.voters.filter {
+            $0.standing?.opponentIDs.contains(where: standing.opponentIDs.contains) == true
+        }
+        let donors = view.voters.count { voter in
+            !allies.contains { $0.id == voter.id } || standing.opponentIDs.contains(voter.id)
+        }
+        let quorum = ClusterView.quorum(of: view.voters.count)
+        if !view.isListed || donors >= quorum {
+            offer(
+                member, "\(lead) If the data of \(name) is the wrong one, let it give way; it keeps its file.",
+                deciding("--give-way", member, standing))
+        } else {
+            let urls = opponents.compactMap(\.endpoint?.url)
+            let canRemove = !urls.isEmpty && view.voters.count { $0.status != nil } >= quorum
+            offer(
+                member,
+                "\(lead) Too few others could give it a store. If the data of \(name) is the wrong one, remove it"
+                    + "\(canRemove ? "" : " when the others run"), and add it again later; it keeps its directory.",
+                canRemove ? [writer.line(["member", "remove", NumberText.hex(member.id)], at: urls)] : [])
+        }
+        // One that only this machine cannot reach would contradict it again, or be overruled unheard.
+        guard !opponents.isEmpty, opponents.allSatisfy({ !$0.responds && $0.isConnected != true }) else { return }
+        offer(
+            member, "If \(Self.names(opponents)) will never return, let \(name) go on with its own data.",
+            deciding("--keep", member, standing))
+    }
+
+    private mutating func withdrawal(of member: MemberView, _ standing: MemberStanding) {
+        let (name, serving) = (member.label, view.voters.filter(\.isServing))
+        let reason =
+            switch standing.relation {
+            case "otherOrigin": "the cluster's store did not begin with the same keys"
+            case "otherLog": "the cluster has other log entries than it has applied"
+            default: "nothing shows that the cluster's store has all that its own had"
+            }
+        add(
+            .critical, member,
+            "\(described([member])) waits for a decision, with every file in its place: \(reason). "
+                + (serving.isEmpty
+                    ? "Give the others as --endpoints to see theirs." : "The others: \(described(serving))."))
+        // Nobody should choose between stores of which they have seen one.
+        guard let other = serving.first else { return }
+        if standing.relation == "otherLog" {
+            offer(
+                member,
+                "If the cluster's data is the right one, stop \(name), move its data directory aside, and replace it.",
+                replacement(of: member))
+        } else {
+            offer(
+                member, "If the cluster's data is the right one, let \(name) give way; it keeps its file.",
+                deciding("--give-way", member, standing))
+        }
+        if standing.damage == "corrupt" {
+            offer(
+                member, "If the file of \(name) may hold what the cluster lacks, save what is intact in it first.",
+                offline(["salvage"], standing, [savedFile(of: member)]).map {
+                    CommandWriter.line($0, on: member, "while it is stopped")
+                })
+        } else {
+            offer(
+                member,
+                "If the data of \(name) is the right one, save the cluster's. Then stop all members, start \(name) once with "
+                    + "--force-new-cluster, and add the others again with empty directories.", saving(other))
+        }
+    }
+
+    /// All machines may have the same path, so the command names the member, and refuses any other's directory.
+    private func deciding(_ choice: String, _ member: MemberView, _ standing: MemberStanding) -> [String] {
+        offline(["decide", choice, "--member=\(NumberText.hex(member.id))"], standing).map {
+            CommandWriter.line($0, on: member)
+        }
+    }
+
+    private func offline(_ words: [String], _ standing: MemberStanding, _ last: [String] = []) -> [String] {
+        // Anything else could pass for a flag.
+        guard standing.dataDirectory.hasPrefix("/") else { return [] }
+        let wal = standing.walDirectory.map { ["--wal-dir=\($0)"] } ?? []
+        return [
+            (["etcdutl"] + words + wal + [standing.dataDirectory] + last).map(CommandWriter.quoted).joined(
+                separator: " ")
+        ]
+    }
+}

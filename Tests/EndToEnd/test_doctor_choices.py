@@ -1,0 +1,171 @@
+"""Members that wait for a person: `etcdctl doctor` shows both sides, and each of its choices is typed."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from harness.api import Failure
+from harness.cluster import OURS, Cluster, ClusterMember
+from harness.waiting import wait_until
+from test_backup import succeeds
+from test_corruption import VALUE, damage
+from test_doctor import ENVIRONMENT, Report, etcdctl, replace_as_advised, typed
+
+pytestmark = pytest.mark.ours_only
+
+
+def choice(cluster: Cluster, member: ClusterMember, words: str) -> tuple[str, Report]:
+    """Waits until the doctor prints a command with `words` about `member`, which has been asked for its id before."""
+
+    def printed() -> tuple[str, Report] | None:
+        report = Report(cluster.endpoints(), "--command-timeout=1s", "--skip=hashes")
+        about = [one for one in report.findings if one["member"] == f"{member.id:x}"]
+        return next(((command, report) for one in about for command in one["commands"] if words in command), None)
+
+    return wait_until(printed, f"the doctor to offer {words} for {member}", interval=0.25)
+
+
+def wait_value(members: list[ClusterMember], value: bytes | None) -> None:
+    def has(member: ClusterMember) -> bool:
+        answer = member.call("KV.Range", key=b"key", timeout=2.0)
+        return not isinstance(answer, Failure) and [pair.value for pair in answer.kvs] == ([value] if value else [])
+
+    for member in members:
+        wait_until(lambda member=member: has(member), f"{member} to serve {value!r}", interval=0.1)
+
+
+def wait_well(cluster: Cluster) -> None:
+    wait_until(lambda: Report(cluster.endpoints()).code == 0, "the cluster to be well", interval=0.25)
+
+
+@pytest.fixture
+def dispute(cluster_with) -> Cluster:
+    """The first member's value is wrong, and the third is down and too far behind to tell."""
+    cluster = cluster_with(OURS, OURS, OURS, snapshot_count=10, snapshot_catchup_entries=5)
+    wrong, right, behind = cluster.members
+    assert all(member.id for member in cluster.members)
+    behind.stop()
+    cluster.leader()
+    right.put("key", VALUE.decode())
+    for _ in range(40):
+        right.put("filler")
+    cluster.wait_applied(cluster.revision())
+    wrong.stop()
+    damage(wrong)
+    wrong.launch()
+    for member in (wrong, right):
+        choice(cluster, member, "--give-way")
+    return cluster
+
+
+def test_the_wrong_member_of_a_dispute_gives_way(dispute: Cluster) -> None:
+    wrong, right, behind = dispute.members
+    behind.launch()
+    command, report = choice(dispute, wrong, "--give-way")
+    assert all(f"{member.name} (revision 42, 2 keys, file written 2" in repr(report) for member in (wrong, right)), report
+    assert "--force-new-cluster" not in repr(report) and not report.commands("quorum")
+    typed([command])
+    wait_value(dispute.members, VALUE)
+    wait_well(dispute)
+
+
+def test_a_member_whose_opponent_is_gone_keeps_its_data(dispute: Cluster) -> None:
+    wrong, right, behind = dispute.members
+    wrong.kill()
+    behind.launch()
+    typed([choice(dispute, right, "--keep")[0]])
+    wait_value([right, behind], VALUE)
+
+
+@pytest.mark.parametrize("count", [2, 4])
+def test_a_tie_ends_with_a_removal(cluster_with, count: int) -> None:
+    cluster = cluster_with(*[OURS] * count)
+    assert all(member.id for member in cluster.members)
+    cluster.wait_applied(cluster.members[0].put("key", VALUE.decode()).header.revision)
+    wrong = cluster.members[count // 2:]
+    for member in wrong:
+        member.stop()
+        damage(member)
+    for member in wrong:
+        member.launch()
+    command, _ = choice(cluster, wrong[0], "member remove")
+    # The cluster accepts a removal when its members have been connected for five seconds.
+    wait_until(lambda: subprocess.run(["bash", "-c", command], env=ENVIRONMENT, check=False).returncode == 0,
+               "the removal", interval=0.5)
+    wait_until(lambda: not wrong[0].is_running, "the removed member to end")
+    wait_value(cluster.running(), VALUE)
+    wait_well(cluster)
+
+
+@pytest.fixture
+def outvoted(cluster_with, directory: Path) -> Cluster:
+    """A backup is restored on the first member alone, which is yet to start, and the others have started empty."""
+    cluster = cluster_with(OURS, OURS, OURS)
+    first = cluster.members[0]
+    assert all(member.id for member in cluster.members)
+    first.put("key", VALUE.decode())
+    assert etcdctl([first.endpoint], "snapshot", "save", str(directory / "backup")).returncode == 0
+    cluster.kill_all()
+    for member in cluster.members:
+        shutil.rmtree(member.data_dir)
+    succeeds("snapshot", "restore", directory / "backup", "--name", first.name, "--data-dir", first.data_dir,
+             "--initial-cluster", first.initial_cluster, "--initial-advertise-peer-urls", first.peer_url,
+             "--initial-cluster-token", cluster.options["initial-cluster-token"])
+    for member in cluster.members[1:]:
+        member.launch()
+    cluster.wait_healthy()
+    return cluster
+
+
+def test_a_restored_member_gives_way_to_an_empty_cluster(outvoted: Cluster) -> None:
+    first = outvoted.members[0]
+    first.launch()
+    command, report = choice(outvoted, first, "--give-way")
+    assert f"{first.name} (revision 2, 1 key, " in repr(report) and "(revision 1, 0 keys, " in repr(report), report
+    typed([command])
+    wait_value(outvoted.members, None)
+    wait_well(outvoted)
+    assert any(VALUE in file.read_bytes() for file in (first.data_dir / "member/snap").glob("db.damaged.*"))
+
+
+def test_a_cluster_goes_on_from_its_restored_member(outvoted: Cluster, directory: Path) -> None:
+    first = outvoted.members[0]
+    first.launch()
+    typed([choice(outvoted, first, "snapshot save")[0]], directory)
+    assert list(directory.glob("*.db"))
+    outvoted.kill_all()
+    first.start("--force-new-cluster")
+    wait_value([first], VALUE)
+    wait_well(outvoted)
+
+
+def test_a_corrupt_file_of_another_origin_is_salvaged(outvoted: Cluster, directory: Path) -> None:
+    first = outvoted.members[0]
+    database = first.data_dir / "member/snap/db"
+    database.write_bytes(database.read_bytes().replace(VALUE, VALUE[:-1] + b"?"))
+    first.launch()
+    command, _ = choice(outvoted, first, "salvage")
+    first.stop()
+    typed([command], directory)
+    assert VALUE in next(directory.glob("*.db")).read_bytes()
+
+
+def test_a_member_with_another_log_is_replaced(cluster_with) -> None:
+    cluster = cluster_with(OURS, OURS, OURS)
+    first, *others = cluster.members
+    assert all(member.id for member in cluster.members)
+    cluster.wait_applied(first.put("key", "of the first cluster").header.revision)
+    first.stop()
+    cluster.kill_all()
+    for member in others:
+        shutil.rmtree(member.data_dir)
+        member.launch()
+    cluster.wait_healthy()
+    for _ in range(20):
+        others[0].put("key", VALUE.decode())
+    first.launch()
+    replace_as_advised(first, choice(cluster, first, "member replace")[0])
+    wait_value(cluster.members, VALUE)
+    wait_well(cluster)
