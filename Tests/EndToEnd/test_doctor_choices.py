@@ -18,13 +18,17 @@ pytestmark = pytest.mark.ours_only
 
 def choice(cluster: Cluster, member: ClusterMember, words: str) -> tuple[str, Report]:
     """Waits until the doctor prints a command with `words` about `member`, which has been asked for its id before."""
+    reports = []
 
     def printed() -> tuple[str, Report] | None:
-        report = Report(cluster.endpoints(), "--command-timeout=1s", "--skip=hashes")
+        reports.append(report := Report(cluster.endpoints(), "--skip=hashes"))
         about = [one for one in report.findings if one["member"] == f"{member.id:x}"]
         return next(((command, report) for one in about for command in one["commands"] if words in command), None)
 
-    return wait_until(printed, f"the doctor to offer {words} for {member}", interval=0.25)
+    try:
+        return wait_until(printed, f"the doctor to offer {words} for {member}", interval=0.25)
+    except TimeoutError as late:
+        raise TimeoutError(f"{late}\n{reports[-1]}\n{member.log_end()}") from None
 
 
 def wait_value(members: list[ClusterMember], value: bytes | None) -> None:
@@ -54,6 +58,8 @@ def dispute(cluster_with) -> Cluster:
     cluster.wait_applied(cluster.revision())
     wrong.stop()
     damage(wrong)
+    # A command for this member has to name its WAL.
+    wrong.options["wal-dir"] = str((wrong.data_dir / "member/wal").rename(wrong.directory / "wal"))
     wrong.launch()
     for member in (wrong, right):
         choice(cluster, member, "--give-way")

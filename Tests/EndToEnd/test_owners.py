@@ -44,6 +44,10 @@ def test_no_command_takes_files_from_their_owner(stopped: Member, directory: Pat
     ):
         succeeds(*command)
         assert list(owners(home)) == [OWNER], (command, owners(home))
+    (data / "member/repair").touch()
+    os.chown(data / "member/repair", *OWNER)
+    succeeds("decide", "--keep", data)
+    assert list(owners(home)) == [OWNER], owners(home)
     with following(url, home / "standby") as says:
         says("at revision 2 ")
     assert list(owners(home / "standby")) == [OWNER]

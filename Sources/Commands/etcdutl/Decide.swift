@@ -19,7 +19,7 @@ enum Decide {
         guard invocation[givesWay] != invocation[keeps] else {
             throw CommandFailure(.error, "pass either --give-way or --keep")
         }
-        let (directory, disk) = (invocation.arguments[0], POSIXDisk())
+        let (directory, disk) = (invocation.arguments[0], OwnerKeepingDisk())
         let paths = MemberPaths(data: directory, wal: invocation[SnapshotFile.walDirectory])
         guard disk.exists(paths.snapshots) else { throw CommandFailure(.error, "\(directory) is no data directory") }
         if !invocation[member].isEmpty {

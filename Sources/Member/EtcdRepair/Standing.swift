@@ -19,6 +19,8 @@ package struct Standing: Codable, Equatable, Sendable {
     package var member: String
     package var cluster: String
     package var dataDirectory: String
+    /// Nil if the WAL is in its usual place.
+    package var walDirectory: String?
     package var opponents: [String] = []
     /// Why it does not use its store.
     package var damage: DatabaseDamage.Kind?

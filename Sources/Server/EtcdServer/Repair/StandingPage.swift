@@ -6,9 +6,11 @@ import FoundationEssentials
 
 extension Standing {
     init(_ state: State, memberID: UInt64, clusterID: UInt64, _ paths: MemberPaths) {
+        func absolute(_ path: String) -> String { URL(filePath: path).absoluteURL.path(percentEncoded: false) }
         self.init(
             state, member: Identity.text(memberID), cluster: Identity.text(clusterID),
-            dataDirectory: URL(filePath: paths.data).absoluteURL.path(percentEncoded: false))
+            dataDirectory: absolute(paths.data))
+        if paths.wal != MemberPaths(data: paths.data, wal: "").wal { walDirectory = absolute(paths.wal) }
     }
 
     /// Answers `call` from another thread, since the file's time may take a slow disk long.
