@@ -113,7 +113,9 @@ final class MemberProcess {
     func later(_ delay: Int64, _ body: @escaping () -> Void) {
         simulator.after(delay) { [self] in
             guard isAlive else { return }
-            if isPaused { return later(pausedUntil - simulator.now, body) }
+            // Healing may end a pause early, so what waits looks again at each full second, which keeps its order.
+            let nextSecond = (simulator.now / 1_000_000 + 1) * 1_000_000
+            if isPaused { return later(min(pausedUntil, nextSecond) - simulator.now, body) }
             body()
         }
     }
