@@ -2,8 +2,8 @@
 ///
 /// Threads of idle priority do the hashing, so that most of a flood of logins takes only processor time that is not
 /// needed elsewhere. On a busy machine there is little of that, and a login must still end before its client gives up.
-/// So one thread of ordinary priority, the rescuer, takes over jobs that have waited a moment. Its processor time is
-/// limited by an allowance, which grows over time. Times are milliseconds of any clock that does not go back.
+/// So one thread of ordinary priority, the rescuer, takes over jobs that have waited a moment. A flood so takes at most
+/// one core from other calls. Times are milliseconds of any clock that does not go back.
 package struct HashingQueue<Job: AnyObject> {
     private struct Entry {
         var job: Job
@@ -14,24 +14,12 @@ package struct HashingQueue<Job: AnyObject> {
     /// How long a job waits for an idle thread, or is in progress on one, before the rescuer may take it: about what a
     /// hash of the usual cost takes on a thread that gets to run. Clients give up after two seconds.
     private let rescueDelay: Int64 = 100
-    /// The rescuer's allowance grows by this many microseconds a millisecond: a tenth of the cores. At least that is a fifth
-    /// of one, some three logins a second; at most it is the one core that a thread can use.
-    private let growth: Int64
-    /// It grows to this many microseconds: some fifteen logins at a time.
-    private let largestAllowance: Int64 = 1_000_000
 
     private var waiting: [Entry] = []
     /// The jobs that idle threads are working on and the rescuer has not taken over.
     private var running: [Entry] = []
-    /// The allowance, in microseconds, as it was at `allowanceTime`. Below 0 after a job that took more.
-    private var allowance: Int64
-    private var allowanceTime: Int64 = 0
 
-    /// An empty queue on a machine with that many cores.
-    package init(cores: Int = 1) {
-        growth = 100 * Int64(min(max(cores, 2), 10))
-        allowance = largestAllowance
-    }
+    package init() {}
 
     /// How many jobs wait for a thread.
     package var count: Int { waiting.count }
@@ -54,7 +42,7 @@ package struct HashingQueue<Job: AnyObject> {
         running.removeAll { $0.job === job }
     }
 
-    /// The next job for the rescuer, which calls ``rescued(microseconds:now:)`` afterwards. A job that is already
+    /// The next job for the rescuer. A job that is already
     /// running is done a second time, because its thread may not get to run for a long while.
     package mutating func rescue(now: Int64) -> Job? {
         guard let due = nextRescue, due <= now else { return nil }
@@ -62,16 +50,8 @@ package struct HashingQueue<Job: AnyObject> {
         return waiting.removeFirst().job
     }
 
-    /// The rescuer is done with a job that took `microseconds` of processor time.
-    package mutating func rescued(microseconds: Int64, now: Int64) {
-        allowance = min(largestAllowance, allowance + max(0, now - allowanceTime) * growth) - microseconds
-        allowanceTime = now
-    }
-
     /// When the rescuer may next find a job; nil as long as there is none.
     package var nextRescue: Int64? {
-        guard let oldest = [running.first, waiting.first].compactMap({ $0?.since }).min() else { return nil }
-        let isBroke = allowance < 0
-        return max(oldest + rescueDelay, isBroke ? allowanceTime + (-allowance + growth - 1) / growth : .min)
+        [running.first, waiting.first].compactMap { $0?.since }.min().map { $0 + rescueDelay }
     }
 }

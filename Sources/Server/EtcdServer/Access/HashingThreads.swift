@@ -1,7 +1,6 @@
 import EtcdPassword
 import EtcdThreads
 import Glibc
-import NIOCore
 import Synchronization
 
 /// The threads that a `HashingQueue` describes: several of idle priority that only hash, and one of ordinary priority
@@ -42,7 +41,7 @@ final class HashingThreads: @unchecked Sendable {
     private let workerLimit: Int
     /// Used only by the dispatcher.
     private var workers: [Worker] = []
-    private var queue = HashingQueue<Job>(cores: System.coreCount)
+    private var queue = HashingQueue<Job>()
     private var dispatcher: ServiceThread?
 
     /// Starts the dispatcher, which starts up to `count` threads of idle priority.
@@ -83,9 +82,7 @@ final class HashingThreads: @unchecked Sendable {
             endIdleWorkers(now: now)
             now = Clock.milliseconds
             if let job = queue.rescue(now: now) {
-                let before = Clock.threadMicroseconds
                 answer(job, job.work())
-                queue.rescued(microseconds: Clock.threadMicroseconds - before, now: Clock.milliseconds)
             } else {
                 wake.wait(until: ([queue.nextRescue] + workers.map(\.endsAt)).compactMap { $0 }.min())
             }

@@ -12,13 +12,6 @@ enum Clock {
         return Int64(time.tv_sec) * 1_000_000_000 + Int64(time.tv_nsec)
     }
 
-    /// Microseconds of processor time that the calling thread has used.
-    static var threadMicroseconds: Int64 {
-        var time = timespec()
-        clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time)
-        return Int64(time.tv_sec) * 1_000_000 + Int64(time.tv_nsec) / 1_000
-    }
-
     /// Nanoseconds since 1970.
     static var unixNanoseconds: Int64 {
         var time = timespec()
