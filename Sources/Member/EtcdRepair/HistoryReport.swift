@@ -54,7 +54,10 @@ package struct HistoryReport: Codable, Equatable, Sendable {
         if let theirs = other.wellFormedLineage, lineage?.forks(from: theirs) == true { return .otherLog }
         let theirs = other.digest.flatMap { $0.base == digest?.base ? $0 : nil }
         if let theirs, theirs != digest { return .otherKeys(theirs) }
-        if !fits(other) { return .otherRevision(other.revision, index: other.index) }
+        // Only the order counts here: a restored store has many revisions at its first index, and a member that joins it has none.
+        if other.index >= index && other.revision < revision || other.index <= index && other.revision > revision {
+            return .otherRevision(other.revision, index: other.index)
+        }
         if let records, let theirs = other.records, theirs != records { return .otherRecords(theirs) }
         return theirs == nil || other.index < index ? nil : .same
     }

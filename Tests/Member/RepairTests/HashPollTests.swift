@@ -32,10 +32,11 @@ import Testing
             (Self.report(records: 2), .otherRecords(2)),
             // It lags, or has compacted elsewhere.
             (Self.report(9, 4, hash: nil), nil), (Self.report(9, 5), nil), (Self.report(hash: 8, base: 2), nil),
-            // One of the two has left out an entry, or began with more keys.
+            // One of the two has left out an entry.
             (Self.report(10, 4, hash: nil), .otherRevision(4, index: 10)),
-            (Self.report(10, 6), .otherRevision(6, index: 10)), (Self.report(12, 8), .otherRevision(8, index: 12)),
-            (Self.report(9, 1, hash: nil), .otherRevision(1, index: 9)),
+            (Self.report(10, 6), .otherRevision(6, index: 10)), (Self.report(12, 100), .same),
+            // It joins a store that was restored.
+            (Self.report(9, 1, hash: nil), nil),
         ]
         for (other, expected) in cases { #expect(own.vote(of: other) == expected, "\(other)") }
     }
