@@ -190,7 +190,8 @@ let memberTargets = group(
         library(
             "EtcdDataDirectory",
             [
-                "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdConfiguration", "EtcdDisk", "EtcdGoText",
+                "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdConfiguration", "EtcdDisk",
+                "EtcdGoText",
                 "EtcdInvariants", "EtcdLease",
                 "EtcdMembership", "EtcdMVCC", "EtcdRaft", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat",
                 "EtcdWriteAheadLog", crypto,

@@ -38,6 +38,14 @@ def decide(member, choice: str) -> None:
     assert result.returncode == 0, result.stderr
 
 
+def restore(backup, member) -> None:
+    result = etcdutl(
+        "snapshot", "restore", backup, "--skip-hash-check", "--name", member.name, "--data-dir", member.data_dir,
+        "--initial-cluster", member.initial_cluster, "--initial-advertise-peer-urls", member.peer_url,
+        "--initial-cluster-token", member.options["initial-cluster-token"])
+    assert result.returncode == 0, result.stderr
+
+
 def serves(member) -> str | None:
     member.wait_healthy()
     reconnect(member)
@@ -54,11 +62,7 @@ def test_empty_members_do_not_outvote_a_restored_one(cluster_with, choice):
     shutil.copy(database(member), backup)
     for one in cluster.members:
         shutil.rmtree(one.data_dir)
-    result = etcdutl(
-        "snapshot", "restore", backup, "--skip-hash-check", "--name", member.name, "--data-dir", member.data_dir,
-        "--initial-cluster", member.initial_cluster, "--initial-advertise-peer-urls", member.peer_url,
-        "--initial-cluster-token", member.options["initial-cluster-token"])
-    assert result.returncode == 0, result.stderr
+    restore(backup, member)
     for one in cluster.members:
         one.launch()
     assert_waits(member, state="undecided", relation="otherOrigin", contents={"keys": 60, "revision": 61})
@@ -73,6 +77,30 @@ def test_empty_members_do_not_outvote_a_restored_one(cluster_with, choice):
             one.stop()
         member.launch("--force-new-cluster")
         assert serves(member).startswith(MARK.decode())
+
+
+def test_a_backup_that_differs_only_in_roles_is_not_overwritten(cluster_with):
+    (source,) = cluster_with(OURS).members
+    backups = [source.directory / name for name in ("older.db", "newer.db")]
+    for backup in backups:
+        source.ask("Auth.RoleAdd", name=backup.stem)
+        source.stop()
+        shutil.copy(database(source), backup)
+        source.start()
+        reconnect(source)
+    cluster = cluster_with(OURS, OURS, OURS)
+    member, *others = cluster.members
+    for one in cluster.members:
+        one.stop()
+        shutil.rmtree(one.data_dir)
+        restore(backups[one is member], one)
+    for one in others:
+        one.launch()
+    for one in others:
+        one.wait_healthy()
+    member.launch()
+    assert_waits(member, state="undecided", relation="otherOrigin")
+    assert b"newer" in database(member).read_bytes()
 
 
 def test_members_that_have_begun_again_do_not_outvote_the_survivor(cluster_with):

@@ -1,8 +1,10 @@
 import EtcdApplier
+import EtcdAuth
 import EtcdBackend
 import EtcdBolt
 import EtcdChecksum
 import EtcdDisk
+import EtcdLease
 import EtcdMVCC
 import EtcdRaftMessages
 import EtcdWireFormat
@@ -96,7 +98,9 @@ package struct HistoryFile: Sendable {
         if start.term == 1, backend.consistentIndex <= start.index, isNewFile || record.lineage.origin == nil {
             let revision = applier.store.currentRevision
             let hash = try applier.store.view().hashByRevision(revision).hash
-            let origin = UInt64(truncatingIfNeeded: revision) << 32 | UInt64(hash)
+            // Leases, users and roles make no revision, so two backups may differ in them alone.
+            let records = applier.lessor.digest ^ applier.auth.state.digest
+            let origin = (UInt64(truncatingIfNeeded: revision) << 32 | UInt64(hash)) ^ records
             record = HistoryRecord(Lineage(origin: origin, through: start.index))
             try? write(record)
         } else if isNewFile {
