@@ -132,16 +132,16 @@ import Testing
         #expect(Self.drain(&queue).joined().compactMap(\.id) == [0, 3, 1, 2])
     }
 
-    @Test(arguments: [1, 900])
-    func aFullBackendHoldsBackNoOtherMember(bytes: Int) {
+    @Test(arguments: [(11, [1, nil]), (10, [])] as [(Int, [UInt64?])])
+    func aFullBackendHoldsBackOtherMembersOnlyAtItsLastBound(bound: Int, passed: [UInt64?]) {
         var queue = ProposalQueue(.init(minimum: 1_000, maximum: 1_000))
-        queue.limits.uncommitted = (bytes: 10, large: 1, all: 1)
-        let put = Requests.put("k", String(repeating: "v", count: bytes))
+        queue.limits.uncommitted = (bytes: 10, large: 1, all: bound)
+        let put = Requests.put("k", String(repeating: "v", count: 900))
         Self.add(.put, put, id: 1, to: &queue)
         #expect(Self.drain(&queue).isEmpty)
         Self.add(.put, put, id: nil, to: &queue)
         Self.add(.put, put, id: 2, to: &queue)
-        #expect(Self.drain(&queue).joined().map(\.id) == [1, nil])
+        #expect(Self.drain(&queue).joined().map(\.id) == passed)
     }
 
     /// Two lanes want 8 MB in each round trip, and the round trip rises from 100 ms. Bytes cost no time.

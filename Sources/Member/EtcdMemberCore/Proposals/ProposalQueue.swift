@@ -58,7 +58,7 @@ struct ProposalQueue {
 
     /// What limits proposals besides the window.
     struct Limits {
-        /// The bytes that the backend has to commit, and how many it may have before this member's large entries and all its entries wait.
+        /// The bytes that the backend has to commit, and how many it may have before this member's large entries wait, and before all do.
         var uncommitted = (bytes: 0, large: Int.max, all: Int.max)
         /// How many bytes of values may be in flight; the last entry may exceed it. The autopilot lowers it near the quota.
         var allowance = Int.max
@@ -159,11 +159,11 @@ struct ProposalQueue {
         let room = overtakes ? window.size / Self.overtakingPart : window.size
         // An entry that is larger than the room goes alone.
         guard taken[lane] == 0 || taken[lane] + item.data.count <= room else { return false }
-        // Other members respond from their own stores, and hold their clients back themselves if those are slow.
-        if item.id != nil, lines[lane].forwarded == 0 {
-            let uncommitted = limits.uncommitted
-            let limit = item.lane == .large ? uncommitted.large : uncommitted.all
-            guard uncommitted.bytes + unapplied < limit else { return false }
+        // Other members respond from their own stores, so their writes wait only for the bound on this member's memory.
+        let isOwnAndLarge = item.lane == .large && item.id != nil && lines[lane].forwarded == 0
+        let uncommitted = limits.uncommitted
+        guard uncommitted.bytes + unapplied < (isOwnAndLarge ? uncommitted.large : uncommitted.all) else {
+            return false
         }
         return item.lane == .control || taken.wrappedSum() - taken[Lane.control.rawValue] + unapplied < limits.allowance
     }
