@@ -478,7 +478,7 @@ package final class MemberLoop {
     private func snapshots(for messages: [Message]) -> [(Message, BackendSnapshot)] {
         var found: [(Message, BackendSnapshot)] = []
         for message in messages {
-            guard !core.withholdsSnapshot(from: message.to, integrity, now: now) else {
+            guard !core.mustWaitWithSnapshot(for: message.to, integrity, now: now) else {
                 core.withholdSnapshot(from: message.to)
                 continue
             }

@@ -77,7 +77,7 @@ extension MemberCore {
     }
 
     /// Whether the snapshot for `member` must wait until the store is confirmed. One for a repair has been.
-    func withholdsSnapshot(from member: UInt64, _ integrity: Integrity, now: Int64) -> Bool {
+    func mustWaitWithSnapshot(for member: UInt64, _ integrity: Integrity, now: Int64) -> Bool {
         if isDamaged { return true }
         if transfers.underWay[member]?.repair != nil { return false }
         // A leader that is not ready after two election timeouts may need the receiver for its quorum.
