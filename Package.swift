@@ -203,6 +203,12 @@ let memberTargets = group(
                 "EtcdMVCC",
                 "EtcdRaftMessages", "EtcdWireFormat",
             ]),
+        library(
+            "EtcdAutopilot",
+            [
+                "EtcdApplier", "EtcdChecksum", "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdInvariants",
+                "EtcdWireFormat",
+            ]),
         library("EtcdSnapshotTransfer", ["EtcdBackend", "EtcdWriteAheadLog", crypto]),
         library(
             "EtcdBackup",
@@ -214,7 +220,7 @@ let memberTargets = group(
         library(
             "EtcdMemberCore",
             [
-                "EtcdBackup", "EtcdBolt", "EtcdRepair",
+                "EtcdAutopilot", "EtcdBackup", "EtcdBolt", "EtcdRepair",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdConfiguration", "EtcdDataDirectory",
                 "EtcdChecksum",
                 "EtcdDisk", "EtcdInvariants", "EtcdLease", "EtcdMembership", "EtcdMVCC", "EtcdRaft",
@@ -222,6 +228,9 @@ let memberTargets = group(
             ]),
     ],
     tests: [
+        tests(
+            "AutopilotTests",
+            ["EtcdApplier", "EtcdAutopilot", "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdRaftMessages"]),
         tests("BackupTests", ["EtcdBackup", "EtcdObjectStore", "EtcdRaftMessages"]),
         tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat", "TestSupport"]),
         tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2", "TestSupport"]),
@@ -383,7 +392,7 @@ let serverTargets = group(
         library(
             "EtcdServer",
             [
-                "EtcdRepair", "EtcdSnapshotTransfer",
+                "EtcdAutopilot", "EtcdRepair", "EtcdSnapshotTransfer",
                 "EtcdUsage",
                 "EtcdBackup", "EtcdObjectStore",
                 "CEtcdShims", "EtcdAPI", "EtcdApplier", "EtcdAuditLog", "EtcdAuth", "EtcdAuthToken", "EtcdBackend",
@@ -534,7 +543,7 @@ let toolTargets = place(
         library(
             "Simulation",
             [
-                "EtcdBudget", "EtcdRepair", "EtcdSnapshotTransfer", "EtcdZstd",
+                "EtcdAutopilot", "EtcdBudget", "EtcdRepair", "EtcdSnapshotTransfer", "EtcdZstd",
                 "EtcdBackup", "EtcdObjectStore", "EtcdUsage",
                 "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdClient", "EtcdConfiguration",
                 "EtcdDataDirectory", "EtcdDisk", "EtcdLease", "EtcdMemberCore", "EtcdMembership", "EtcdMessages",

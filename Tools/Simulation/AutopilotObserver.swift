@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdAutopilot
 import EtcdMemberCore
 import EtcdRaftMessages
 
@@ -33,6 +34,9 @@ extension MemberProcess {
         if makes(.defragmentsLeaderFirst), truth.defragmentation != .running { condition.defragmentation = .needless }
         if makes(.promotesEveryLearner) { condition.wantsPromotion = true }
         if makes(.disarmsWithoutRoom) { condition.hasRoom = true }
+        if makes(.overstatesAges), let ages = truth.record?.ages {
+            for index in ages.indices { condition.record?.ages[index].milliseconds += 60_000 }
+        }
         return condition
     }
 
@@ -63,6 +67,8 @@ extension MemberProcess {
             recorder.check(
                 world.observer.time(ofRevision: revision).map { $0 <= limit } ?? false,
                 "\(name) compacts at \(revision), within the retention")
+            // It has not run for long enough to know that age by itself.
+            if startedAt > limit { recorder.note(.autopilotRecalled, machine.number, UInt64(revision)) }
         case .ordersDefragmentation(let id):
             recorder.check(othersRecently(\.healthyAt), "\(name) orders a defragmentation while a member is unhealthy")
             recorder.check(

@@ -1,10 +1,12 @@
+import EtcdAutopilot
 import EtcdMemberCore
 
 extension World {
     /// The flags of all members in a run with the autopilot.
     func autopilotFlags(_ random: inout SimulationRandom) -> [String] {
         guard workloads.contains(.autopilot) else { return [] }
-        autopilotRetention = settings.mistake == .ignoresRetention ? 1_500 : random.pick([0, 0, 300, 1_500])
+        let needsRetention = settings.mistake == .ignoresRetention || settings.mistake == .overstatesAges
+        autopilotRetention = needsRetention ? 1_500 : random.pick([0, 0, 300, 1_500])
         var flags = ["--autopilot"]
         if settings.mistake != .ignoresRetention { flags += ["--autopilot-retention", "\(autopilotRetention)ms"] }
         return flags

@@ -1,3 +1,4 @@
+import EtcdAutopilot
 import EtcdMemberCore
 
 /// The thresholds of one run of a member. Each is as it ships, or so small that a store of a hundred keys crosses it.

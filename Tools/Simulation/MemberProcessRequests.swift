@@ -159,8 +159,8 @@ extension MemberProcess {
         case .leases(let questions):
             // Every third machine knows no batches, like upstream etcd.
             if machine.number % 3 == 0 { answer(.leases(nil)) } else { serve(leases: questions, answer) }
-        case .condition(let ticket):
-            ask({ .condition(defragmenting: ticket, $0) }) { [self] in answer(.condition(told($0))) }
+        case .condition(let query):
+            ask({ .condition(query, $0) }) { [self] in answer(.condition(told($0))) }
         case .promotion(let id, _):
             ask({ .promoteForPeer(id, $0) }) { [self] result in
                 if case .success = result { world.recorder.note(.promotionForwarded, machine.number, id) }

@@ -60,6 +60,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case defragmentsLeaderFirst
     /// The autopilot compacts what it should keep.
     case ignoresRetention
+    /// Tells the leader that revisions are older than they are, as by a wall clock that has jumped.
+    case overstatesAges
     /// The autopilot promotes learners that did not ask for it.
     case promotesEveryLearner
     /// The autopilot disarms NOSPACE by the leader's size alone.
@@ -83,7 +85,7 @@ package enum Mistake: String, CaseIterable, Sendable {
         case .hashesDroppedRecords: .sparse
         case .trustsOwnHistory, .repairsWithoutMajority, .deletesDamagedFile: .injuries
         case .hidesDefragmentation, .defragmentsLeaderFirst, .ignoresRetention, .promotesEveryLearner,
-            .disarmsWithoutRoom:
+            .disarmsWithoutRoom, .overstatesAges:
             .autopilot
         case .trustsLostResponse, .datesBackupEarly, .removesUnmergedFiles, .savesUnconfirmedBase: .backup
         default: nil

@@ -19,6 +19,7 @@ final class Recorder {
         case listed, readInChunks, watchRevoked, watchEnded, autoCompacted
         case injured, historyCompared, repairBegan, repaired
         case autopilotCompacted, autopilotDefragments, autopilotDisarms, autopilotPromoted, autopilotThrottled
+        case autopilotRecalled
         case failedOver, waitedForMemory
         case transferResumed, transferExpired
         case clientLog, lockTaken

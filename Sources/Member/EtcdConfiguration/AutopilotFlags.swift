@@ -19,6 +19,12 @@ package struct AutopilotSettings: Equatable, Sendable {
     package var retention: Int64
     package var wantsPromotion: Bool
 
+    package init(isEnabled: Bool, retention: Int64, wantsPromotion: Bool) {
+        self.isEnabled = isEnabled
+        self.retention = retention
+        self.wantsPromotion = wantsPromotion
+    }
+
     init(_ settings: Settings) {
         isEnabled = settings.isOn("autopilot")
         retention = settings.milliseconds("autopilot-retention")

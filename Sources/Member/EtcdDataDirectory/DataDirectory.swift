@@ -217,7 +217,7 @@ private func makeNamesDurable(_ paths: MemberPaths, _ disk: any Disk) throws(Dis
     }
 }
 
-func parentDirectory(of path: String) -> String {
+package func parentDirectory(of path: String) -> String {
     guard let slash = path.lastIndex(of: "/") else { return "." }
     return slash == path.startIndex ? "/" : String(path[..<slash])
 }

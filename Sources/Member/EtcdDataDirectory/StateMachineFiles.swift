@@ -34,8 +34,8 @@ package final class RestoredState: @unchecked Sendable {
 /// Where a member's state machine is on the disk, and how it is opened: at the start, and again when a leader's
 /// snapshot replaces it.
 package struct StateMachineFiles: Sendable {
-    private let disk: any Disk
-    private let snapshots: SnapshotDirectory
+    package let disk: any Disk
+    package let snapshots: SnapshotDirectory
     private let database: String
     private let leases: LeaseConfiguration
     private let memberID: UInt64

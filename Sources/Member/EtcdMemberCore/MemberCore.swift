@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdApplier
+import EtcdAutopilot
 import EtcdBackup
 import EtcdDataDirectory
 import EtcdInvariants

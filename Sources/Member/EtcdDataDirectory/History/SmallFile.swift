@@ -1,7 +1,7 @@
 import EtcdDisk
 
 /// A file in `member` that is read and replaced as a whole.
-struct SmallFile: Sendable {
+package struct SmallFile: Sendable {
     /// Twice what the longest of them takes, a history with all its terms.
     static let maximumSize = 16 << 10
 
@@ -9,7 +9,7 @@ struct SmallFile: Sendable {
     private let folder: String
     private let disk: any Disk
 
-    init(_ name: String, in folder: String, on disk: any Disk) {
+    package init(_ name: String, in folder: String, on disk: any Disk) {
         path = "\(folder)/\(name)"
         self.folder = folder
         self.disk = disk
@@ -18,7 +18,7 @@ struct SmallFile: Sendable {
     var exists: Bool { disk.exists(path) }
 
     /// Nil if the file is missing or cannot be read. A single error must not make a member forget what it says.
-    func read() -> [UInt8]? {
+    package func read() -> [UInt8]? {
         func once() -> [UInt8]? {
             guard let file = try? disk.open(path, .read) else { return nil }
             defer { file.close() }
@@ -28,7 +28,7 @@ struct SmallFile: Sendable {
     }
 
     /// A crash leaves the old contents or the new.
-    func write(_ bytes: [UInt8]) throws(DiskError) {
+    package func write(_ bytes: [UInt8]) throws(DiskError) {
         let unfinished = path + ".tmp"
         let file = try disk.open(unfinished, .create)
         defer { file.close() }

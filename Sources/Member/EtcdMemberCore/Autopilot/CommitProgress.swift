@@ -36,10 +36,10 @@ struct CommitProgress {
     }
 
     /// To be called in each turn, before a commit may begin. Returns whether one is wanted, even without writes. Readers are waited for until
-    /// `patience` milliseconds after the first commit.
-    mutating func note(_ store: Store, _ backend: Backend, isCommitting: Bool, now: Int64, patience: Int64) -> Bool {
+    /// `timeout` milliseconds after the first commit.
+    mutating func note(_ store: Store, _ backend: Backend, isCommitting: Bool, now: Int64, timeout: Int64) -> Bool {
         used = backend.sizeInUse + backend.pendingBytes + (isCommitting ? comingBytes : 0)
-        if now >= droppedAt + patience { settledRevision = committed.dropped }
+        if now >= droppedAt + timeout { settledRevision = committed.dropped }
         guard !isCommitting, !backend.isWithinEntry else { return false }
         comingBytes = backend.pendingBytes
         if !store.compactionPending { coming.dropped = store.compactedRevision }

@@ -1,55 +1,111 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdAuth
+import EtcdInvariants
 import EtcdLease
 
-/// A client whose question about a lease is on its way to the leader.
-enum LeaseCaller {
-    case renewal(origin: Int, ticket: UInt32)
-    case report((Result<LeaseAnswer, EtcdError>) -> Void)
-}
+/// Clients' calls about leases at any member. What only the leader can answer goes there, as ``LeaseForwarding`` decides.
+struct LeaseCalls {
+    /// A client asks for the remaining TTL of a lease.
+    struct Query {
+        var question: LeaseQuestion
+        var caller: Caller?
+        var reply: MemberRequest.Reply<Result<WithHeader<LeaseReport?>, EtcdError>>
+    }
 
-// MARK: - Carrying out what `LeaseForwarding` decides
+    enum Input {
+        case list(Caller, MemberRequest.Reply<Result<WithHeader<[Int64]>, EtcdError>>)
+        case query(Query)
+        /// What this member says itself.
+        case answeredHere(Query, LeaseAnswer)
+        /// Clients' renewals that this member cannot grant.
+        case forward([Renewal])
+        /// A request to the leader has ended.
+        case forwarded(number: UInt64, Errand.Outcome)
+    }
 
-extension MemberLoop {
-    func forward(_ question: LeaseQuestion, for caller: LeaseCaller) {
-        leaseForwarding.add(question, for: caller, now: now)
-        if errands.isClosed { endLeaseForwarding() }
+    private enum Client {
+        case renewal(origin: Int, ticket: UInt32)
+        indirect case query(Query)
+    }
+
+    private var forwarding: LeaseForwarding<Client>
+
+    init(_ settings: MemberCore.Settings) {
+        forwarding = LeaseForwarding(
+            timeout: settings.requestTimeout, resendInterval: 2 * settings.electionMilliseconds)
+    }
+
+    /// When ``send(_:)`` has something to do, if nothing else happens.
+    var deadline: Int64 { forwarding.deadline }
+
+    mutating func take(_ input: Input, _ context: inout LoopContext) {
+        let (core, now) = (context.core, context.now)
+        switch input {
+        case .list(let caller, let reply):
+            let granted = core.applier.lessor.leases()
+            if let refusal = LeasePermissions(core).refusal(of: caller, readingKeysOf: granted) {
+                return context.answer(reply, .failure(refusal))
+            }
+            context.answer(reply, .success(WithHeader(header: core.header, value: granted)))
+        case .query(let query):
+            if let caller = query.caller,
+                let refusal = LeasePermissions(core).refusal(of: caller, readingKeysOf: [query.question.lease])
+            {
+                return finish(query, .failure(refusal), &context)
+            }
+            context.add(.renewals(.questions([query.question]) { .leases(.answeredHere(query, $0[0])) }))
+        case .answeredHere(let query, .notPrimary): forwarding.add(query.question, for: .query(query), now: now)
+        case .answeredHere(let query, .timedOut): finish(query, .failure(.timeoutWaitAppliedIndex), &context)
+        case .answeredHere(let query, let answer): finish(query, .success(answer), &context)
+        case .forward(let renewals):
+            for renewal in renewals {
+                guard case .client(let origin, let ticket) = renewal.reply else {
+                    invariantFailure("a renewal is forwarded a second time")
+                }
+                let client = Client.renewal(origin: origin, ticket: ticket)
+                forwarding.add(LeaseQuestion(.renewal, renewal.lease), for: client, now: now)
+            }
+        case .forwarded(let number, .leases(nil)): forwarding.finishUnknown(number)
+        case .forwarded(let number, let outcome):
+            let answers: [LeaseAnswer] = if case .leases(let answers?) = outcome { answers } else { [] }
+            let replies = forwarding.finish(number, answers: answers, now: now)
+            deliver(replies, &context)
+        }
+        if context.isStopping { end(&context) }
     }
 
     /// Once in a turn, so that its questions leave together.
-    func forwardLeaseQuestions() {
-        guard !leaseForwarding.isEmpty else { return }
-        let leader = core.applier.cluster.members[core.leader].flatMap { $0.peerURLs.isEmpty ? nil : $0 }
-        let (requests, replies) = leaseForwarding.advance(
-            leader: leader.map { .init(id: $0.id, term: core.term) }, now: now)
-        deliver(replies)
+    mutating func send(_ context: inout LoopContext) {
+        guard !forwarding.isEmpty else { return }
+        let core = context.core
+        let leader = core.addressableLeader
+        let (requests, replies) = forwarding.advance(
+            leader: leader.map { .init(id: $0.id, term: core.term) }, now: context.now)
+        deliver(replies, &context)
         guard let leader else { return }
         for request in requests {
-            let finish: ([LeaseAnswer]) -> Void = { [unowned self, number = request.number] answers in
-                deliver(leaseForwarding.finish(number, answers: answers, now: now))
-            }
+            let (number, questions) = (request.number, request.questions)
+            let then: LoopAction.Then<Errand.Outcome> = { .leases(.forwarded(number: number, $0)) }
             if core.isLeader {
-                answerAsLeader(request.questions, finish)
-                continue
-            }
-            let question: Errand.Question = request.isBatch ? .leases(request.questions) : .lease(request.questions[0])
-            order(.ask(leader, question, timeout: request.timeout)) { [unowned self, number = request.number] outcome in
-                switch outcome {
-                case .leases(let answers?): finish(answers)
-                case .leases(nil): leaseForwarding.finishUnknown(number)
-                default: finish([])
-                }
+                context.add(.renewals(.questions(questions) { then(.leases($0)) }))
+            } else {
+                let question: Errand.Question = request.isBatch ? .leases(questions) : .lease(questions[0])
+                context.add(.ask(leader, question, timeout: request.timeout, then: then))
             }
         }
     }
 
-    func endLeaseForwarding() { deliver(leaseForwarding.end()) }
+    /// The member stops.
+    mutating func end(_ context: inout LoopContext) {
+        let replies = forwarding.end()
+        deliver(replies, &context)
+    }
 
-    private func deliver(_ replies: [LeaseForwarding<LeaseCaller>.Reply]) {
+    private func deliver(_ replies: [LeaseForwarding<Client>.Reply], _ context: inout LoopContext) {
         for reply in replies {
             switch reply.client {
-            case .report(let done): done(reply.result)
+            case .query(let query): finish(query, reply.result, &context)
             case .renewal(let origin, let ticket):
                 let outcome: RenewalOutcome =
                     switch reply.result {
@@ -57,87 +113,22 @@ extension MemberLoop {
                     case .success: .gone
                     case .failure(let error): .failed(error)
                     }
-                pending.renewals.append(
+                context.renewals.append(
                     RenewalAnswer(
                         origin: origin, ticket: ticket, lease: reply.lease, outcome: outcome, wasForwarded: true))
             }
         }
     }
-}
 
-// MARK: - Time-to-live queries
-
-extension MemberLoop {
-    /// Looks up the remaining TTL of `lease` for a client.
-    func reportLease(
-        _ lease: Int64, keys: Bool, to caller: Caller?,
-        _ done: @escaping (Result<WithHeader<LeaseReport?>, EtcdError>) -> Void
-    ) {
-        if let caller, let refusal = refusal(of: caller, readingKeysOf: [lease]) { return done(.failure(refusal)) }
-        let found: (Result<LeaseAnswer, EtcdError>) -> Void = { [unowned self] result in
-            done(
-                result.flatMap { answer in
-                    let report: LeaseReport? = if case .report(let report) = answer { report } else { nil }
-                    if let caller, let refusal = refusal(of: caller, reading: report) { return .failure(refusal) }
-                    return .success(WithHeader(header: header, value: report))
-                })
-        }
-        let question = LeaseQuestion(keys ? .keys : .timeToLive, lease)
-        answerAsLeader([question]) { [unowned self] answers in
-            switch answers[0] {
-            case .notPrimary: forward(question, for: .report(found))
-            case .timedOut: found(.failure(.timeoutWaitAppliedIndex))
-            default: found(.success(answers[0]))
+    private func finish(_ query: Query, _ result: Result<LeaseAnswer, EtcdError>, _ context: inout LoopContext) {
+        let core = context.core
+        let response = result.flatMap { answer -> Result<WithHeader<LeaseReport?>, EtcdError> in
+            let report: LeaseReport? = if case .report(let report) = answer { report } else { nil }
+            if let caller = query.caller, let refusal = LeasePermissions(core).refusal(of: caller, reading: report) {
+                return .failure(refusal)
             }
+            return .success(WithHeader(header: core.header, value: report))
         }
-    }
-
-    /// All leases, if `caller` may see their keys.
-    func leases(for caller: Caller) -> Result<WithHeader<[Int64]>, EtcdError> {
-        let granted = core.applier.lessor.leases()
-        if let refusal = refusal(of: caller, readingKeysOf: granted) { return .failure(refusal) }
-        return .success(WithHeader(header: header, value: granted))
-    }
-}
-
-// MARK: - Permissions that depend on the keys of leases, which only the lessor knows
-
-extension MemberLoop {
-    /// A caller must be allowed to read every key in a report: the leader may know more keys than this member did when the
-    /// request arrived.
-    private func refusal(of caller: Caller, reading report: LeaseReport?) -> EtcdError? {
-        refusal { () throws(EtcdError) in
-            let state = core.applier.auth.state
-            guard caller.revision == state.revision else { throw .authOldRevision }
-            if state.isRoot(caller) { return }
-            try report?.forEachKey { key throws(EtcdError) in try state.check(caller, .read, key) }
-        }
-    }
-
-    /// Why `caller` may not attach a key to one of `leases`; nil when it may.
-    package func refusal(of caller: Caller, attachingTo leases: Set<Int64>) -> EtcdError? {
-        refusal { () throws(EtcdError) in
-            let walk = core.applier.authorisation(of: caller)
-            for lease in leases { try walk.checkLease(lease) }
-        }
-    }
-
-    /// Why `caller` may not see the keys of `leases`; nil when it may.
-    package func refusal(of caller: Caller, readingKeysOf leases: some Sequence<Int64>) -> EtcdError? {
-        refusal { () throws(EtcdError) in
-            try core.applier.auth.state.requireUser(caller)
-            let walk = core.applier.authorisation(of: caller)
-            for lease in leases { try walk.checkReading(ofLease: lease) }
-        }
-    }
-
-    func refusal(_ check: () throws(EtcdError) -> Void) -> EtcdError? {
-        guard core.applier.auth.state.isEnabled else { return nil }
-        do throws(EtcdError) {
-            try check()
-            return nil
-        } catch {
-            return error
-        }
+        context.answer(query.reply, response)
     }
 }

@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdAuth
+import EtcdInvariants
 import EtcdLease
 
 /// A request to renew a lease.
@@ -50,93 +51,121 @@ package struct RenewalAnswer: Sendable {
     package var wasForwarded = false
 }
 
-/// What a leader has not answered yet.
-struct RenewalWaiters {
+/// The leader's side of leases: it renews them, and says how long they last.
+///
+/// A deposed leader that does not know it yet would promise a TTL that its successor does not honour, so it first confirms that it
+/// still leads, once for all renewals of a turn.
+struct LeaseRenewals {
+    enum Input {
+        /// Of clients whose permissions were checked before. They are answered in their order, and none is forwarded.
+        case questions([LeaseQuestion], then: LoopAction.Then<[LeaseAnswer]>)
+        /// It is known whether this member still leads, for those of a call's questions that renew nothing.
+        case confirmed(call: UInt64, positions: [Int], EtcdError?)
+    }
+
     /// Renewals that are done, and wait until their leases' checkpoints are cleared in the log.
-    fileprivate struct Batch {
+    private struct Batch {
         var renewals: [(renewal: Renewal, result: LeaseRenewal)]
         var deadline: Int64
     }
 
     /// Questions that are answered together.
-    fileprivate struct Call {
+    private struct Call {
+        var questions: [LeaseQuestion]
         var answers: [LeaseAnswer]
         var missing: Int
-        var done: ([LeaseAnswer]) -> Void
+        var then: LoopAction.Then<[LeaseAnswer]>
     }
 
+    var clock: LeaseClock
     /// By the id of the request that clears the checkpoints.
-    fileprivate var batches: [UInt64: Batch] = [:]
-    fileprivate var calls: [UInt64: Call] = [:]
-    fileprivate var lastCall: UInt64 = 0
+    private var batches: [UInt64: Batch] = [:]
+    private var calls: [UInt64: Call] = [:]
+    private var lastCall: UInt64 = 0
+
+    init(_ clock: LeaseClock) { self.clock = clock }
+
     var ids: [UInt64] { Array(batches.keys) }
-}
 
-/// Only the leader renews leases. A deposed leader that does not know it yet would promise a TTL that its successor
-/// does not honour, so it first confirms that it still leads, once for all renewals of a turn.
-extension MemberLoop {
-    func renew(_ renewals: consuming [Renewal]) {
-        guard core.isLeader else {
-            for renewal in permitted(renewals) { answer(renewal, .notPrimary) }
-            return
-        }
-        guard !renewals.isEmpty else { return }
-        let arrival = leaseClock.beginRenewals()
-        for index in renewals.indices { renewals[index].arrival = arrival }
-        wait(for: .renewals(renewals, deadline: now + core.settings.requestTimeout))
-    }
+    // MARK: Questions
 
-    /// Answers `questions`, in their order, for clients whose permissions were checked before. None is forwarded.
-    func answerAsLeader(_ questions: [LeaseQuestion], _ done: @escaping ([LeaseAnswer]) -> Void) {
-        let answers = [LeaseAnswer](repeating: .notPrimary, count: questions.count)
-        guard core.isLeader, !questions.isEmpty else { return done(answers) }
-        renewals.lastCall += 1
-        let call = renewals.lastCall
-        renewals.calls[call] = RenewalWaiters.Call(answers: answers, missing: questions.count, done: done)
-        renew(
-            questions.indices.filter { questions[$0].kind == .renewal }.map {
-                Renewal(lease: questions[$0].lease, caller: nil, reply: .question(call: call, position: $0))
-            })
-        let queries = questions.indices.filter { questions[$0].kind != .renewal }
-        guard !queries.isEmpty else { return }
-        whenCurrent(timeout: core.settings.requestTimeout) { [self] error in
-            for position in queries {
-                if let error {
-                    answer(call, position, error == .leaderChanged ? .notPrimary : .timedOut)
-                } else {
-                    report(on: questions[position], call, position)
-                }
+    mutating func take(_ input: Input, _ context: inout LoopContext) {
+        switch input {
+        case .questions(let questions, let then): begin(questions, then: then, &context)
+        case .confirmed(let call, let positions, nil): for position in positions { report(call, position, &context) }
+        case .confirmed(let call, let positions, let error?):
+            for position in positions {
+                answer(call, position, error == .leaderChanged ? .notPrimary : .timedOut, &context)
             }
         }
     }
 
-    private func report(on question: LeaseQuestion, _ call: UInt64, _ position: Int) {
-        // A large request may have detached only some of the lease's keys so far: it continues in the next turn.
-        if question.kind == .keys && core.applier.isWithinEntry {
-            pending.callbacks.append { [self] in report(on: question, call, position) }
-            return asksForTurn()
-        }
-        let lessor = core.applier.lessor
-        guard lessor.isPrimary else { return answer(call, position, .notPrimary) }
-        guard let times = try? lessor.timeToLive(id: question.lease, now: now, keys: false) else {
-            return answer(call, position, .gone)
-        }
-        let keys = question.kind == .keys ? try? lessor.keys(of: question.lease) : nil
-        answer(call, position, .report(LeaseReport(times, keys: keys)))
+    private mutating func begin(
+        _ questions: [LeaseQuestion], then: @escaping LoopAction.Then<[LeaseAnswer]>, _ context: inout LoopContext
+    ) {
+        let answers = [LeaseAnswer](repeating: .notPrimary, count: questions.count)
+        guard context.core.isLeader, !questions.isEmpty else { return context.add(then(answers)) }
+        lastCall += 1
+        let call = lastCall
+        calls[call] = Call(questions: questions, answers: answers, missing: questions.count, then: then)
+        renew(
+            questions.indices.filter { questions[$0].kind == .renewal }.map {
+                Renewal(lease: questions[$0].lease, caller: nil, reply: .question(call: call, position: $0))
+            }, &context)
+        let queries = questions.indices.filter { questions[$0].kind != .renewal }
+        guard !queries.isEmpty else { return }
+        context.add(
+            .read(deadline: context.requestDeadline) { .renewals(.confirmed(call: call, positions: queries, $0)) })
     }
 
-    private func answer(_ call: UInt64, _ position: Int, _ answer: LeaseAnswer) {
-        renewals.calls[call]?.answers[position] = answer
-        renewals.calls[call]?.missing -= 1
-        guard renewals.calls[call]?.missing == 0, let whole = renewals.calls.removeValue(forKey: call) else { return }
-        whole.done(whole.answers)
+    private mutating func report(_ call: UInt64, _ position: Int, _ context: inout LoopContext) {
+        guard let question = calls[call]?.questions[position] else {
+            invariantFailure("a question about a lease has outlived its call")
+        }
+        // A large request may have detached only some of the lease's keys so far: it continues in the next turn.
+        if question.kind == .keys && context.core.applier.isWithinEntry {
+            context.add(.deferred(.renewals(.confirmed(call: call, positions: [position], nil))))
+            return context.add(.turn)
+        }
+        let lessor = context.core.applier.lessor
+        guard lessor.isPrimary else { return answer(call, position, .notPrimary, &context) }
+        guard let times = try? lessor.timeToLive(id: question.lease, now: context.now, keys: false) else {
+            return answer(call, position, .gone, &context)
+        }
+        let keys = question.kind == .keys ? try? lessor.keys(of: question.lease) : nil
+        answer(call, position, .report(LeaseReport(times, keys: keys)), &context)
+    }
+
+    private mutating func answer(_ call: UInt64, _ position: Int, _ answer: LeaseAnswer, _ context: inout LoopContext) {
+        guard let index = calls.index(forKey: call) else {
+            invariantFailure("a call about leases gets more answers than it has questions")
+        }
+        calls.values[index].answers[position] = answer
+        calls.values[index].missing -= 1
+        guard calls.values[index].missing == 0 else { return }
+        let whole = calls.remove(at: index).value
+        context.add(whole.then(whole.answers))
+    }
+
+    // MARK: Renewals
+
+    mutating func renew(_ renewals: consuming [Renewal], _ context: inout LoopContext) {
+        guard context.core.isLeader else {
+            let permitted = permitted(renewals, &context)
+            return context.add(.leases(.forward(permitted)))
+        }
+        guard !renewals.isEmpty else { return }
+        let arrival = clock.beginRenewals()
+        for index in renewals.indices { renewals[index].arrival = arrival }
+        context.add(.confirm(renewals, deadline: context.requestDeadline))
     }
 
     /// Completes renewals that arrived together, once it is known whether this member still leads.
-    func finish(_ renewals: [Renewal], _ error: EtcdError?) {
-        guard let arrival = renewals.first?.arrival else { return }
-        leaseClock.endRenewals(arrival: arrival)
-        let renewals = permitted(renewals)
+    mutating func finish(_ renewals: [Renewal], _ error: EtcdError?, _ context: inout LoopContext) {
+        guard let arrival = renewals.first?.arrival else { invariantFailure("an empty batch of renewals has waited") }
+        clock.endRenewals(arrival: arrival)
+        let (core, now) = (context.core, context.now)
+        let renewals = permitted(renewals, &context)
         if let error {
             for renewal in renewals {
                 // Nothing can be promised, but the holder is alive: a leader that is merely slow keeps the lease.
@@ -144,7 +173,7 @@ extension MemberLoop {
                 // Another leader may know the lease: a client's renewal goes there, unless this member stops and cannot ask.
                 var isForAnother = error == .leaderChanged
                 if case .client = renewal.reply, error != .stopped { isForAnother = true }
-                answer(renewal, isForAnother ? .notPrimary : .failed(error))
+                answer(renewal, isForAnother ? .notPrimary : .failed(error), &context)
             }
             return
         }
@@ -155,78 +184,73 @@ extension MemberLoop {
                 if result.clearsCheckpoint {
                     recorded.append((renewal, result))
                 } else {
-                    answer(renewal, .renewed(ttl: result.ttl))
+                    answer(renewal, .renewed(ttl: result.ttl), &context)
                 }
             } catch .notPrimary {
-                answer(renewal, .notPrimary)
+                answer(renewal, .notPrimary, &context)
             } catch {
-                answer(renewal, .gone)
+                answer(renewal, .gone, &context)
             }
         }
         guard !recorded.isEmpty else { return }
         let id = core.clearCheckpoints(of: recorded.map(\.renewal.lease), now: now)
-        self.renewals.batches[id] = RenewalWaiters.Batch(
-            renewals: recorded, deadline: now + core.settings.electionMilliseconds)
-        asksForTurn()
+        batches[id] = Batch(renewals: recorded, deadline: now + core.settings.electionMilliseconds)
+        context.add(.turn)
     }
 
-    func finishRenewals(_ output: MemberCore.Output) {
-        guard !renewals.batches.isEmpty else { return }
-        for outcome in output.outcomes {
-            guard let batch = renewals.batches.removeValue(forKey: outcome.requestID) else { continue }
-            if case .failure = outcome.reply { answer(batch, isCleared: false) } else { answer(batch, isCleared: true) }
+    /// Takes the results of a turn.
+    mutating func follow(_ outcomes: [Applier.Outcome], _ context: inout LoopContext) {
+        guard !batches.isEmpty else { return }
+        for outcome in outcomes {
+            guard let batch = batches.removeValue(forKey: outcome.requestID) else { continue }
+            let isCleared = if case .failure = outcome.reply { false } else { true }
+            answer(batch, isCleared: isCleared, &context)
         }
     }
 
-    /// A slow log does not hold renewals up.
-    func expireRenewals() {
-        for (id, batch) in renewals.batches.sorted(by: { $0.key < $1.key }) where now >= batch.deadline {
-            renewals.batches[id] = nil
-            answer(batch, isCleared: false)
+    /// Neither a slow log nor a member that stops holds renewals up.
+    mutating func expire(_ context: inout LoopContext) {
+        let time = context.isStopping ? .max : context.now
+        for (id, batch) in batches.sorted(by: { $0.key < $1.key }) where time >= batch.deadline {
+            batches[id] = nil
+            answer(batch, isCleared: false, &context)
         }
-    }
-
-    func endRenewals() {
-        for (_, batch) in renewals.batches.sorted(by: { $0.key < $1.key }) { answer(batch, isCleared: false) }
-        renewals.batches = [:]
     }
 
     /// Until the checkpoint is cleared, a client is promised only what a next leader would give the lease.
-    private func answer(_ batch: RenewalWaiters.Batch, isCleared: Bool) {
+    private mutating func answer(_ batch: Batch, isCleared: Bool, _ context: inout LoopContext) {
+        let lessor = context.core.applier.lessor
         for (renewal, result) in batch.renewals {
             let ttl = isCleared ? result.ttl : result.checkpointedTTL ?? result.ttl
             // Another leader may have revoked it before the entry.
-            answer(renewal, core.applier.lessor.contains(renewal.lease) ? .renewed(ttl: ttl) : .gone)
+            answer(renewal, lessor.contains(renewal.lease) ? .renewed(ttl: ttl) : .gone, &context)
         }
     }
 
-    private func answer(_ renewal: Renewal, _ outcome: RenewalOutcome) {
+    private mutating func answer(_ renewal: Renewal, _ outcome: RenewalOutcome, _ context: inout LoopContext) {
         switch (renewal.reply, outcome) {
-        case (.client(let origin, let ticket), .notPrimary):
-            forward(LeaseQuestion(.renewal, renewal.lease), for: .renewal(origin: origin, ticket: ticket))
+        case (.client, .notPrimary): context.add(.leases(.forward([renewal])))
         case (.client(let origin, let ticket), _):
-            pending.renewals.append(
+            context.renewals.append(
                 RenewalAnswer(origin: origin, ticket: ticket, lease: renewal.lease, outcome: outcome))
-        case (.question(let call, let position), .renewed(let ttl)): answer(call, position, .renewed(ttl: ttl))
-        case (.question(let call, let position), .gone): answer(call, position, .gone)
-        case (.question(let call, let position), .notPrimary): answer(call, position, .notPrimary)
+        case (.question(let call, let position), .renewed(let ttl)):
+            answer(call, position, .renewed(ttl: ttl), &context)
+        case (.question(let call, let position), .gone): answer(call, position, .gone, &context)
+        case (.question(let call, let position), .notPrimary): answer(call, position, .notPrimary, &context)
         case (.question(let call, let position), .refused), (.question(let call, let position), .failed):
-            answer(call, position, .timedOut)
+            answer(call, position, .timedOut, &context)
         }
     }
 
     /// The renewals whose clients may write all keys of their leases; the others are refused.
-    private func permitted(_ renewals: [Renewal]) -> [Renewal] {
-        guard core.applier.auth.state.isEnabled else { return renewals }
+    private mutating func permitted(_ renewals: [Renewal], _ context: inout LoopContext) -> [Renewal] {
+        guard context.core.applier.auth.state.isEnabled else { return renewals }
+        let permissions = LeasePermissions(context.core)
         return renewals.filter { renewal in
-            guard case .client = renewal.reply else { return true }
-            let caller = renewal.caller ?? .nobody
-            let refusal = refusal { () throws(EtcdError) in
-                try core.applier.auth.state.requireUser(caller)
-                try core.applier.authorisation(of: caller).checkLease(renewal.lease)
-            }
-            guard let refusal else { return true }
-            answer(renewal, .refused(refusal))
+            guard case .client = renewal.reply,
+                let refusal = permissions.refusal(of: renewal.caller ?? .nobody, renewing: renewal.lease)
+            else { return true }
+            answer(renewal, .refused(refusal), &context)
             return false
         }
     }

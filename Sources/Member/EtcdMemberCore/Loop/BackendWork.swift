@@ -1,3 +1,4 @@
+import EtcdAutopilot
 import EtcdBackend
 import EtcdBolt
 import EtcdConfiguration
@@ -23,6 +24,7 @@ package final class BackendWork {
         case removeSentDatabases(below: UInt64)
         /// Defragments between the orders that follow.
         case defragment(Defragmentation)
+        case saveAutopilot(AutopilotRecord)
         /// Removes old files. The snapshot at this index is the newest that is both recorded in the log and in use.
         case purge(snapshotIndex: UInt64)
         case saveHistory(HistoryRecord)
@@ -45,6 +47,7 @@ package final class BackendWork {
     }
 
     package enum Postponed {
+        case autopilot
         case segment
         case removal
         case history
@@ -112,6 +115,9 @@ package final class BackendWork {
             tell(.restored(state))
         case .removeSentDatabases(let index):
             removing(reached) { try snapshots.removeDatabases(below: index) }
+        case .saveAutopilot(let record):
+            let file = AutopilotFile(beside: snapshots.path, on: disk)
+            do { try file.write(record) } catch { reached(.postponed(.autopilot, error)) }
         case .prepareSegment(let log):
             // The segment is then created on demand, and there may be space by that time.
             do { try log.prepareNextSegment() } catch { reached(.postponed(.segment, error)) }

@@ -15,6 +15,7 @@ extension MemberLoop {
         defer { core.applier.backend.scrubTarget.storeMissingChecksums() }
         if core.isDamaged { return }
         do throws(BackendError) { try core.applier.backend.commitNow() } catch { throw .commit(error) }
+        autopilot.saveAtShutdown(core, now: now)
         do { try core.stateMachine.saved.save(core.applier.store) } catch { throw .saving(error) }
     }
 }

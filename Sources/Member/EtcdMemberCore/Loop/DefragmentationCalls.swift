@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdBackend
+import EtcdInvariants
 
 /// How long a defragmentation took.
 package struct DefragmentationReport: Sendable {
@@ -35,81 +36,89 @@ package enum DefragmentationOutcome: Sendable {
 /// The calls that wait for a defragmentation. One runs at a time. Calls that arrive meanwhile share the next one, since
 /// the running one may already have copied the data that they want gone.
 struct DefragmentationCalls {
-    typealias Answer = (EtcdError?) -> Void
+    typealias Call = LoopAction.Then<EtcdError?>
+
+    private enum State {
+        case idle
+        /// What a compaction has dropped so far must not be copied, so it is committed first.
+        case awaitingCommit
+        case running([Call])
+    }
 
     /// Under NOSPACE a step copies this many times the usual bytes. No puts wait for it, and the copy is done sooner.
-    fileprivate static let stepsAtOnce = 32
+    private static let stepsAtOnce = 32
 
-    fileprivate var running: [Answer] = []
-    fileprivate var waiting: [Answer] = []
-    fileprivate var isRunning = false
+    private var state = State.idle
+    /// For the next one.
+    private var waiting: [Call] = []
 
     /// Whether one is running or about to.
-    var isBusy: Bool { isRunning || !waiting.isEmpty }
+    var isBusy: Bool { if case .idle = state { false } else { true } }
+
+    mutating func add(_ call: @escaping Call, _ context: inout LoopContext) {
+        waiting.append(call)
+        if case .running = state { return }
+        awaitCommit(&context)
+    }
+
+    private mutating func awaitCommit(_ context: inout LoopContext) {
+        state = .awaitingCommit
+        context.actions += [.awaitCommit(.defragmentation), .turn]
+    }
+
+    /// A commit that was awaited is done. A step is to copy `piece`.
+    mutating func start(piece: (bytes: Int, records: Int), _ context: inout LoopContext) {
+        guard case .awaitingCommit = state else { return }
+        invariant(!waiting.isEmpty, "a defragmentation begins that nobody has asked for")
+        state = .running(exchange(&waiting, with: []))
+        let backend = context.core.applier.backend
+        context.add(.note(.startsDefragmentation(fileSize: backend.fileSize, sizeInUse: backend.sizeInUse)))
+        var piece = piece
+        if context.core.applier.isOutOfSpace { piece.bytes *= Self.stepsAtOnce }
+        context.add(.backend(.defragment(backend.beginDefragmentation(piece: piece))))
+    }
+
+    mutating func finish(_ work: Defragmentation, _ outcome: DefragmentationOutcome, _ context: inout LoopContext) {
+        guard case .running(let calls) = state else {
+            return invariant(context.isStopping, "a defragmentation has ended that was not running")
+        }
+        state = .idle
+        var failure: EtcdError?
+        switch outcome {
+        case .done(let report): takeOver(work, report, &context)
+        case .failed(let error):
+            context.add(.note(.failedDefragmentation(error)))
+            failure = EtcdError(.unknown, "\(error)")
+        case .overtaken:
+            context.add(.note(.defragmentationOvertaken))
+            failure = .overtakenBySnapshot
+        }
+        for call in calls { context.add(.deferred(call(failure))) }
+        if !waiting.isEmpty { awaitCommit(&context) }
+    }
+
+    private func takeOver(_ work: Defragmentation, _ report: DefragmentationReport, _ context: inout LoopContext) {
+        let backend = context.core.applier.backend
+        let (fileSize, sizeInUse) = (backend.fileSize, backend.sizeInUse)
+        context.add(.retire(backend.finishDefragmentation(work)))
+        context.core.applier.store.publish()
+        let sizes = DefragmentationSizes(file: (fileSize, backend.fileSize), inUse: (sizeInUse, backend.sizeInUse))
+        context.add(.note(.finishedDefragmentation(report, sizes)))
+    }
+
+    /// Fails the calls because the member stops.
+    mutating func end(_ context: inout LoopContext) {
+        if case .running(let calls) = state { waiting = calls + waiting }
+        for call in waiting { context.add(.deferred(call(.stopped))) }
+        self = DefragmentationCalls()
+    }
 }
 
 extension MemberLoop {
     /// Defragments the database online, and calls `answer` at the end. It continues if its client disconnects:
     /// `etcdctl` waits for only five seconds.
     package func defragment(_ answer: @escaping (EtcdError?) -> Void) {
-        defragmentations.waiting.append(answer)
-        if !defragmentations.isRunning { planDefragmentation() }
-    }
-
-    /// What a compaction has dropped so far must not be copied, so it is committed first.
-    private func planDefragmentation() {
-        schedule.await(.defragmentation)
-        asksForTurn()
-    }
-
-    func startDefragmentation() {
-        guard !defragmentations.isRunning, !defragmentations.waiting.isEmpty else { return }
-        defragmentations.isRunning = true
-        defragmentations.running = defragmentations.waiting
-        defragmentations.waiting = []
-        let backend = core.applier.backend
-        note(.startsDefragmentation(fileSize: backend.fileSize, sizeInUse: backend.sizeInUse))
-        var piece = pace.defragmentationPiece
-        if core.applier.isOutOfSpace { piece.bytes *= DefragmentationCalls.stepsAtOnce }
-        pending.backendWork.append(.defragment(backend.beginDefragmentation(piece: piece)))
-    }
-
-    func finishDefragmentation(_ work: Defragmentation, _ outcome: DefragmentationOutcome) {
-        let answers = defragmentations.running
-        defragmentations.running = []
-        defragmentations.isRunning = false
-        var failure: EtcdError?
-        switch outcome {
-        case .done(let report): takeOver(work, report)
-        case .failed(let error):
-            note(.failedDefragmentation(error))
-            failure = EtcdError(.unknown, "\(error)")
-        case .overtaken:
-            note(.defragmentationOvertaken)
-            failure = .overtakenBySnapshot
-        }
-        for answer in answers { pending.callbacks.append { answer(failure) } }
-        if !defragmentations.waiting.isEmpty { planDefragmentation() }
-    }
-
-    private func takeOver(_ work: Defragmentation, _ report: DefragmentationReport) {
-        let backend = core.applier.backend
-        let (fileSize, sizeInUse) = (backend.fileSize, backend.sizeInUse)
-        pending.retired = backend.finishDefragmentation(work)
-        core.applier.store.publish()
-        note(
-            .finishedDefragmentation(
-                report,
-                DefragmentationSizes(
-                    file: (fileSize, backend.fileSize), inUse: (sizeInUse, backend.sizeInUse))))
-    }
-
-    /// Fails the waiting calls because the member stops.
-    func endDefragmentations() {
-        for answer in defragmentations.running + defragmentations.waiting {
-            pending.callbacks.append { answer(.stopped) }
-        }
-        defragmentations = DefragmentationCalls()
+        perform(.defragment(then: LoopAction.calling(answer)))
     }
 }
 

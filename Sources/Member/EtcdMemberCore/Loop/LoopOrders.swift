@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdApplier
+import EtcdAutopilot
 import EtcdBackend
 import EtcdDataDirectory
 import EtcdMVCC

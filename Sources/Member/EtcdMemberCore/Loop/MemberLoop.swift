@@ -1,5 +1,6 @@
 import EtcdAPI
 import EtcdApplier
+import EtcdAutopilot
 import EtcdBackend
 import EtcdConfiguration
 import EtcdDataDirectory
@@ -90,9 +91,6 @@ package final class MemberLoop {
         package init() {}
     }
 
-    /// The default number of changes that one compaction step drops: well under a millisecond's work.
-    private static let compactionStep = 250
-
     package let core: MemberCore
     package var pace: Pace
     /// Requests for the log that wait outside this loop; they count against the limit on waiting requests.
@@ -104,23 +102,21 @@ package final class MemberLoop {
     /// The same moment by the owner's finer clock. The loop only notes it with each request it proposes.
     private(set) var stamp: Int64 = 0
 
-    private let compaction: CompactionSettings
     var timers: DutyTimers
     var schedule: BackendSchedule<CommitWaiter>
     private(set) var publication: Publication
     private var firstElection: FirstElection
-    private var autoCompactor: AutoCompactor
+    private var compactions: CompactionSteps
     private var versions = VersionRounds()
     private var deferral = CommitDeferral()
     /// What Raft has ordered, until the owner or a stand-in takes it.
     private var outgoing = Dispatch()
     var requests: RequestQueue
     var reads = ReadWaiters()
-    var renewals = RenewalWaiters()
+    var renewals: LeaseRenewals
     var errands = Errands()
     var logged = LoggedRequests()
-    var leaseForwarding: LeaseForwarding<LeaseCaller>
-    var leaseClock: LeaseClock
+    var leases: LeaseCalls
     var integrity: Integrity
     /// Who waits for ``integrity`` to confirm a base of the backup.
     var baseReplies: [UInt64: MemberRequest.Reply<Bool>] = [:]
@@ -133,7 +129,6 @@ package final class MemberLoop {
     var autopilot: AutopilotDuties
     /// What waits until this member, whose disk has failed, no longer leads.
     var afterHandover: AfterHandover?
-    private var runningCompaction: (target: Int64, startedAt: Int64)?
     private var hasBegun = false
     /// Whether something was asked of the core after the last turn, so that another turn is due at once.
     private var wantsTurn = false
@@ -156,7 +151,6 @@ package final class MemberLoop {
         self.now = now
         self.pace = pace
         requests = RequestQueue(pace: pace)
-        compaction = configuration.compaction
         var intervals = DutyTimers.Intervals(heartbeat: Int64(configuration.heartbeatMilliseconds))
         if let pause = configuration.compaction.sleepMilliseconds { intervals.compaction = pause }
         if let pause = pace.purge { intervals.purge = pause }
@@ -165,11 +159,11 @@ package final class MemberLoop {
         publication = Publication(
             PublishedAttributes(name: configuration.name, clientURLs: configuration.advertiseClientURLs), now: now)
         firstElection = FirstElection(mayBeAdvanced: configuration.advancesFirstElection, startedAt: now)
-        autoCompactor = AutoCompactor(configuration.autoCompaction, checkInterval: pace.autoCompactionCheck)
-        autopilot = AutopilotDuties(core, configuration)
+        compactions = CompactionSteps(configuration, checkInterval: pace.autoCompactionCheck)
+        autopilot = AutopilotDuties(core, configuration, pace: pace.autopilot, now: now)
         let election = core.settings.electionMilliseconds
-        leaseForwarding = LeaseForwarding(timeout: core.settings.requestTimeout, resendInterval: 2 * election)
-        leaseClock = LeaseClock(heartbeat: intervals.heartbeat, election: election, now: now)
+        leases = LeaseCalls(core.settings)
+        renewals = LeaseRenewals(LeaseClock(heartbeat: intervals.heartbeat, election: election, now: now))
         integrity = Integrity(configuration.corruptionChecks)
         storeV2 = StoreV2Requests(isServed: configuration.v2.isEnabled)
     }
@@ -180,7 +174,7 @@ package final class MemberLoop {
     package func wake(at now: Int64, stamp: Int64 = 0) {
         self.now = now
         self.stamp = stamp
-        leaseClock.wake(at: now)
+        renewals.clock.wake(at: now)
         core.followRaft()
     }
 
@@ -195,7 +189,7 @@ package final class MemberLoop {
         switch event {
         case .proposals(let batch): requests.add(batch)
         case .reads(let batch): wait(for: .clients(batch))
-        case .renewals(let renewals): renew(renewals)
+        case .renewals(let batch): run { renewals.renew(batch, &$0) }
         case .appended(let messages):
             core.watchdog.written(messages, now: now)
             schedule.noteWritten(messages)
@@ -208,7 +202,7 @@ package final class MemberLoop {
             schedule.snapshotSaved()
             core.snapshotSaved(snapshot)
             note(.savedSnapshot(index: snapshot.metadata.index))
-        case .defragmented(let work, let outcome): finishDefragmentation(work, outcome)
+        case .defragmented(let work, let outcome): run { defragmentations.finish(work, outcome, &$0) }
         case .databaseRemoved: if !defragmentations.isBusy { defragment { _ in } }
         case .messages(let messages):
             if let sender = messages.first?.from { core.heard(from: sender, now: now) }
@@ -219,7 +213,7 @@ package final class MemberLoop {
         case .gone(let peer): if core.processEnded(of: peer, now: now) { note(.leaderEnded(peer)) }
         case .snapshotReported(let peer, let succeeded): core.reportSnapshot(to: peer, succeeded: succeeded)
         case .versions(let servers): versions.take(servers, core, now: now)
-        case .removedByPeers: stopAsRemoved()
+        case .removedByPeers: perform(.membership(.removed))
         case .decided(let decision): follow(decision)
         }
     }
@@ -253,8 +247,8 @@ package final class MemberLoop {
         takeWritten()
         if pace.actsUnasked {
             runTimers()
-            endDuePauses()
-            stopIfRemoved()
+            for then in errands.takeDuePauses(now: now) { then() }
+            if now >= membership.deadline { perform(.membership(.removed)) }
             publication.proposeIfDue(core, now: now)
             pending.asksVersions = versions.question(core, now: now)
         }
@@ -304,18 +298,18 @@ package final class MemberLoop {
         swap(&output, &applied)
         if output.restored { followRestoration() }
         failStranded(&output)
-        finishMembership(output)
+        run { membership.follow(output, &$0) }
         if requests.finish(output, appliedIndex: core.appliedIndex, now: now, &pending.answers) { wantsTurn = true }
         requests.answerRefused(core, now: now, &pending.answers)
         finishReads(output)
-        finishRenewals(output)
-        forwardLeaseQuestions()
-        finishLogged(output)
-        followStoreV2(output)
+        run { renewals.follow(output.outcomes, &$0) }
+        run { leases.send(&$0) }
+        run { logged.follow(output.outcomes, &$0) }
+        run { storeV2.follow(output.membership, &$0) }
         pending.becomesReady = publication.becomesReady(core, after: output) && core.fitsItsCluster()
         if let damage = core.damage { endAfterHandover(EndReason(damage)) }
         noteDisk(output.diskNotices)
-        runAutopilot(after: output)
+        if autopilot.isEnabled { runAutopilot(after: output.counts) }
         if output.wantsCommit { schedule.want() }
         if versions.note(core, &pending.notes) { wantsTurn = true }
         if pending.becomesReady { carryOut(integrity.becomeReady()) }
@@ -351,8 +345,7 @@ package final class MemberLoop {
         if core.hasMoreToApply || wantsTurn || end == nil && schedule.mayRestore { return 0 }
         return min(
             timers.deadline(compacts: core.applier.store.compactionPending), schedule.deadline(of: core),
-            membership.stopsAt ?? .max, deferral.deadline, errands.deadline, failover.deadline,
-            leaseForwarding.deadline)
+            membership.deadline, deferral.deadline, errands.deadline, failover.deadline, leases.deadline)
     }
 
     /// The only voter need not wait out an election timeout to find that nobody else leads.
@@ -373,9 +366,9 @@ package final class MemberLoop {
             switch duty {
             case .tick(let due): tick(due: due)
             case .leases:
-                pending.expiredLeases += core.attendToLeases(now: now, settled: leaseClock.settled)
+                pending.expiredLeases += core.attendToLeases(now: now, settled: renewals.clock.settled)
                 pending.attendsToLeases = true
-                expireStoreV2Keys()
+                run { storeV2.expireKeys(timeOfDay: timeOfDay, &$0) }
             case .purge: pending.backendWork.append(.purge(snapshotIndex: core.savedSnapshotIndex))
             case .compaction: return
             }
@@ -393,15 +386,10 @@ package final class MemberLoop {
         advanceFirstElection()
         pending.timedOutRequests += requests.expire(core, now: now, &pending.answers)
         expireReads()
-        expireRenewals()
-        expireLogged()
-        tickStoreV2()
-        guard core.leader != 0 else { return }
-        let revision = autoCompactor.due(
-            now: now, revision: core.applier.store.currentRevision, isLeader: core.isLeader)
-        guard let revision else { return }
-        note(.startsAutoCompaction(revision: revision))
-        core.compact(at: revision, now: now)
+        run { renewals.expire(&$0) }
+        run { logged.expire(&$0) }
+        run { storeV2.tick(&$0) }
+        run { compactions.tick(&$0) }
     }
 
     /// The part of a tick that a stand-in does too.
@@ -430,15 +418,7 @@ package final class MemberLoop {
     package func compactIfDue() -> Bool {
         let store = core.applier.store
         guard store.compactionPending, timers.next(now: now, compacts: true) == .compaction else { return false }
-        if runningCompaction == nil { runningCompaction = (store.compactedRevision, now) }
-        let limit = pace.compactionStep ?? compaction.batchLimit ?? Self.compactionStep
-        if store.compactionStep(limit: limit) { return true }
-        if let running = runningCompaction {
-            note(.finishedCompaction(revision: running.target, milliseconds: now - running.startedAt))
-        }
-        runningCompaction = nil
-        // Clients may wait for the end of a compaction.
-        wantsTurn = true
+        run { compactions.step(limit: pace.compactionStep, &$0) }
         return true
     }
 
@@ -461,14 +441,15 @@ package final class MemberLoop {
         defer { hasFinished = true }
         requests.end(pace: pace, &pending.answers)
         // First the work that finishing an errand would trigger.
-        endStoreV2()
-        endLeaseForwarding()
-        endErrands()
-        endLogged()
+        run { storeV2.end(&$0) }
+        run { leases.end(&$0) }
+        pending.errands = []
+        for then in errands.close() { then() }
+        run { logged.end(&$0) }
         endReads()
-        endRenewals()
-        endMembership()
-        endDefragmentations()
+        run { renewals.expire(&$0) }
+        run { membership.end(&$0) }
+        run { defragmentations.end(&$0) }
         return takePending()
     }
 
@@ -519,7 +500,7 @@ package final class MemberLoop {
 
     /// The state machine was replaced.
     private func followRestoration() {
-        runningCompaction = nil
+        compactions.storeReplaced()
         pending.backendWork.append(.saveHistory(core.history.record))
         note(.appliedSnapshot(index: core.snapshotIndex, appliedIndex: core.appliedIndex))
     }
@@ -537,7 +518,7 @@ package final class MemberLoop {
     private func release(_ waiters: [CommitWaiter]) {
         for waiter in waiters {
             switch waiter {
-            case .defragmentation: startDefragmentation()
+            case .defragmentation: run { defragmentations.start(piece: pace.defragmentationPiece, &$0) }
             case .call(let body): pending.callbacks.append(body)
             }
         }

@@ -1,24 +1,162 @@
 import EtcdAPI
+import EtcdInvariants
 import EtcdMembership
 
-/// The calls that wait for a membership change or a leadership transfer.
+/// A change of the cluster's members that a client asks for. Peer URLs are in ascending order.
+package enum MemberChange: Sendable {
+    /// The new member's id follows from its URLs and the time.
+    case add(peerURLs: [String], isLearner: Bool, unixSeconds: Int64)
+    case remove(UInt64)
+    case update(UInt64, peerURLs: [String])
+    /// With the caller's token, for the leader.
+    case promote(UInt64, token: String? = nil)
+}
+
+/// The calls that wait for a membership change or a leadership transfer, and this member's own removal.
 struct MembershipCalls {
-    typealias Change = (Result<[Member], MembershipChangeError>) -> Void
+    typealias Changed = Result<[Member], MembershipChangeError>
+    typealias Proposing = (MemberCore, _ now: Int64) throws(MembershipChangeError) -> UInt64
 
-    /// A removed member stops this much later, in milliseconds: until then it tells the others what is committed.
-    fileprivate static let removalDelay: Int64 = 1_000
+    enum Input {
+        case change(MemberChange, MemberRequest.Reply<MemberRequest.Members>)
+        case changed(Changed, MemberRequest.Reply<MemberRequest.Members>)
+        /// Promotes this learner, if this member leads.
+        case promoteHere(UInt64, then: LoopAction.Then<Changed>)
+        case promoted(Changed, then: LoopAction.Then<Changed>)
+        case moveLeader(to: UInt64, then: LoopAction.Then<EtcdError?>)
+        /// The second half of that, once Raft has all writes that waited.
+        case transfer(to: UInt64, then: LoopAction.Then<EtcdError?>)
+        /// Transfers leadership before this member stops, if it leads and another member can take over.
+        case handOver(MemberRequest.Reply<Void>)
+        /// This member is no longer part of the cluster.
+        case removed
+    }
 
-    fileprivate var changes: [UInt64: Change] = [:]
-    fileprivate var handovers: [UInt64: Handover] = [:]
-    fileprivate var lastHandover: UInt64 = 0
-    /// When this member, which was removed, stops.
-    fileprivate(set) var stopsAt: Int64?
-    fileprivate var isRemoved = false
+    private enum State {
+        case member
+        case leaving(until: Int64)
+        case removed
+    }
 
-    fileprivate struct Handover {
+    private struct Handover {
         var from: UInt64
         var to: UInt64
-        var done: (EtcdError?) -> Void
+        var then: LoopAction.Then<EtcdError?>
+    }
+
+    /// A removed member stops this much later, in milliseconds: until then it tells the others what is committed.
+    private static let removalDelay: Int64 = 1_000
+
+    private var state = State.member
+    private var changes: [UInt64: LoopAction.Then<Changed>] = [:]
+    private var handovers: [UInt64: Handover] = [:]
+    private var lastHandover: UInt64 = 0
+
+    /// When ``Input/removed`` is due.
+    var deadline: Int64 { if case .leaving(let time) = state { time } else { .max } }
+
+    mutating func take(_ input: Input, _ context: inout LoopContext) {
+        let core = context.core
+        switch input {
+        case .change(let wanted, let reply): begin(wanted, then: { .membership(.changed($0, reply)) }, &context)
+        case .changed(let result, let reply):
+            context.answer(reply, result.map { WithHeader(header: core.header, value: $0) })
+        case .promoteHere(let id, let then):
+            change(
+                { core, now throws(MembershipChangeError) in try core.promoteMember(id, now: now) },
+                then: { .membership(.promoted($0, then: then)) }, &context)
+        case .promoted(let result, let then):
+            switch result {
+            case .success: context.add(.note(.promotion(failure: nil)))
+            case .failure(.notLeader): break
+            case .failure(let error): context.add(.note(.promotion(failure: error)))
+            }
+            context.add(then(result))
+        case .moveLeader(let target, let then):
+            // Raft waits until the target has all of the log.
+            if core.isLeader { context.add(.proposeAll) }
+            context.add(.membership(.transfer(to: target, then: then)))
+        case .transfer(let target, let then): transfer(to: target, then: then, &context)
+        case .handOver(let reply):
+            guard core.isLeader, core.confState.voters.count > 1 else { return context.answer(reply, ()) }
+            guard let successor = core.successor else {
+                context.add(.note(.noSuccessor))
+                return context.answer(reply, ())
+            }
+            take(.moveLeader(to: successor) { _ in .reply { reply(()) } }, &context)
+        case .removed:
+            if case .removed = state { return }
+            state = .removed
+            context.actions += [.note(.removed), .stopAsRemoved]
+        }
+    }
+
+    private mutating func begin(
+        _ wanted: MemberChange, then: @escaping LoopAction.Then<Changed>, _ context: inout LoopContext
+    ) {
+        let propose: Proposing
+        switch wanted {
+        case .add(let urls, let isLearner, let seconds):
+            propose = { core, now throws(MembershipChangeError) in
+                try core.addMember(peerURLs: urls, isLearner: isLearner, unixSeconds: seconds, now: now)
+            }
+        case .remove(let id):
+            propose = { core, now throws(MembershipChangeError) in try core.removeMember(id, now: now) }
+        case .update(let id, let urls): propose = { core, now in core.updateMember(id, peerURLs: urls, now: now) }
+        case .promote(let id, let token):
+            return PromotionCall(learner: id, token: token, deadline: context.requestDeadline, then: then).advance(
+                &context)
+        }
+        change(propose, then: then, &context)
+    }
+
+    mutating func change(_ propose: Proposing, then: @escaping LoopAction.Then<Changed>, _ context: inout LoopContext) {
+        do throws(MembershipChangeError) {
+            let id = try propose(context.core, context.now)
+            invariant(changes[id] == nil, "two membership changes have one id")
+            changes[id] = then
+            context.actions += [.proposeAll, .turn]
+        } catch {
+            if case .refused(let refusal) = error { context.add(.note(.refusedMembershipChange(refusal))) }
+            context.add(then(.failure(error)))
+        }
+    }
+
+    private mutating func transfer(
+        to target: UInt64, then: @escaping LoopAction.Then<EtcdError?>, _ context: inout LoopContext
+    ) {
+        lastHandover += 1
+        let from = context.core.leader
+        do throws(EtcdError) {
+            try context.core.moveLeader(to: target, token: lastHandover, now: context.now)
+        } catch {
+            return context.add(then(error))
+        }
+        handovers[lastHandover] = Handover(from: from, to: target, then: then)
+        context.actions += [.note(.movesLeader(from: from, to: target)), .turn]
+    }
+
+    /// Takes the results of a turn.
+    mutating func follow(_ output: borrowing MemberCore.Output, _ context: inout LoopContext) {
+        for result in output.changes {
+            if let then = changes.removeValue(forKey: result.id) { context.add(.deferred(then(result.members))) }
+        }
+        for (token, error) in output.handovers {
+            guard let handover = handovers.removeValue(forKey: token) else { continue }
+            // What came during the transfer goes to the new leader.
+            if !context.core.isLeader { context.add(.proposeAll) }
+            context.add(.note(.movedLeader(from: handover.from, to: handover.to, error)))
+            context.add(.deferred(handover.then(error)))
+        }
+        if output.removedSelf, case .member = state { state = .leaving(until: context.now + Self.removalDelay) }
+    }
+
+    /// The member stops.
+    mutating func end(_ context: inout LoopContext) {
+        for then in changes.values { context.add(.deferred(then(.failure(.timedOut(.stopped))))) }
+        for handover in handovers.values { context.add(.deferred(handover.then(.stopped))) }
+        changes = [:]
+        handovers = [:]
     }
 }
 
@@ -28,31 +166,12 @@ extension MemberLoop {
         _ propose: (MemberCore, _ now: Int64) throws(MembershipChangeError) -> UInt64,
         _ answer: @escaping (Result<[Member], MembershipChangeError>) -> Void
     ) {
-        do throws(MembershipChangeError) {
-            membership.changes[try propose(core, now)] = answer
-            proposeAll()
-            asksForTurn()
-        } catch {
-            if case .refused(let refusal) = error { note(.refusedMembershipChange(refusal)) }
-            answer(.failure(error))
-        }
+        run { membership.change(propose, then: LoopAction.calling(answer), &$0) }
     }
 
     /// Transfers leadership to `target`, and calls `answer` when that has succeeded or failed.
     package func moveLeader(to target: UInt64, _ answer: @escaping (EtcdError?) -> Void) {
-        membership.lastHandover += 1
-        let token = membership.lastHandover
-        let from = core.leader
-        // Raft waits until the target has all of the log.
-        if core.isLeader { proposeAll() }
-        do throws(EtcdError) {
-            try core.moveLeader(to: target, token: token, now: now)
-        } catch {
-            return answer(error)
-        }
-        note(.movesLeader(from: from, to: target))
-        membership.handovers[token] = MembershipCalls.Handover(from: from, to: target, done: answer)
-        asksForTurn()
+        perform(.membership(.moveLeader(to: target, then: LoopAction.calling(answer))))
     }
 
     /// A transfer of leadership or a change of members overtakes no write. This member may stop right after, and what waits here
@@ -60,53 +179,5 @@ extension MemberLoop {
     func proposeAll() {
         noteTerm()
         requests.propose(to: core, now: now, stamp: stamp, isLastChance: true)
-    }
-
-    /// Transfers leadership before this member stops, if it leads and another member can take over.
-    package func handOver(_ done: @escaping () -> Void) {
-        guard core.isLeader, core.confState.voters.count > 1 else { return done() }
-        guard let successor = core.successor else {
-            note(.noSuccessor)
-            return done()
-        }
-        moveLeader(to: successor) { _ in done() }
-    }
-
-    func finishMembership(_ output: MemberCore.Output) {
-        for result in output.changes {
-            guard let answer = membership.changes.removeValue(forKey: result.id) else { continue }
-            pending.callbacks.append { answer(result.members) }
-        }
-        for (token, error) in output.handovers {
-            guard let handover = membership.handovers.removeValue(forKey: token) else { continue }
-            // What came during the transfer goes to the new leader.
-            if !core.isLeader { proposeAll() }
-            note(.movedLeader(from: handover.from, to: handover.to, error))
-            pending.callbacks.append { handover.done(error) }
-        }
-        if output.removedSelf && membership.stopsAt == nil {
-            membership.stopsAt = now + MembershipCalls.removalDelay
-        }
-    }
-
-    func stopIfRemoved() {
-        guard let time = membership.stopsAt, now >= time else { return }
-        stopAsRemoved()
-    }
-
-    /// This member is no longer part of the cluster.
-    func stopAsRemoved() {
-        membership.stopsAt = nil
-        guard !membership.isRemoved else { return }
-        membership.isRemoved = true
-        note(.removed)
-        pending.stopsAsRemoved = true
-    }
-
-    func endMembership() {
-        for answer in membership.changes.values { pending.callbacks.append { answer(.failure(.timedOut(.stopped))) } }
-        for handover in membership.handovers.values { pending.callbacks.append { handover.done(.stopped) } }
-        membership.changes = [:]
-        membership.handovers = [:]
     }
 }

@@ -69,9 +69,6 @@ extension MemberLoop {
         wait(for: .call(body, deadline: now + timeout))
     }
 
-    /// The same with the errors of a client's linearizable read, which the core times out by itself.
-    func whenCurrent(_ body: @escaping (EtcdError?) -> Void) { wait(for: .call(body, deadline: .max)) }
-
     func finishReads(_ output: MemberCore.Output) {
         for token in output.readyReads { if let waiting = reads.take(token) { finish(waiting, nil) } }
         for (token, error) in output.failedReads { if let waiting = reads.take(token) { finish(waiting, error) } }
@@ -88,7 +85,7 @@ extension MemberLoop {
     private func finish(_ waiting: ReadWaiters.Waiting, _ error: EtcdError?) {
         switch waiting {
         case .clients(let batch): pending.reads.append((batch, error))
-        case .renewals(let renewals, _): finish(renewals, error)
+        case .renewals(let batch, _): run { renewals.finish(batch, error, &$0) }
         case .call(let body, _): pending.callbacks.append { body(error) }
         }
     }

@@ -23,7 +23,7 @@ extension MemberLoop {
             whenCurrent(timeout: core.settings.requestTimeout) { [unowned self] in answer(reply, $0 == nil) }
         case .base(let reply, let confirmed):
             afterNextCommit { [unowned self] in
-                let result = Result { try core.usingStore(baseSource) }
+                let result = Result { try core.usingStore { try BaseSource.read(core.applier, timeOfDay: timeOfDay) } }
                 answer(reply, result.map(\.source))
                 guard case .success(let (source, compacted)) = result else { return }
                 let id = core.nextRequestID()
@@ -33,10 +33,14 @@ extension MemberLoop {
             }
         }
     }
+}
 
+extension BaseSource {
     /// Called between two commits, so both transactions see the same one.
-    private func baseSource() throws -> (source: BaseSource, compacted: Int64) {
-        let backend = core.applier.backend
+    fileprivate static func read(
+        _ applier: Applier, timeOfDay: () -> Int64
+    ) throws -> (source: BaseSource, compacted: Int64) {
+        let backend = applier.backend
         let snapshot = try backend.snapshot()
         let transaction = try backend.database.beginRead()
         defer { transaction.close() }
@@ -49,7 +53,7 @@ extension MemberLoop {
         // A compaction may have dropped the newest changes.
         let revision = max(1, compacted, try cursor?.last().flatMap { RevisionKey($0.key) }?.main ?? 0)
         let moment = Moment(index: index ?? 0, revision: revision, time: timeOfDay())
-        return (BaseSource(snapshot: snapshot, moment: moment, leases: core.applier.lessor.configuration), compacted)
+        return (BaseSource(snapshot: snapshot, moment: moment, leases: applier.lessor.configuration), compacted)
     }
 }
 

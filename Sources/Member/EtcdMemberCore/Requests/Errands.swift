@@ -1,3 +1,4 @@
+import EtcdAutopilot
 import EtcdMVCC
 import EtcdMembership
 import EtcdRepair
@@ -22,8 +23,8 @@ package struct Errand: Sendable {
         /// Only members of this project answer this. None of the questions is about keys.
         case leases([LeaseQuestion])
         case promotion(UInt64, token: String? = nil)
-        /// For the autopilot; a ticket makes it an order to defragment.
-        case condition(defragmenting: UInt64?)
+        /// For the autopilot.
+        indirect case condition(ConditionQuery)
         case hash(revision: Int64)
         /// Whether its server can apply an entry with a write of the v2 API.
         case readsStoreV2
@@ -38,7 +39,7 @@ package struct Errand: Sendable {
         case leases([LeaseAnswer]?)
         case promotion(Result<[Member], MembershipChangeError>)
         /// Nil if the member does not know the question.
-        case condition(MemberCondition?)
+        indirect case condition(MemberCondition?)
         case peerHash(MemberHash)
         case readsStoreV2(Bool)
         case ownHash(RevisionHash)
@@ -55,11 +56,11 @@ package struct Errand: Sendable {
 /// The continuations of errands and pauses.
 struct Errands {
     fileprivate var waiting: [UInt64: (Errand.Outcome) -> Void] = [:]
-    fileprivate var lastTicket: UInt64 = 0
+    private var lastTicket: UInt64 = 0
     /// In the order of their ends.
-    fileprivate var pauses: [(end: Int64, then: () -> Void)] = []
+    private var pauses: [(end: Int64, then: () -> Void)] = []
     /// Set when the member stops: nothing is tried again.
-    fileprivate(set) var isClosed = false
+    private(set) var isClosed = false
 
     /// When the next pause ends.
     var deadline: Int64 { pauses.isEmpty ? .max : pauses[0].end }
@@ -69,6 +70,27 @@ struct Errands {
         lastTicket += 1
         waiting[lastTicket] = then
         return lastTicket
+    }
+
+    mutating func addPause(until end: Int64, then: @escaping () -> Void) {
+        let place = pauses.lastIndex { $0.end <= end }.map { $0 + 1 } ?? 0
+        pauses.insert((end, then), at: place)
+    }
+
+    /// The continuations of the pauses that are over.
+    mutating func takeDuePauses(now: Int64) -> [() -> Void] {
+        guard now >= deadline else { return [] }
+        let due = pauses.prefix { $0.end <= now }.map { $0.then }
+        pauses.removeFirst(due.count)
+        return due
+    }
+
+    /// The member stops. Returns all continuations, for which every errand has failed.
+    mutating func close() -> [() -> Void] {
+        let open = exchange(&self, with: Errands())
+        isClosed = true
+        let failures: [() -> Void] = open.waiting.sorted { $0.key < $1.key }.map { _, then in { then(.failed) } }
+        return failures + open.pauses.map { $0.then }
     }
 }
 
@@ -86,29 +108,14 @@ extension MemberLoop {
 
     /// Calls `then` in the first turn after `milliseconds`, or when the member stops.
     func pause(_ milliseconds: Int64, then: @escaping () -> Void) {
-        if errands.isClosed { return then() }
-        let end = now + milliseconds
-        let place = errands.pauses.lastIndex { $0.end <= end }.map { $0 + 1 } ?? 0
-        errands.pauses.insert((end, then), at: place)
+        if errands.isClosed { then() } else { errands.addPause(until: now + milliseconds, then: then) }
     }
+}
 
-    func endDuePauses() {
-        guard now >= errands.deadline else { return }
-        let due = Array(errands.pauses.prefix { $0.end <= now })
-        errands.pauses.removeFirst(due.count)
-        for pause in due { pause.then() }
-    }
-
-    /// The member stops: all errands have failed.
-    func endErrands() {
-        let open = errands
-        errands = Errands()
-        errands.isClosed = true
-        pending.errands = []
-        for (_, then) in open.waiting.sorted(by: { $0.key < $1.key }) { then(.failed) }
-        for pause in open.pauses { pause.then() }
-    }
-
+extension MemberCore {
     /// The cluster's members except this one, in ascending order of their ids.
-    var otherMembers: [Member] { core.applier.cluster.sortedMembers.filter { $0.id != core.settings.memberID } }
+    var otherMembers: [Member] { applier.cluster.sortedMembers.filter { $0.id != settings.memberID } }
+
+    /// The leader, if this member knows where to send it a request.
+    var addressableLeader: Member? { applier.cluster.members[leader].flatMap { $0.peerURLs.isEmpty ? nil : $0 } }
 }

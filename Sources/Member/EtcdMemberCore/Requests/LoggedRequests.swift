@@ -4,42 +4,40 @@ import EtcdApplier
 /// The ``MemberRequest``s that wait for an entry of theirs to be applied.
 struct LoggedRequests {
     /// By the entries' request ids.
-    fileprivate var waiting: [UInt64: (start: Int64, then: (Applier.Reply) -> Void)] = [:]
+    private var waiting: [UInt64: (start: Int64, then: LoopAction.Then<Applier.Reply>)] = [:]
 
     var count: Int { waiting.count }
     var ids: [UInt64] { Array(waiting.keys) }
-}
 
-extension MemberLoop {
-    /// Proposes `entry`, and calls `then` when it is applied or times out.
-    func propose(_ entry: [UInt8], id: UInt64, then: @escaping (Applier.Reply) -> Void) {
-        if errands.isClosed { return then(.failure(.stopped)) }
-        noteTerm()
-        logged.waiting[id] = (now, then)
-        core.propose([(id, entry)], now: now)
-        asksForTurn()
+    mutating func propose(
+        _ entry: [UInt8], id: UInt64, then: @escaping LoopAction.Then<Applier.Reply>, _ context: inout LoopContext
+    ) {
+        waiting[id] = (context.now, then)
+        context.core.propose([(id, entry)], now: context.now)
+        context.add(.turn)
     }
 
-    func finishLogged(_ output: MemberCore.Output) {
-        guard !logged.waiting.isEmpty else { return }
-        for outcome in output.outcomes {
-            guard let request = logged.waiting.removeValue(forKey: outcome.requestID) else { continue }
-            request.then(outcome.reply)
+    /// Takes the results of a turn.
+    mutating func follow(_ outcomes: [Applier.Outcome], _ context: inout LoopContext) {
+        guard !waiting.isEmpty else { return }
+        for outcome in outcomes {
+            if let request = waiting.removeValue(forKey: outcome.requestID) { context.add(request.then(outcome.reply)) }
         }
     }
 
-    func expireLogged() {
-        let expired = logged.waiting.filter { now >= $0.value.start + core.settings.requestTimeout }
+    mutating func expire(_ context: inout LoopContext) {
+        let (core, now) = (context.core, context.now)
+        let expired = waiting.filter { now >= $0.value.start + core.settings.requestTimeout }
         for (id, request) in expired.sorted(by: { $0.key < $1.key }) {
-            logged.waiting[id] = nil
-            request.then(.failure(core.timeoutError(ofRequestFrom: request.start)))
+            waiting[id] = nil
+            context.add(request.then(.failure(core.timeoutError(ofRequestFrom: request.start))))
         }
     }
 
-    func endLogged() {
-        let waiting = logged.waiting
-        logged = LoggedRequests()
-        for (_, request) in waiting.sorted(by: { $0.key < $1.key }) { request.then(.failure(.stopped)) }
+    /// The member stops.
+    mutating func end(_ context: inout LoopContext) {
+        for (_, request) in waiting.sorted(by: { $0.key < $1.key }) { context.add(request.then(.failure(.stopped))) }
+        waiting = [:]
     }
 }
 

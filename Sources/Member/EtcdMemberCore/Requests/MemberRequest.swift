@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdAuth
+import EtcdAutopilot
 import EtcdBackend
 import EtcdDataDirectory
 import EtcdMembership
@@ -25,7 +26,7 @@ package enum MemberRequest: Sendable {
     case database(Reply<DatabaseCopy>)
     case defragment(Reply<EtcdError?>)
     /// For the leader's autopilot.
-    case condition(defragmenting: UInt64?, Reply<MemberCondition>)
+    indirect case condition(ConditionQuery, Reply<MemberCondition>)
     case backup(BackupRequest)
 
     case changeMembers(MemberChange, Reply<Members>)
@@ -102,68 +103,74 @@ extension MemberLoop {
     /// Takes a request, as ``take(_:)`` takes an event.
     package func take(request: MemberRequest) {
         switch request {
-        case .overview(let reply): answer(reply, overview)
+        case .overview(let reply): answer(reply, MemberOverview(core))
         case .raftStatus(let reply): answer(reply, core.raft.status)
-        case .database(let reply): afterNextCommit { [unowned self] in answer(reply, databaseCopy()) }
-        case .defragment(let reply): defragment(answering(reply))
-        case .condition(let ticket, let reply): answer(reply, condition(defragmenting: ticket))
+        case .database(let reply): afterNextCommit { [unowned self] in answer(reply, DatabaseCopy(core)) }
+        case .defragment(let reply): perform(.defragment(then: LoopAction.replying(reply)))
+        case .condition(let query, let reply): perform(.autopilot(.query(query, reply)))
         case .backup(let request): take(backup: request)
-        case .changeMembers(let change, let reply): changeMembers(change, answering(reply))
+        case .changeMembers(let change, let reply): perform(.membership(.change(change, reply)))
         case .changeMembersAnonymously(let change, let reply):
             if core.applier.auth.state.isEnabled || core.applier.keyTree.asksForUsers { return answer(reply, nil) }
-            changeMembers(change, answering(reply))
-        case .moveLeader(let target, let reply): moveLeader(to: target, answering(reply))
-        case .downgrade(let action, let reply): downgrade(action, answering(reply))
+            perform(.membership(.change(change, reply)))
+        case .moveLeader(let target, let reply):
+            perform(.membership(.moveLeader(to: target, then: LoopAction.replying(reply))))
+        case .downgrade(let action, let reply): perform(.downgrade(DowngradeCall(action: action, reply: reply)))
         case .timeToLive(let lease, let keys, let caller, let reply):
-            reportLease(lease, keys: keys, to: caller, answering(reply))
-        case .leases(let caller, let reply): answer(reply, leases(for: caller))
-        case .checkAttaching(let leases, let caller, let reply): answer(reply, refusal(of: caller, attachingTo: leases))
-        case .leasesForPeer(let questions, let reply): answerAsLeader(questions, answering(reply))
-        case .promoteForPeer(let id, let reply): promoteHere(id, answering(reply))
+            let question = LeaseQuestion(keys ? .keys : .timeToLive, lease)
+            perform(.leases(.query(LeaseCalls.Query(question: question, caller: caller, reply: reply))))
+        case .leases(let caller, let reply): perform(.leases(.list(caller, reply)))
+        case .checkAttaching(let leases, let caller, let reply):
+            answer(reply, LeasePermissions(core).refusal(of: caller, attachingTo: leases))
+        case .leasesForPeer(let questions, let reply):
+            perform(.renewals(.questions(questions, then: LoopAction.replying(reply))))
+        case .promoteForPeer(let id, let reply):
+            perform(.membership(.promoteHere(id, then: LoopAction.replying(reply))))
         case .reportHistory(let span, let reply): report(span, reply)
         case .offerStore(let request, let reply): answer(reply, offerStore(for: request))
-        case .readStoreV2(let request, let reply): readStoreV2(request, reply)
-        case .proposeStoreV2(let request, let reply): proposeStoreV2(request, reply)
-        case .watchStoreV2(let request, let reply): watchStoreV2(request, reply)
-        case .endWatchStoreV2(let id): endWatchStoreV2(id)
+        case .readStoreV2(let request, let reply): perform(.storeV2(.read(request, reply)))
+        case .proposeStoreV2(let request, let reply):
+            perform(.storeV2(.propose(request, refusal: refusesRequests, reply)))
+        case .watchStoreV2(let request, let reply): perform(.storeV2(.watch(request, reply)))
+        case .endWatchStoreV2(let id): perform(.storeV2(.endWatch(id)))
         case .statisticsOfStoreV2(let reply): answer(reply, KeysText.statistics(core.applier.keyTree))
         case .prepareToStop(let reply):
             integrity.stopJudging()
-            handOver { [unowned self] in answer(reply, ()) }
+            perform(.membership(.handOver(reply)))
         case .diskFailed(let reply): diskFailed { [unowned self] in answer(reply, ()) }
         }
     }
 
+    /// Orders `reply` to be called with `value`.
+    func answer<Value>(_ reply: @escaping MemberRequest.Reply<Value>, _ value: Value) {
+        perform(.reply { reply(value) })
+    }
+}
+
+extension MemberCore {
     /// A header at the store's revision.
     package var header: ResponseHeader {
         ResponseHeader(
-            clusterID: core.applier.cluster.id, memberID: core.settings.memberID,
-            revision: core.applier.store.currentRevision, raftTerm: core.term)
+            clusterID: applier.cluster.id, memberID: settings.memberID, revision: applier.store.currentRevision,
+            raftTerm: term)
     }
+}
 
-    /// Orders `reply` to be called with `value`.
-    func answer<Value>(_ reply: @escaping MemberRequest.Reply<Value>, _ value: Value) {
-        // The last orders' callbacks answer, too, and no orders follow them.
-        if hasFinished { return reply(value) }
-        pending.replies.append { reply(value) }
-    }
-
-    private func answering<Value>(_ reply: @escaping MemberRequest.Reply<Value>) -> (Value) -> Void {
-        { [unowned self] in answer(reply, $0) }
-    }
-
-    private var overview: MemberOverview {
-        let applier = core.applier
-        return MemberOverview(
+extension MemberOverview {
+    fileprivate init(_ core: MemberCore) {
+        let (applier, header) = (core.applier, core.header)
+        self.init(
             header: header, cluster: applier.cluster, leader: core.leader, committedIndex: core.committedIndex,
             appliedIndex: core.appliedIndex, storageVersion: applier.toldStorageVersion,
             fileSize: applier.backend.fileSize, sizeInUse: applier.backend.sizeInUse, alarms: applier.raisedAlarms,
             contents: core.contents, opponents: core.history.record.opponents)
     }
+}
 
-    private func databaseCopy() -> DatabaseCopy {
-        DatabaseCopy(
-            header: header, snapshot: Result { try core.usingStore { try core.applier.backend.snapshot() } },
+extension DatabaseCopy {
+    fileprivate init(_ core: MemberCore) {
+        self.init(
+            header: core.header, snapshot: Result { try core.usingStore { try core.applier.backend.snapshot() } },
             storageVersion: core.applier.storageVersion)
     }
 }

@@ -45,14 +45,27 @@ extension StoreV2Error {
 
 /// The clients of the v2 API that wait: for the other members' versions, or for changes.
 struct StoreV2Requests {
-    /// Watches that may wait at once; each holds a connection too.
-    fileprivate static let watchLimit = 100_000
+    typealias Reply = MemberRequest.Reply<StoreV2Outcome>
 
-    fileprivate let isServed: Bool
-    fileprivate var readers = StoreV2Readers()
+    enum Input {
+        case read(StoreV2Request, Reply)
+        /// `refusal` says why requests for the log are refused now.
+        case propose(StoreV2Request, refusal: EtcdError?, Reply)
+        case applied(Applier.Reply, Reply)
+        /// A member has said whether it reads v2 entries, or has failed to.
+        case heard(from: UInt64, Errand.Outcome)
+        case watch(StoreV2Request, MemberRequest.Reply<StoreV2WatchUpdate>)
+        case endWatch(UInt64)
+    }
+
+    /// Watches that may wait at once; each holds a connection too.
+    private static let watchLimit = 100_000
+
+    private let isServed: Bool
+    private var readers = StoreV2Readers()
     /// In the order in which they came.
-    fileprivate var held: [(request: StoreV2Request, reply: MemberRequest.Reply<StoreV2Outcome>)] = []
-    fileprivate var watchers: [UInt64: MemberRequest.Reply<StoreV2WatchUpdate>] = [:]
+    private var held: [(request: StoreV2Request, reply: Reply)] = []
+    private var watchers: [UInt64: MemberRequest.Reply<StoreV2WatchUpdate>] = [:]
 
     init(isServed: Bool) {
         self.isServed = isServed
@@ -60,135 +73,134 @@ struct StoreV2Requests {
 
     /// Requests for the log that are not proposed yet.
     var count: Int { held.count }
-}
 
-// MARK: - Reads and writes
-
-extension MemberLoop {
-    func readStoreV2(_ request: StoreV2Request, _ reply: @escaping MemberRequest.Reply<StoreV2Outcome>) {
-        let tree = core.applier.keyTree
-        if tree.asksForUsers { return conclude(reply, .failure(.unauthorized)) }
-        conclude(reply, Result { () throws(StoreV2Error) in try tree.get(request.path, recursive: request.recursive) })
-    }
-
-    func proposeStoreV2(_ request: StoreV2Request, _ reply: @escaping MemberRequest.Reply<StoreV2Outcome>) {
-        if core.applier.keyTree.asksForUsers { return conclude(reply, .failure(.unauthorized)) }
-        if let refusal = refusesRequests { return conclude(reply, .failure(StoreV2Error(refusal))) }
-        askReaders(isNeeded: true)
-        storeV2.held.append((request, reply))
-        releaseHeld()
-    }
-
-    private func releaseHeld() {
-        guard !storeV2.held.isEmpty, !storeV2.readers.isWaiting else { return }
-        let held = storeV2.held
-        storeV2.held = []
-        if let refusal = storeV2.readers.refusal(beside: otherMembers) {
-            for (_, reply) in held { conclude(reply, .failure(refusal)) }
-            return
+    mutating func take(_ input: Input, _ context: inout LoopContext) {
+        let tree = context.core.applier.keyTree
+        switch input {
+        case .read(let request, let reply):
+            if tree.asksForUsers { return context.conclude(reply, .failure(.unauthorized)) }
+            context.conclude(
+                reply, Result { () throws(StoreV2Error) in try tree.get(request.path, recursive: request.recursive) })
+        case .propose(let request, let refusal, let reply):
+            if tree.asksForUsers { return context.conclude(reply, .failure(.unauthorized)) }
+            if let refusal { return context.conclude(reply, .failure(StoreV2Error(refusal))) }
+            askReaders(isNeeded: true, &context)
+            held.append((request, reply))
+            releaseHeld(&context)
+        case .applied(.storeV2(let result), let reply): context.conclude(reply, result)
+        case .applied(.failure(let error), let reply): context.conclude(reply, .failure(StoreV2Error(error)))
+        case .applied(.message, let reply), .applied(.whenCompacted, let reply):
+            context.conclude(reply, .failure(StoreV2Error(EtcdError.answerOfAnotherKind)))
+        case .heard(let id, let outcome):
+            let reads: Bool? = if case .readsStoreV2(let answer) = outcome { answer } else { nil }
+            readers.note(id, reads: reads)
+            releaseHeld(&context)
+        case .watch(let request, let reply): watch(request, reply, &context)
+        case .endWatch(let id):
+            tree.removeWatcher(id)
+            watchers[id] = nil
         }
-        for (request, reply) in held {
-            propose(request.encoded, id: request.id) { [unowned self] outcome in
-                switch outcome {
-                case .storeV2(let result): conclude(reply, result)
-                case .failure(let error): conclude(reply, .failure(StoreV2Error(error)))
-                case .message, .whenCompacted: conclude(reply, .failure(StoreV2Error(EtcdError.answerOfAnotherKind)))
-                }
+    }
+
+    // MARK: Writes
+
+    private mutating func releaseHeld(_ context: inout LoopContext) {
+        guard !held.isEmpty, !readers.isWaiting else { return }
+        let refusal = readers.refusal(beside: context.core.otherMembers)
+        for (request, reply) in exchange(&held, with: []) {
+            if let refusal {
+                context.conclude(reply, .failure(refusal))
+            } else {
+                context.add(.propose(request.encoded, id: request.id) { .storeV2(.applied($0, reply)) })
             }
         }
     }
 
-    private func conclude(
-        _ reply: @escaping MemberRequest.Reply<StoreV2Outcome>, _ result: Result<StoreV2Event, StoreV2Error>
-    ) {
-        answer(reply, StoreV2Outcome(result: result, position: LogPosition(core)))
-    }
-
-    private func askReaders(isNeeded: Bool) {
+    private mutating func askReaders(isNeeded: Bool, _ context: inout LoopContext) {
         // While requests wait, no further query begins that they would wait for.
-        guard storeV2.held.isEmpty else { return }
-        for other in otherMembers {
-            let since = core.peerActiveSince(other.id)
-            guard storeV2.readers.asks(other.id, connectedSince: since, isNeeded: isNeeded, now: now) else { continue }
-            order(.ask(other, .readsStoreV2, timeout: StoreV2Readers.timeout)) { [unowned self] outcome in
-                var reads: Bool?
-                if case .readsStoreV2(let answer) = outcome { reads = answer }
-                storeV2.readers.note(other.id, reads: reads)
-                releaseHeld()
-            }
+        guard held.isEmpty else { return }
+        for other in context.core.otherMembers {
+            let since = context.core.peerActiveSince(other.id)
+            guard readers.asks(other.id, connectedSince: since, isNeeded: isNeeded, now: context.now) else { continue }
+            context.add(
+                .ask(other, .readsStoreV2, timeout: StoreV2Readers.timeout) { .storeV2(.heard(from: other.id, $0)) })
         }
     }
 
     // MARK: Duties
 
     /// A heartbeat interval has passed.
-    func tickStoreV2() {
-        guard storeV2.isServed else { return }
-        releaseHeld()
-        askReaders(isNeeded: false)
+    mutating func tick(_ context: inout LoopContext) {
+        guard isServed else { return }
+        releaseHeld(&context)
+        askReaders(isNeeded: false, &context)
     }
 
-    /// On the leader, expires the v2 keys whose TTL is over.
-    func expireStoreV2Keys() {
+    /// On the leader, expires the keys whose TTL is over.
+    mutating func expireKeys(timeOfDay: () -> Int64, _ context: inout LoopContext) {
+        let core = context.core
         guard core.isLeader, core.applier.keyTree.hasExpiringNodes else { return }
-        askReaders(isNeeded: true)
-        guard !storeV2.readers.isWaiting, storeV2.readers.refusal(beside: otherMembers) == nil else { return }
+        askReaders(isNeeded: true, &context)
+        guard !readers.isWaiting, readers.refusal(beside: core.otherMembers) == nil else { return }
         core.expireKeys(at: timeOfDay())
     }
 
-    /// Handles a turn's results for the v2 API.
-    func followStoreV2(_ output: MemberCore.Output) {
-        for case .removed(let id) in output.membership { storeV2.readers.forget(id) }
-        if !storeV2.watchers.isEmpty { notifyWatchers() }
+    /// Takes the results of a turn.
+    mutating func follow(_ membership: [Cluster.Effect], _ context: inout LoopContext) {
+        for case .removed(let id) in membership { readers.forget(id) }
+        if !watchers.isEmpty { notifyWatchers(&context) }
     }
 
-    func endStoreV2() {
-        for (_, reply) in storeV2.held { conclude(reply, .failure(StoreV2Error(EtcdError.stopped))) }
-        for (_, reply) in storeV2.watchers.sorted(by: { $0.key < $1.key }) { answer(reply, .ended) }
-        storeV2.held = []
-        storeV2.watchers = [:]
+    /// The member stops.
+    mutating func end(_ context: inout LoopContext) {
+        for (_, reply) in held { context.conclude(reply, .failure(StoreV2Error(EtcdError.stopped))) }
+        for (_, reply) in watchers.sorted(by: { $0.key < $1.key }) { context.answer(reply, .ended) }
+        held = []
+        watchers = [:]
     }
-}
 
-// MARK: - Watches
+    // MARK: Watches
 
-extension MemberLoop {
-    func watchStoreV2(_ request: StoreV2Request, _ reply: @escaping MemberRequest.Reply<StoreV2WatchUpdate>) {
-        let tree = core.applier.keyTree
+    private mutating func watch(
+        _ request: StoreV2Request, _ reply: @escaping MemberRequest.Reply<StoreV2WatchUpdate>,
+        _ context: inout LoopContext
+    ) {
+        let (tree, position) = (context.core.applier.keyTree, LogPosition(context.core))
         do throws(StoreV2Error) {
-            guard storeV2.watchers.count < StoreV2Requests.watchLimit else {
-                throw StoreV2Error(EtcdError.tooManyRequests)
-            }
+            guard watchers.count < Self.watchLimit else { throw StoreV2Error(EtcdError.tooManyRequests) }
             if tree.asksForUsers { throw .unauthorized }
             switch try tree.watch(
                 request.path, recursive: request.recursive, stream: request.stream, since: request.since)
             {
             case .event(let event):
-                answer(reply, .began(id: nil, storeIndex: tree.index, LogPosition(core)))
-                answer(reply, .changed(StoreV2Change(event)))
+                context.answer(reply, .began(id: nil, storeIndex: tree.index, position))
+                context.answer(reply, .changed(StoreV2Change(event)))
             case .waits(let id):
-                storeV2.watchers[id] = reply
-                answer(reply, .began(id: id, storeIndex: tree.index, LogPosition(core)))
+                watchers[id] = reply
+                context.answer(reply, .began(id: id, storeIndex: tree.index, position))
             }
         } catch {
-            answer(reply, .refused(error))
+            context.answer(reply, .refused(error))
         }
     }
 
-    func endWatchStoreV2(_ id: UInt64) {
-        core.applier.keyTree.removeWatcher(id)
-        storeV2.watchers[id] = nil
-    }
-
-    private func notifyWatchers() {
-        let tree = core.applier.keyTree
+    private mutating func notifyWatchers(_ context: inout LoopContext) {
+        let tree = context.core.applier.keyTree
         // Notifications of one event come one after the other.
         var last: StoreV2Change?
         for notification in tree.takeNotifications() {
             if last?.event.index != notification.event.index { last = StoreV2Change(notification.event) }
-            guard let change = last, let reply = storeV2.watchers[notification.watcher] else { continue }
-            answer(reply, .changed(change))
-            if !tree.hasWatcher(notification.watcher) { storeV2.watchers[notification.watcher] = nil }
+            guard let change = last, let reply = watchers[notification.watcher] else { continue }
+            context.answer(reply, .changed(change))
+            if !tree.hasWatcher(notification.watcher) { watchers[notification.watcher] = nil }
         }
+    }
+}
+
+extension LoopContext {
+    fileprivate mutating func conclude(
+        _ reply: @escaping StoreV2Requests.Reply, _ result: Result<StoreV2Event, StoreV2Error>
+    ) {
+        answer(reply, StoreV2Outcome(result: result, position: LogPosition(core)))
     }
 }

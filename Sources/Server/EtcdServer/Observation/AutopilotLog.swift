@@ -1,4 +1,4 @@
-import EtcdMemberCore
+import EtcdAutopilot
 import EtcdMembership
 import EtcdMetrics
 import Logging

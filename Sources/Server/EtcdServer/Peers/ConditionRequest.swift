@@ -1,3 +1,4 @@
+import EtcdAutopilot
 import EtcdMemberCore
 import EtcdMembership
 import EtcdPeerTransport
@@ -11,10 +12,11 @@ enum ConditionRequest {
         var clusterID: UInt64
         /// The ticket of an order to defragment.
         var defragment: UInt64?
+        var record: AutopilotRecord?
     }
 
-    static func request(defragmenting ticket: UInt64?, clusterID: UInt64) -> PeerRequest {
-        let body = try? JSONEncoder().encode(Body(clusterID: clusterID, defragment: ticket))
+    static func request(_ query: ConditionQuery, clusterID: UInt64) -> PeerRequest {
+        let body = try? JSONEncoder().encode(Body(clusterID: clusterID, defragment: query.ticket, record: query.record))
         return PeerRequest("POST", path, headers: [("content-type", "application/json")], body: Array(body ?? Data()))
     }
 
@@ -37,7 +39,7 @@ enum ConditionRequest {
             return call.respond(PeerResponse(status: 412, text: "cluster ID mismatch\n"))
         }
         service.member.ask(
-            .condition(defragmenting: body.defragment) { condition in
+            .condition(ConditionQuery(ticket: body.defragment, record: body.record)) { condition in
                 let json = Array((try? JSONEncoder().encode(condition)) ?? Data())
                 call.respond(PeerResponse(status: 200, headers: [("content-type", "application/json")], body: json))
             })

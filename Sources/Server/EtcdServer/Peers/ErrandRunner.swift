@@ -34,8 +34,8 @@ struct ErrandRunner: Sendable {
             let request = LeaseBatch.request(questions, clusterID: status.clusterID)
             let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
             return response.flatMap { LeaseBatch.outcome($0, of: questions) }
-        case .condition(let ticket):
-            let request = ConditionRequest.request(defragmenting: ticket, clusterID: status.clusterID)
+        case .condition(let query):
+            let request = ConditionRequest.request(query, clusterID: status.clusterID)
             let response = try? await peers.request(request, urls: member.peerURLs, timeout: timeout)
             return response.flatMap(ConditionRequest.outcome)
         case .promotion(let id, let token):

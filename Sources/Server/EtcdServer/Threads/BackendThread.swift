@@ -209,6 +209,7 @@ final class BackendThread: Sendable {
 
     private func notePostponed(_ what: BackendWork.Postponed, _ error: any Error) {
         switch what {
+        case .autopilot: logger.warning("failed to write member/autopilot", metadata: ["error": .string("\(error)")])
         case .segment:
             logger.warning(
                 "failed to preallocate the next segment of the write-ahead log",

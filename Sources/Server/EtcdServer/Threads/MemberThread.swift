@@ -389,7 +389,7 @@ final class MemberThread: @unchecked Sendable {
     }
 
     private func answer(_ renewals: [RenewalAnswer]) {
-        let header = loop.header
+        let header = core.header
         var answers: [Int: [RenewalAnswer]] = [:]
         for renewal in renewals {
             if case .renewed = renewal.outcome, !renewal.wasForwarded { running.metrics.leases.renewed.add() }

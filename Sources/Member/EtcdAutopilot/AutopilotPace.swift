@@ -10,11 +10,12 @@ package struct AutopilotPace: Sendable {
     package var horizon: Int64 = 1_000
     /// How long writes wait for a compaction that does not come; well below the request timeout.
     package var longestHold: Int64 = 2_000
-    /// How long a learner must keep up, and the least time before an action is repeated without new writes.
+    /// How long a learner must keep up, and the least time before an action is repeated without new writes. Also between two
+    /// exchanges of records with a member.
     package var pause: Int64 = 5_000
     /// The least time between two attempts that may be in vain. Short enough to recover within a minute.
     package var retry: Int64 = 30_000
-    /// How long space must stay free before it is returned, since writes might reuse it.
+    /// How long space must stay free before it is returned, since writes might reuse it. Also the longest time between two saves.
     package var idle: Int64 = 60_000
     /// The least time between two defragmentations of a member that the quota does not call for.
     package var rest: Int64 = 600_000

@@ -1,4 +1,5 @@
 import EtcdApplier
+import EtcdInvariants
 
 /// The decisions of one leader in one term: whom to ask, when to compact, who defragments next, when NOSPACE is disarmed, and which
 /// learner is promoted. Begin at ``decide(_:_:)``.
@@ -6,40 +7,57 @@ import EtcdApplier
 /// Two members never defragment at once by its orders. It orders one only while every member has said, in this term, that it is
 /// not defragmenting. A member takes an order only with the ticket of its last response, so that response has also voided the
 /// orders of earlier leaders, and those of this one that timed out.
-struct Autopilot {
+package struct Autopilot {
     /// What the leader knows by itself.
-    struct Situation {
-        struct Member {
+    package struct Situation {
+        package struct Member {
             var id: UInt64
-            var isLearner = false
+            var isLearner: Bool
             /// How much of the log it has; nil unless it is connected and gets entries.
             var match: UInt64?
+
+            package init(id: UInt64, isLearner: Bool = false, match: UInt64?) {
+                self.id = id
+                self.isLearner = isLearner
+                self.match = match
+            }
         }
 
         var now: Int64
         /// The leader included, in ascending order of their ids.
         var members: [Member]
-        var committedIndex: UInt64
-        var appliedIndex: UInt64
-        var revision: Int64
-        var compactedRevision: Int64
-        var alarms: [Alarm] = []
-        var removed: Set<UInt64> = []
-        var timeline = RevisionTimeline()
+        package var committedIndex: UInt64 = 0
+        package var appliedIndex: UInt64 = 0
+        package var revision: Int64 = 1
+        package var compactedRevision: Int64 = 0
+        package var alarms: [Alarm] = []
+        package var removed: Set<UInt64> = []
+        /// The newest revision that is known to be older than every member's retention.
+        var expiredRevision: Int64 = 0
+
+        package init(now: Int64, members: [Member]) {
+            self.now = now
+            self.members = members
+        }
+    }
+
+    /// What goes through the log.
+    package enum Proposal: Equatable {
+        case compact(revision: Int64, for: MemberCondition)
+        case disarm(Alarm)
+        case promote(UInt64)
     }
 
     enum Action: Equatable {
         /// ``Autopilot/heard(_:from:askedAt:)`` takes the response to these two.
         case ask(UInt64)
         case defragment(UInt64, ticket: UInt64)
-        /// ``Autopilot/finished(_:succeeded:now:)`` takes the end of these three.
-        case compact(revision: Int64, for: MemberCondition)
-        case disarm(Alarm)
-        case promote(UInt64)
+        /// ``Autopilot/finished(_:succeeded:now:_:)`` takes the result.
+        case propose(Proposal)
         case report(AutopilotObstacle?)
     }
 
-    enum Response: Equatable {
+    package enum Response: Equatable {
         case condition(MemberCondition)
         /// It does not know the request: upstream etcd, or an earlier release.
         case foreign
@@ -52,8 +70,6 @@ struct Autopilot {
         var isAsked = false
         /// Whether an order to defragment is on its way.
         var isOrdered = false
-        /// It still holds while the member is down.
-        var retention: Int64 = 0
         var keptUpSince: Int64?
     }
 
@@ -84,15 +100,14 @@ struct Autopilot {
     mutating func heard(_ response: Response, from id: UInt64, askedAt: Int64) {
         var peer = peers[id] ?? Peer()
         (peer.response, peer.askedAt, peer.isAsked, peer.isOrdered) = (response, askedAt, false, false)
-        if case .condition(let condition) = response {
-            if condition.memberID == id { peer.retention = condition.retention }
-            if condition.memberID != id || condition.term != term { peer.response = .failed }
+        if case .condition(let condition) = response, condition.memberID != id || condition.term != term {
+            peer.response = .failed
         }
         peers[id] = peer
     }
 
-    mutating func finished(_ action: Action, succeeded: Bool, now: Int64, _ pace: AutopilotPace) {
-        switch action {
+    mutating func finished(_ proposal: Proposal, succeeded: Bool, now: Int64, _ pace: AutopilotPace) {
+        switch proposal {
         case .compact:
             proposals.compactions -= 1
             compactedAt = now
@@ -103,8 +118,10 @@ struct Autopilot {
         case .promote:
             proposals.promotions -= 1
             nextPromotion = now + pace.poll
-        case .ask, .defragment, .report: break
         }
+        invariant(
+            min(proposals.compactions, proposals.disarmings, proposals.promotions) >= 0,
+            "a proposal has ended that the autopilot did not make")
     }
 
     /// What is to be done now. The leader's own condition must have been ``heard(_:from:askedAt:)`` just before.
@@ -188,14 +205,13 @@ struct Autopilot {
         let compacted = max(0, situation.compactedRevision)
         let wanted = neediest.compaction == .all ? situation.revision : (compacted + situation.revision + 1) / 2
         guard wanted > compacted else { return [] }
-        let retention = peers.values.map(\.retention).max() ?? 0
-        let target = min(wanted, situation.timeline.revision(age: retention, now: situation.now))
+        let target = min(wanted, situation.expiredRevision)
         if target < wanted { obstacle = AutopilotObstacle(kind: .retention, member: neediest.memberID) }
         guard target > compacted, situation.now >= nextCompaction else { return [] }
         // Under the alarm only deletes make revisions, and they do not pace the compactions as writes do.
         if !alarms.raised.isEmpty, let compactedAt, situation.now < compactedAt + pace.pause { return [] }
         proposals.compactions += 1
-        return [.compact(revision: target, for: neediest)]
+        return [.propose(.compact(revision: target, for: neediest))]
     }
 
     private mutating func defragmentation(_ situation: Situation, _ pace: AutopilotPace) -> [Action] {
@@ -240,7 +256,7 @@ struct Autopilot {
         }
         guard situation.now >= nextDisarming else { return [] }
         proposals.disarmings = raised.count
-        return raised.map { .disarm($0) }
+        return raised.map { .propose(.disarm($0)) }
     }
 
     private mutating func promotion(_ situation: Situation, _ pace: AutopilotPace) -> [Action] {
@@ -255,7 +271,7 @@ struct Autopilot {
         // The larger quorum must be there from the start.
         guard let learner, voters.count(where: { isHealthy($0.id) }) + 1 > (voters.count + 1) / 2 else { return [] }
         proposals.promotions += 1
-        return [.promote(learner.id)]
+        return [.propose(.promote(learner.id))]
     }
 
     /// Obstacles come and go while the chores are done; only one that lasts is news.

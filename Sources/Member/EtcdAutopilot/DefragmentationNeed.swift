@@ -1,3 +1,5 @@
+import EtcdInvariants
+
 /// Says when a defragmentation of this member pays.
 struct DefragmentationNeed {
     /// The member's file.
@@ -64,12 +66,14 @@ struct DefragmentationNeed {
 
     /// One begins, after the compaction at `compactedRevision`.
     mutating func began(compactedRevision: Int64, now: Int64) {
+        invariant(running == nil, "the autopilot defragments a member twice at once")
         running = (now, compactedRevision)
         (plan, mostlyFreeSince) = (nil, nil)
     }
 
     /// It is over, and the new file has `free` bytes that are not in use; nil if it failed.
     mutating func finished(free: Int?, now: Int64) {
+        invariant(running != nil, "a defragmentation has ended that the autopilot did not begin")
         last = running.take().map { ($0.start, now, $0.compactedRevision) }
         failures = free == nil ? failures + 1 : 0
         residue = free ?? residue

@@ -2,16 +2,13 @@
 ///
 /// One that catches up gets the writes of many compactions at once. Its file would outgrow the quota, and its alarm would stop the
 /// writes of the whole cluster.
-struct ApplyAllowance {
-    var bytes: Int
+package struct ApplyAllowance {
+    package var bytes: Int
     /// The last compaction whose pages are free. Without a later one there is nothing to wait for.
     var settledRevision: Int64
-}
 
-extension MemberCore {
     /// No commit can begin within an entry, so one that is begun is finished.
-    var waitsForCompaction: Bool {
-        guard let applyAllowance, applyAllowance.bytes <= 0 else { return false }
-        return applier.store.compactedRevision > applyAllowance.settledRevision && !applier.backend.isWithinEntry
+    package func waits(compactedRevision: Int64, isWithinEntry: Bool) -> Bool {
+        bytes <= 0 && compactedRevision > settledRevision && !isWithinEntry
     }
 }

@@ -1,5 +1,18 @@
+/// The leader's request for a ``MemberCondition``.
+package struct ConditionQuery: Equatable, Sendable {
+    /// That of the member's last response makes this an order to defragment.
+    package var ticket: UInt64?
+    /// What the leader knows. The member responds with what it knows.
+    package var record: AutopilotRecord?
+
+    package init(ticket: UInt64? = nil, record: AutopilotRecord? = nil) {
+        self.ticket = ticket
+        self.record = record
+    }
+}
+
 /// What a member tells the leader's autopilot about itself. Each member judges its own needs by its own quota and remembers its
-/// own pauses, so a new leader needs nothing from the old one.
+/// own pauses.
 package struct MemberCondition: Codable, Equatable, Sendable {
     /// How much history should go.
     package enum Compaction: Int, Codable, Sendable {
@@ -38,6 +51,8 @@ package struct MemberCondition: Codable, Equatable, Sendable {
     package var allowance: Int?
     package var compaction = Compaction.none
     package var defragmentation = Defragmentation.needless
+    /// Only if the query had the leader's.
+    package var record: AutopilotRecord?
 
     package init(memberID: UInt64, term: UInt64) {
         self.memberID = memberID

@@ -1,15 +1,13 @@
 import EtcdApplier
 import Testing
 
-@testable import EtcdMemberCore
+@testable import EtcdAutopilot
 
 /// The leader's decisions. Member 1 leads, and all members have kept up for a while.
 @Suite struct AutopilotTests {
     private struct Scene {
         var pilot = Autopilot(ownID: 1, term: 7)
-        var situation = Autopilot.Situation(
-            now: 0, members: (1...3).map { .init(id: $0, match: 50) }, committedIndex: 50, appliedIndex: 50,
-            revision: 100, compactedRevision: 0)
+        var situation = Autopilot.Situation(now: 0, members: (1...3).map { .init(id: $0, match: 50) })
         var conditions: [UInt64: MemberCondition] = [:]
         /// In place of a member's condition.
         var responses: [UInt64: Autopilot.Response] = [:]
@@ -19,9 +17,10 @@ import Testing
                 conditions[id] = MemberCondition(memberID: id, term: 7)
                 conditions[id]?.appliedIndex = 50
             }
-            situation.timeline.note(revision: 20, now: 0)
+            situation.committedIndex = 50
+            situation.appliedIndex = 50
+            situation.revision = 100
             _ = run(seconds: 10)
-            situation.timeline.note(revision: 100, now: situation.now)
         }
 
         /// What is decided, apart from questions, while all members respond each second.
@@ -62,18 +61,15 @@ import Testing
     }
 
     @Test(
-        arguments: [(.half, 0, 50), (.all, 0, 100), (.all, 5_000, 20), (.all, 60_000, nil)]
+        arguments: [(.half, 100, 50), (.all, 100, 100), (.all, 20, 20), (.all, 0, nil)]
             as [(MemberCondition.Compaction, Int64, Int64?)])
-    func theLongestRetentionBoundsACompaction(need: MemberCondition.Compaction, retention: Int64, target: Int64?) throws
-    {
+    func theRetentionBoundsACompaction(need: MemberCondition.Compaction, expired: Int64, target: Int64?) throws {
         var scene = Scene()
-        scene.conditions[3]?.retention = retention
-        _ = scene.run()
-        // It holds while the member is down.
+        scene.situation.expiredRevision = expired
         scene.responses[3] = .failed
         scene.conditions[2]?.compaction = need
         let needy = try #require(scene.conditions[2])
-        #expect(scene.run(seconds: 2) == target.map { [.compact(revision: $0, for: needy)] } ?? [])
+        #expect(scene.run(seconds: 2) == target.map { [.propose(.compact(revision: $0, for: needy))] } ?? [])
     }
 
     @Test func onlyNoSpaceOfMembersIsDisarmedAndOnlyIfAllHaveRoom() {
@@ -82,7 +78,7 @@ import Testing
             [.report(AutopilotObstacle(kind: kind, member: id))]
         }
         let cases: [((inout Scene) -> Void, [Autopilot.Action])] = [
-            ({ _ in }, [.disarm(alarm)]),
+            ({ _ in }, [.propose(.disarm(alarm))]),
             ({ $0.conditions[3]?.hasRoom = false }, blocked(.full)),
             ({ $0.responses[3] = .foreign }, blocked(.unmanaged)),
             ({ $0.responses[3] = .failed }, blocked(.unhealthy)),
@@ -107,7 +103,7 @@ import Testing
         #expect(scene.run(seconds: 10) == [])
         scene.situation.members[2].match = 50
         #expect(scene.run(seconds: 5) == [])
-        #expect(scene.run(seconds: 5) == [.promote(3)])
+        #expect(scene.run(seconds: 5) == [.propose(.promote(3))])
     }
 
     /// A store whose live keys take this share of the quota gets a quota's worth of small overwrites.

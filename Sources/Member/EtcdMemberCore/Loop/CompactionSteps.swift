@@ -1,0 +1,47 @@
+import EtcdConfiguration
+import EtcdMVCC
+
+/// Begins automatic compactions of the store, and carries out every compaction in steps.
+struct CompactionSteps {
+    private enum State {
+        case idle
+        case running(target: Int64, startedAt: Int64)
+    }
+
+    /// The default number of changes that one step drops: well under a millisecond's work.
+    private static let usualLimit = 250
+
+    private let limit: Int
+    private var automatic: AutoCompactor
+    private var state = State.idle
+
+    init(_ configuration: MemberConfiguration, checkInterval: Int64) {
+        limit = configuration.compaction.batchLimit ?? Self.usualLimit
+        automatic = AutoCompactor(configuration.autoCompaction, checkInterval: checkInterval)
+    }
+
+    /// A heartbeat interval has passed.
+    mutating func tick(_ context: inout LoopContext) {
+        let (core, now) = (context.core, context.now)
+        guard core.leader != 0 else { return }
+        let due = automatic.due(now: now, revision: core.applier.store.currentRevision, isLeader: core.isLeader)
+        guard let due else { return }
+        context.add(.note(.startsAutoCompaction(revision: due)))
+        core.compact(at: due, now: now)
+    }
+
+    /// Drops `limit` changes of the pending compaction, or else as many as configured.
+    mutating func step(limit: Int?, _ context: inout LoopContext) {
+        let store = context.core.applier.store
+        if case .idle = state { state = .running(target: store.compactedRevision, startedAt: context.now) }
+        guard !store.compactionStep(limit: limit ?? self.limit), case .running(let target, let start) = state else {
+            return
+        }
+        state = .idle
+        context.add(.note(.finishedCompaction(revision: target, milliseconds: context.now - start)))
+        // Clients may wait for the end of a compaction.
+        context.add(.turn)
+    }
+
+    mutating func storeReplaced() { state = .idle }
+}
