@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import time
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -95,6 +96,32 @@ def test_the_retention_wins_over_the_quota(cluster_with):
     failures = wait_until(lambda: overwrite([member], 1), "a write to be refused", 20)
     assert set(map(str, failures)) == {str(NO_SPACE)}
     assert member.ask("KV.Range", key=b"key/", range_end=b"key0", revision=2).count == 1
+
+
+def age_of(member, revision):
+    """How many seconds ago the store had `revision`, by what the member tells a leader."""
+    query = {"clusterID": member.ask("Maintenance.Status").header.cluster_id, "record": {"ages": [], "retentions": []}}
+    with urllib.request.urlopen(f"{member.peer_url}/swift-etcd/autopilot/v1/condition", json.dumps(query).encode()) as response:
+        ages = json.load(response)["record"]["ages"]
+    return max((age["milliseconds"] / 1000 for age in ages if age["revision"] >= revision), default=0)
+
+
+@pytest.mark.parametrize("event", ["restart", "new member"])
+def test_the_age_of_a_revision_outlasts_the_process_that_saw_it(cluster_with, event):
+    cluster = cluster_with(OURS, autopilot=True, autopilot_retention="1h", strict_reconfig_check=False)
+    [member] = cluster.members
+    written = time.monotonic()
+    revision = member.put("key").header.revision
+    wait_until(lambda: age_of(member, revision) > 5, "the revision is five seconds old")
+    started = time.monotonic()
+    if event == "restart":
+        member.stop()
+        started = time.monotonic()
+        member.start()
+    else:
+        member = cluster.add(OURS)
+    wait_until(lambda: age_of(member, revision) > time.monotonic() - started, "it knows an age from before its start")
+    assert age_of(member, revision) < time.monotonic() - written + 0.01
 
 
 def test_a_learner_that_asks_is_promoted_and_raises_the_tolerance(cluster_with):
