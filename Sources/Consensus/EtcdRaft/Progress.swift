@@ -114,8 +114,9 @@ public struct Progress: Equatable, Sendable, CustomStringConvertible {
     /// Records that the member rejected entries after `rejected`, hinting that it may agree at `hint`.
     /// - Returns: Whether the progress changed; false for a stale response.
     mutating func decrease(rejected: UInt64, hint: UInt64) -> Bool {
+        // Stale, or from a member with another log, which would reject the same message again and again.
+        if rejected <= match { return false }
         if state == .replicate {
-            if rejected <= match { return false }
             next = match + 1
             sentCommit = min(sentCommit, next - 1)
             return true
