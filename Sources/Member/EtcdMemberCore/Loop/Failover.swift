@@ -22,8 +22,8 @@ struct Failover {
     /// What the leader is being asked, by the errands' tickets.
     fileprivate var questions: [UInt64: Errand.Question] = [:]
 
-    /// When the next requests fail.
-    var deadline: Int64 { stranded.first?.deadline ?? .max }
+    /// When the next requests fail. A quick failover also ends the longer wait after a slow one before it.
+    var deadline: Int64 { stranded.reduce(.max) { min($0, $1.deadline ?? .max) } }
 }
 
 extension MemberLoop {
