@@ -135,6 +135,44 @@ def test_a_database_that_is_ahead_of_its_cluster_is_not_served(cluster_with):
     assert serves(member) is None
 
 
+@pytest.mark.parametrize("missed", [0, 200], ids=["by a repair", "by a snapshot"])
+def test_a_database_of_another_cluster_is_not_replaced(cluster_with, missed):
+    (other,) = filled(cluster_with, OURS).members
+    other.stop()
+    cluster = cluster_with(OURS, OURS, OURS, snapshot_count=100, snapshot_catchup_entries=5)
+    leader, member = cluster.leader(), cluster.followers()[0]
+    for number in range(70):
+        member.put(f"own{number}", "1")
+    member.stop()
+    for number in range(missed):
+        leader.put(f"missed{number}", "1")
+    shutil.copy(database(other), database(member))
+    member.launch()
+    assert_waits(member, state="undecided", relation="unknown")
+    assert MARK in database(member).read_bytes()
+    assert ("has sent a snapshot" in member.log()) == bool(missed)
+    decide(member, "--give-way")
+    assert serves(member) is None
+
+
+def test_a_wrong_store_and_its_copy_do_not_outvote_the_right_one(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS, snapshot_count=20, snapshot_catchup_entries=5)
+    wrong, right, copy = cluster.members
+    cluster.move_leader(wrong)
+    copy.stop()
+    for number in range(60):
+        right.put(f"k{number:02}", MARK.decode())
+    right.stop()
+    wrong.stop()
+    other_value(database(wrong))
+    wrong.launch()
+    copy.launch()
+    assert serves(copy) == MARK.upper().decode()
+    right.launch()
+    assert_waits(right, state="undecided", relation="unknown")
+    assert MARK in database(right).read_bytes()
+
+
 def test_a_dispute_outlasts_restarts_until_it_is_decided(cluster_with):
     cluster = cluster_with(OURS, OURS, OURS, snapshot_count=20, snapshot_catchup_entries=5)
     wrong, right, behind = cluster.members

@@ -74,6 +74,8 @@ final class Faults {
         case misapplication
 
         fileprivate static let injuries: [Kind] = [.damage, .offlineDamage, .misapplication]
+        /// These are judged by the model.
+        fileprivate static let modelled = injuries + [.backup, .forcedNewCluster, .addition, .removal, .update]
     }
 
     private unowned let world: World
@@ -97,12 +99,15 @@ final class Faults {
         }
         if world.workloads.contains(.injuries) { kinds += Kind.injuries + Kind.injuries }
         interval = random.pick([150_000, 400_000, 1_000_000])
+        guard world.settings.hasOperator else { return }
+        kinds = kinds.filter { !Kind.modelled.contains($0) } + [.kill, .stop]
+        interval *= 6
     }
 
     func begin() {
         world.simulator.after(random.delay(around: interval)) { [self] in
             guard !isOver else { return }
-            strike(random.pick(kinds))
+            if !world.members.isEmpty { strike(random.pick(kinds)) }
             begin()
         }
     }

@@ -36,6 +36,7 @@ final class Injuries {
     init(world: World) {
         self.world = world
         random = world.simulator.makeRandom()
+        if world.settings.hasOperator { injured = Set(0..<world.settings.members) }
     }
 
     func has(_ machine: SimulatedMachine) -> Bool { open[machine.number] != nil }
@@ -91,7 +92,9 @@ final class Injuries {
                     try? machine.disk.remove(path)
                 case 1:
                     machine.mayLackChecksums = true
-                    if let bytes = read(path, on: machine) { cut(path, to: random.below(bytes.count + 1), on: machine) }
+                    if let bytes = machine.contents(of: path) {
+                        cut(path, to: random.below(bytes.count + 1), on: machine)
+                    }
                 default: flipBit(on: machine)
                 }
             }
@@ -118,14 +121,6 @@ final class Injuries {
         process.propose(.put, Requests.put("~~\(count)", Self.rightValue)) { _ in }
     }
 
-    private func read(_ path: String, on machine: SimulatedMachine) -> [UInt8]? {
-        machine.withoutFaults {
-            guard let file = try? machine.disk.open(path, .read) else { return nil }
-            defer { file.close() }
-            return try? file.read(at: 0, count: file.size())
-        }
-    }
-
     private func cut(_ path: String, to length: Int, on machine: SimulatedMachine) {
         let file = try? machine.disk.open(path, .write)
         try? file?.truncate(to: length)
@@ -135,7 +130,7 @@ final class Injuries {
     /// Most of a small file is zeros that nobody reads, so the bit is in another byte.
     private func flipBit(on machine: SimulatedMachine) {
         let (path, start) = (MemberPaths(machine.configuration).database, Self.metaBytes)
-        guard let bytes = read(path, on: machine), bytes.count > start else { return }
+        guard let bytes = machine.contents(of: path), bytes.count > start else { return }
         let offset = (0..<200).lazy.map { _ in start + self.random.below(bytes.count - start) }.first { bytes[$0] != 0 }
         guard let offset else { return }
         let sector = offset / Self.sectorBytes * Self.sectorBytes
@@ -159,7 +154,7 @@ final class Injuries {
     func undoUndetectableFlip(on machine: SimulatedMachine) {
         let path = MemberPaths(machine.configuration).database
         guard has(machine), let flip = flips[machine.number],
-            read(path, on: machine)?.dropFirst(flip.offset).starts(with: flip.wrong) == true
+            machine.contents(of: path)?.dropFirst(flip.offset).starts(with: flip.wrong) == true
         else { return }
         var options = DatabaseOptions()
         (options.readOnly, options.checksums) = (true, ChecksumFile(beside: path, on: machine.disk))
@@ -208,7 +203,10 @@ final class Injuries {
     }
 
     /// The snapshot of a member that has applied wrongly was dropped on its way. The quorum may depend on it.
-    func droppedSnapshot() { if world.isHealed { callOperator { [self] in world.leader == nil } } }
+    func droppedSnapshot() {
+        world.recorder.note(.wrongSnapshotDropped, 0)
+        if world.isHealed { callOperator { [self] in world.leader == nil } }
+    }
 
     private func callOperator(if isNeeded: @escaping () -> Bool) {
         world.simulator.after(3_000_000) { [self] in
@@ -220,6 +218,7 @@ final class Injuries {
                 let wrong = processes.first(where: hasMisapplied)?.machine
             else { return }
             hasIntervened = true
+            needsDecision(wrong)
             wrong.kill()
             try? DirectoryMark.repair.set("", MemberPaths(wrong.configuration), on: wrong.disk)
             wrong.start(after: 0)
@@ -227,6 +226,12 @@ final class Injuries {
     }
 
     // MARK: Repairs
+
+    func needsDecision(_ machine: SimulatedMachine) {
+        world.recorder.note(.decisionNeeded, machine.number)
+        world.recorder.check(
+            open[machine.number]?.kind != .bytes, "m\(machine.number) has a corrupt file, and waits for a person")
+    }
 
     func gaveHash(_ machine: SimulatedMachine, to asker: SimulatedMachine) {
         hashesGiven[asker.number, default: [:]][machine.number] = world.simulator.now

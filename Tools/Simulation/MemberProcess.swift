@@ -247,6 +247,7 @@ final class MemberProcess {
     func begin() {
         core.answersOthers = true
         if makes(.outwaitsFailover) { loop.pace.failoverGrace = core.settings.requestTimeout }
+        if makes(.forgetsDisputes) { core.history.record.opponents = [] }
         beginWatching()
         core.workPerTurn = world.workPerTurn
         loop.pace.maximumWaiting = world.maximumWaiting
@@ -310,7 +311,12 @@ final class MemberProcess {
         for message in dispatch.messages { world.send(message, from: machine) }
         for (message, database) in dispatch.snapshots { world.send(message, with: database, from: self) }
         if let end = dispatch.end { return stop(end) }
-        for message in dispatch.appends { order(.append(message)) }
+        for message in dispatch.appends {
+            if let index = message.snapshot?.metadata.index, index > 0 {
+                world.ledger?.replaces(on: machine, byDatabaseAt: opened.snapshots.databasePath(index: index))
+            }
+            order(.append(message))
+        }
         for snapshot in dispatch.recorded { order(.record(snapshot)) }
     }
 
@@ -319,13 +325,13 @@ final class MemberProcess {
         err(after: orders)
         if orders.becomesReady { isReady = true }
         for (view, revision) in orders.applied.compactedViews { world.hashes.compacted(view, at: revision, on: self) }
-        if !orders.applied.membership.isEmpty { world.observer.checkMembers(of: self) }
+        if !orders.applied.membership.isEmpty, !world.settings.hasOperator { world.observer.checkMembers(of: self) }
         for work in orders.backendWork { order(work) }
         if orders.applied.restored { followRestoration() }
         for answer in orders.answers.byOrigin.joined() {
             guard let call = calls.removeValue(forKey: answer.ticket) else { continue }
             let waited = now - (call.takenAt ?? now)
-            world.answers.answered(call.id, answer.reply, by: self, after: waited)
+            if !world.settings.hasOperator { world.answers.answered(call.id, answer.reply, by: self, after: waited) }
             judgeWait(of: call.id, answer.reply)
             call.reply(answer.reply)
         }
@@ -368,7 +374,7 @@ final class MemberProcess {
 
     /// The loop says that the process must end; only a disk may be the reason.
     private func stop(_ reason: EndReason) {
-        if !machine.diskIsFaulty && !machine.powerIsLost && !(reason.error is DatabaseDamage) {
+        if !machine.mayFail && !(reason.error is DatabaseDamage) {
             world.recorder.violate("m\(machine.number) cannot go on: \(reason.what): \(reason.error)")
         }
         machine.fail(reason.what, reason.error)

@@ -146,6 +146,9 @@ extension MemberProcess {
                     try job.run()
                     return send(.loop(.committed(job, nil)))
                 }
+                if makes(.takesAnySnapshot), case .compareSnapshot = order {
+                    return send(.loop(.snapshotCompared(.continues)))
+                }
                 var failure: (any Error)?
                 try backendWork.work.carryOut(order) { stage in
                     // What may be postponed on a bad disk may not be once the power is gone.

@@ -126,7 +126,11 @@ extension MemberProcess {
         later(timeout) { end(.failed) }
         guard let target = world.machines.first(where: { $0.memberID == member.id }) else { return }
         let answer: (Errand.Outcome) -> Void = { [self] outcome in
-            if case .peerHash = outcome { world.injuries.gaveHash(target, to: machine) }
+            switch (question, outcome) {
+            case (.hash, .peerHash): world.injuries.gaveHash(target, to: machine)
+            case (.history(let span), .history) where span.after == nil: world.injuries.gaveHash(target, to: machine)
+            default: break
+            }
             travel(from: target, to: machine) { [self] in later(0) { end(outcome) } }
         }
         travel(from: machine, to: target) {

@@ -52,6 +52,14 @@ package enum Mistake: String, CaseIterable, Sendable {
     case repairsWithoutMajority
     /// Deletes the file that a repair has set aside.
     case deletesDamagedFile
+    /// Gives way to a majority, whatever its history.
+    case givesWayToAnyMajority
+    /// Knows of a dispute only until it stops.
+    case forgetsDisputes
+    /// Passes a copy of another member's store for a second opinion.
+    case countsCopies
+    /// Lets a leader's snapshot replace its store without comparing the two.
+    case takesAnySnapshot
     /// Leaves a request that was with a lost leader to its timeout.
     case outwaitsFailover
     /// Does not tell the leader's autopilot that it is defragmenting.
@@ -74,6 +82,10 @@ package enum Mistake: String, CaseIterable, Sendable {
     case removesUnmergedFiles
     /// Saves a base of the backup although no other member has its hash.
     case savesUnconfirmedBase
+
+    var needsOperator: Bool {
+        [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot].contains(self)
+    }
 
     /// Without this workload the mistake shows late or never.
     package var workload: Workload? {
@@ -130,6 +142,7 @@ extension MemberProcess {
         case .forgetsCompactions:
             for key in [MetaKey.scheduledCompactRevision, MetaKey.finishedCompactRevision]
             where (try? backend.get(.meta, key)) != nil { backend.delete(.meta, key) }
+        case .countsCopies: core.history.record.confirmedRevision = 0
         case .revokesAsFormerLeader: revokeAsFormerLeader()
         case .keepsOldPermissions:
             let latest = core.applier.auth.publisher.latest
@@ -156,18 +169,11 @@ extension MemberProcess {
 
     /// The answer to `question` that this member makes up in place of asking.
     func invented(_ question: Errand.Question) -> Errand.Outcome? {
-        let view = { self.core.applier.store.publisher.latest() }
-        switch question {
-        case .history(let span) where makes(.trustsOwnHistory):
-            return .history(HistoryReport(index: .max, revision: .max, digest: HistoryDigest(of: span, in: view())))
-        case .hash(let revision) where makes(.repairsWithoutMajority):
-            guard let own = try? view().hashByRevision(revision) else { return nil }
-            return .peerHash(
-                MemberHash(
-                    memberID: 0, hash: own.hash, compactRevision: own.compactRevision,
-                    currentRevision: own.currentRevision))
-        default: return nil
-        }
+        guard case .history(let span) = question,
+            makes(.trustsOwnHistory) || makes(.repairsWithoutMajority) && loop.isDonating
+        else { return nil }
+        let digest = HistoryDigest(of: span, in: core.applier.store.publisher.latest())
+        return .history(HistoryReport(index: .max, revision: .max, digest: digest, isConfirmed: true))
     }
 
     /// The hash that this member reports.

@@ -25,7 +25,8 @@ final class Recorder {
         case clientLog, lockTaken
         case backupLineBegun, backupDutyTaken, backupBaseSaved, backupMerged, backupFilesRemoved, backupFailed
         case backupReplayed, backupVerified, standbyCompared, backupClusterRestored, backupBaseWasLate
-        case majorityLost
+        case majorityLost, decisionNeeded, wrongSnapshotDropped
+        case operated, replacementJudged, endedWithLeader
         case disturbed, leaderStalled, waitedForStore
     }
 

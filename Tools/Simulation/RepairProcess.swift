@@ -39,8 +39,10 @@ final class RepairProcess {
             case .released:
                 machine.kill()
                 machine.start(after: 0)
-            case .undecided where world.isHealed:
-                // The others have lost their checksums, so nothing proves their history. The operator knows.
+            case .undecided
+            where world.settings.hasOperator ? world.settings.mistake == .givesWayToAnyMajority : world.isHealed:
+                // With the model, the cluster's store is always the right one.
+                world.injuries.needsDecision(machine)
                 machine.withoutFaults {
                     try? DecisionFile(in: repair.directory.paths.member, on: machine.disk).write(.giveWay)
                 }
@@ -63,9 +65,16 @@ final class RepairProcess {
 
     /// `message` has arrived, and its database is on the disk.
     func take(_ message: Message) {
-        guard repair.accepts(message), let snapshot = message.snapshot else { return }
+        guard repair.accepts(message), let snapshot = message.snapshot else {
+            if machine.powerIsLost { machine.fail("repair", StartError("the power is gone")) }
+            return
+        }
         later(machine.synchronizationTime()) { [self] in
             world.observer.repairs(machine, from: snapshot.metadata)
+            if machine.decision != .giveWay || world.settings.mistake == .givesWayToAnyMajority {
+                let path = repair.directory.snapshots.databasePath(index: snapshot.metadata.index)
+                world.ledger?.replaces(on: machine, byDatabaseAt: path)
+            }
             // The few calls of an installation are seldom hit by chance.
             if !world.isHealed, random.one(in: 3) { machine.disk.faults.powerLoss = 1 + random.below(25) }
             do {

@@ -23,7 +23,7 @@ final class SimulatedMachine {
     /// The id that the member has in the cluster; 0 until it is added.
     var memberID: UInt64
     let disk: MemoryDisk
-    let configuration: MemberConfiguration
+    var configuration: MemberConfiguration
     /// What the machine's monotonic clock is ahead of the simulator's, in milliseconds.
     let clockOffset: Int64
     var diskSpeed: DiskSpeed
@@ -87,6 +87,7 @@ final class SimulatedMachine {
         startsAt = nil
         guard process == nil, repair == nil, retired == nil else { return }
         guard stopping == nil else { return start(after: 20_000) }
+        if world.settings.hasOperator, world.objects(toFounderOn: self) { return start(after: 500_000) }
         runs += 1
         // The power may have gone as the process ended, after which nobody asked the disk for anything.
         if powerIsLost { cutPower() }
@@ -111,8 +112,11 @@ final class SimulatedMachine {
             if process.core.applier.backend.database.hasSavedFreeList {
                 world.recorder.note(.startedFromSavedFreeList, number)
             }
-            checkChecksums(of: process)
-            world.observer.started(process)
+            configuration.forcesNewCluster = false
+            if !world.settings.hasOperator {
+                checkChecksums(of: process)
+                world.observer.started(process)
+            }
             process.checkStore(when: "start")
             process.begin()
         } catch let error as StartError where error.isDatabaseCorrupt && !powerIsLost {
@@ -121,7 +125,7 @@ final class SimulatedMachine {
             world.recorder.note(.startFailed, number, runs, 0, 0, "\(error)")
             // A member that joins needs another that tells it of the cluster.
             let mayJoinLater = number >= world.settings.members && !DataDirectory.exists(configuration, on: disk)
-            if !diskIsFaulty && !powerIsLost && !mayJoinLater {
+            if !mayFail && !mayJoinLater {
                 world.recorder.violate("m\(number) cannot start: \(error)")
             }
             if powerIsLost { cutPower() }
@@ -143,7 +147,24 @@ final class SimulatedMachine {
 
     /// Whether the database is damaged or may be.
     var isInjured: Bool {
-        world.injuries.has(self) || disk.exists(DirectoryMark.repair.path(MemberPaths(configuration)))
+        world.settings.hasOperator || world.injuries.has(self)
+            || disk.exists(DirectoryMark.repair.path(MemberPaths(configuration)))
+    }
+
+    /// Whether the member may refuse to start or to go on.
+    var mayFail: Bool { diskIsFaulty || powerIsLost || world.settings.hasOperator }
+
+    /// False while it runs on a copy of another member's directory.
+    var isAtHome: Bool { process?.opened.memberID ?? memberID == memberID }
+
+    var decision: Decision? { withoutFaults { DecisionFile(in: MemberPaths(configuration).member, on: disk).read() } }
+
+    func contents(of path: String) -> [UInt8]? {
+        withoutFaults {
+            guard let file = try? disk.open(path, .read) else { return nil }
+            defer { file.close() }
+            return try? file.read(at: 0, count: file.size())
+        }
     }
 
     private func beginRepair(_ damage: DatabaseDamage) {
@@ -252,7 +273,8 @@ final class SimulatedMachine {
         if powerIsLost {
             losePower()
         } else {
-            if !diskIsFaulty { world.recorder.violate("m\(number) stopped: \(what): \(error)") }
+            (error as? LostLog)?.mark(MemberPaths(configuration), on: disk)
+            if !mayFail { world.recorder.violate("m\(number) stopped: \(what): \(error)") }
             kill()
         }
         start(after: random.within(200_000...2_000_000))

@@ -79,7 +79,7 @@ final class SimulatedTransfers {
     /// Nil if the receiver cannot be reached.
     private func incoming(for transfer: Transfer) -> IncomingTransfer? {
         let target = transfer.target
-        guard !link(of: transfer).isBlocked, target.process?.isPaused != true,
+        guard !link(of: transfer).isBlocked, target.process?.isPaused != true, target.isAtHome,
             let directory = target.process?.opened.snapshots ?? target.repair?.repair.directory.snapshots
         else { return nil }
         let owner: AnyObject? = target.process ?? target.repair

@@ -37,6 +37,22 @@ package struct Simulation {
     /// Runs to the end and says what came of it.
     package func run() -> SimulationReport {
         for machine in world.members { machine.start() }
+        var report = world.ledger.map(runWithOperator) ?? runWithModel()
+        report.operations = world.recorder.count(.invoked)
+        for kind in Faults.Kind.allCases { report.faults["\(kind)"] = faults.counts[kind.rawValue] }
+        for machine in world.machines { machine.discard() }
+        world.simulator.end()
+        return report
+    }
+
+    private func runWithOperator(_ ledger: Ledger) -> SimulationReport {
+        let actions = OperatorRun(world: world, ledger: ledger, faults: faults).run()
+        var report = SimulationReport(seed: seed, recorder: world.recorder)
+        report.faults = actions
+        return report
+    }
+
+    private func runWithModel() -> SimulationReport {
         for client in clients { client.begin() }
         var usedShares: [String: Int] = [:]
         if let conditions = world.lasting {
@@ -55,15 +71,11 @@ package struct Simulation {
             && world.history.check(by: world.observer.model, at: world.simulator.now, world.recorder)
         var report = SimulationReport(seed: seed, recorder: world.recorder)
         (report.conditions, report.usedShares) = (world.lasting?.description, usedShares)
-        report.operations = world.recorder.count(.invoked)
         report.undecidedHistories = needsLog ? 1 : 0
         report.elections = world.recorder.count(.becameLeader)
         report.entries = world.observer.committed.count
         report.electionMilliseconds = election / 1_000
         report.slowElection = election > 2 * SimulationSettings.electionTimeout
-        for kind in Faults.Kind.allCases { report.faults["\(kind)"] = faults.counts[kind.rawValue] }
-        for machine in world.machines { machine.discard() }
-        world.simulator.end()
         return report
     }
 

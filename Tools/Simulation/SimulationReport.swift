@@ -27,8 +27,12 @@ package struct SimulationReport: Sendable {
     /// The most that each demand for progress has used of its bound, in percent.
     package var usedShares: [String: Int] = [:]
 
+    /// What a check has let pass in this run.
+    package var excuses: [Excuse]
+
     init(seed: UInt64, recorder: Recorder) {
         self.seed = seed
+        excuses = Excuse.allCases.filter { recorder.count($0.kind) > 0 }
         digest = recorder.digest
         violation = recorder.violation
         last = recorder.violation == nil ? [] : recorder.last(60)

@@ -35,6 +35,9 @@ package struct SimulationSettings: Sendable {
     /// Whether conditions last in place of faults. The seed then decides the members and their clients, too.
     package var hasLastingConditions = false
 
+    /// Whether an operator's mistakes are among the faults.
+    package var hasOperator = false
+
     package init() {}
 
     /// These settings with a mistake, and with the workload in which it shows.
@@ -43,6 +46,7 @@ package struct SimulationSettings: Sendable {
         settings.mistake = mistake
         if let workload = mistake.workload { settings.workloads = (workloads ?? []).union([workload]) }
         if mistake == .savesUnconfirmedBase { settings.workloads?.insert(.injuries) }
+        if mistake.needsOperator { settings.hasOperator = true }
         return settings
     }
 }

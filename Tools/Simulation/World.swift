@@ -33,6 +33,8 @@ final class World {
     let workPerTurn: Int
     private(set) lazy var membership = MembershipChanger(world: self)
     private(set) lazy var injuries = Injuries(world: self)
+    /// Nil unless an operator's mistakes are among the faults.
+    private(set) lazy var ledger = settings.hasOperator ? Ledger(world: self) : nil
     private lazy var transfers = SimulatedTransfers(world: self)
     /// Whether the trouble is over.
     var isHealed = false
@@ -47,6 +49,7 @@ final class World {
         var settings = settings
         lasting = settings.hasLastingConditions ? LastingConditions(seed: seed) : nil
         if let lasting { (settings.members, settings.spares, settings.workloads) = (lasting.members, 0, []) }
+        if settings.hasOperator { (settings.spares, settings.workloads) = (0, []) }
         self.settings = settings
         recorder = Recorder(trace: trace)
         simulator = Simulator(seed: seed, recorder: recorder)
@@ -77,8 +80,8 @@ final class World {
         // A database commit is two synchronisations, and elections must not wait for many of them.
         let synchronization: Int64 = random.pick([100, 500, 2_000, 8_000])
         // Few, so that members that were away need a snapshot.
-        let snapshotCount = random.pick([30, 100, 100_000])
-        let catchUpEntries = random.pick([1, 10, 50])
+        let snapshotCount = random.pick(settings.hasOperator ? [5, 10, 30, 100] : [30, 100, 100_000])
+        let catchUpEntries = random.pick(settings.hasOperator ? [1, 5] : [1, 10, 50])
         let snapshots = ["--snapshot-count", "\(snapshotCount)", "--snapshot-catchup-entries", "\(catchUpEntries)"]
         let more = lasting?.flags ?? snapshots + drawFlags(&random) + DrawnThresholds.flags(&random)
         for number in 0..<(settings.members + settings.spares) {
@@ -170,9 +173,16 @@ final class World {
     /// A client was told of a revision.
     func note(revision: Int64) { newestRevision = max(newestRevision, revision) }
 
+    /// Receivers open the streams, so of two processes with one id, the later gets the messages.
+    private func receiver(of message: Message, from sender: SimulatedMachine) -> Int? {
+        guard settings.hasOperator, sender.isAtHome else { return numbers[message.to] }
+        let claimants = machines.compactMap(\.process).filter { $0.opened.memberID == message.to }
+        return claimants.max { $0.startedAt < $1.startedAt }?.machine.number ?? numbers[message.to]
+    }
+
     /// Takes a message of a member to the network.
     func send(_ message: Message, from machine: SimulatedMachine) {
-        guard let to = numbers[message.to] else { return }
+        guard let to = receiver(of: message, from: machine), to != machine.number else { return }
         network.send(message, from: machine.number, to: to)
     }
 
@@ -181,16 +191,16 @@ final class World {
         guard let to = numbers[message.to] else { return }
         recorder.note(.snapshotSent, process.machine.number, UInt64(to), message.snapshot?.metadata.index ?? 0)
         let target = machines[to]
-        if let repair = target.repair, repair.repair.accepts(message) {
+        if !settings.hasOperator, let repair = target.repair, repair.repair.awaits(message) {
             injuries.donates(process, forRepairFrom: repair.startedAt)
         }
-        // Before the next comparison nobody can know that this would make two wrong members of one.
+        // This would make a wrong majority, which the model cannot follow. Runs with an operator deliver it.
         let isWrong = SnapshotLabel(message)?.repair == nil && injuries.hasMisapplied(process)
         if isWrong { injuries.droppedSnapshot() }
         if !isWrong, transfers.takes(message, database, from: process, to: target) { return }
         network.transfer(from: process.machine.number, to: to) { [unowned self] isWhole in
             var succeeded = false
-            if isWhole, !isWrong, let receiver = target.process, !receiver.isPaused {
+            if isWhole, !isWrong, let receiver = target.process, !receiver.isPaused, target.isAtHome {
                 succeeded = target.receive(message, database, in: receiver.opened.snapshots)
                 if succeeded { receiver.send(.loop(.messages([message]))) }
             } else if isWhole, let receiver = target.repair {
@@ -204,7 +214,7 @@ final class World {
     }
 
     private func deliver(_ message: Message, to number: Int) -> Bool {
-        guard let process = machines[number].process else { return false }
+        guard let process = machines[number].process, process.opened.memberID == message.to else { return false }
         if process.core.applier.cluster.removed.contains(message.from) {
             // As the transport refuses a removed member, and says so.
             if let sender = numbers[message.from] {

@@ -6,6 +6,7 @@ let usage = """
     usage: simulate [--seeds N] [--first SEED] [--jobs N] [--members N] [--seconds N] [--repeat]
            simulate --seed SEED [--trace] [--members N] [--seconds N]
            simulate --conditions [--seeds N] [--first SEED] [--jobs N] [--repeat] [--seed SEED [--trace]]
+           simulate --operator [--seeds N] [--first SEED] [--jobs N] [--members N] [--repeat] [--seed SEED [--trace]]
            simulate --client [--seeds N] [--first SEED] [--jobs N] [--repeat] [--seed SEED [--trace]]
            simulate --damage [--seeds N] [--first SEED] [--jobs N] [--seed SEED [--trace]]
 
@@ -17,6 +18,7 @@ let usage = """
     --mistake W   inject this bug into the members; the checks should find it
     --mistakes    inject each bug for up to --seeds seeds, and print how many it takes to find it
     --conditions  in place of faults, let slow disks, long links and crowds last, and demand progress meanwhile
+    --operator    let an operator wipe, restore and copy the members' files; no last copy may be lost
     --client      run programs with the client library against a model of a cluster with faults
     --damage      damage the files of a data directory for each seed, and cut the power at every operation
     --repeat      run each seed twice and compare the digests
@@ -55,6 +57,7 @@ while let argument = arguments.popFirst() {
         settings.mistake = mistake
     case "--mistakes": showsMistakes = true
     case "--conditions": settings.hasLastingConditions = true
+    case "--operator": settings.hasOperator = true
     case "--client": settings.isOfClients = true
     case "--damage": sweepsDamage = true
     case "--workload":
@@ -75,6 +78,9 @@ func show(_ report: SimulationReport, _ settings: SimulationSettings, withLast: 
     print("VIOLATION \(violation)")
     guard !settings.isOfClients else { return print("replay: simulate --client --seed \(report.seed) --trace") }
     if settings.hasLastingConditions { return print("replay: simulate --conditions --seed \(report.seed) --trace") }
+    if settings.hasOperator {
+        return print("replay: simulate --operator --seed \(report.seed) --members \(settings.members) --trace")
+    }
     let seconds = settings.duration / 1_000_000
     let workloads = (settings.workloads ?? []).map { " --workload \($0)" }.sorted().joined()
     print(
@@ -152,13 +158,23 @@ struct Totals {
     /// Of all digests, whatever the order in which the runs ended.
     private var digest: UInt64 = 0
 
-    var isGood: Bool { violations.isEmpty && different.isEmpty }
+    /// The seeds in which each excuse was needed.
+    private var excused: [Excuse: [UInt64]] = [:]
+
+    private func limit(of excuse: Excuse) -> Int {
+        excuse.limit(runs: runs, misapplications: faults["misapplication"] ?? 0)
+    }
+
+    var isGood: Bool {
+        violations.isEmpty && different.isEmpty && excused.allSatisfy { $1.count <= limit(of: $0) }
+    }
 
     mutating func add(_ reports: [SimulationReport]) {
         let report = reports[0]
         runs += 1
         if report.violation != nil { violations.append(report.seed) }
         if Set(reports.map(\.digest)).count > 1 { different.append(report.seed) }
+        for excuse in report.excuses { excused[excuse, default: []].append(report.seed) }
         operations += report.operations
         if report.slowElection { slowElections += 1 }
         slowestElection = max(slowestElection, report.electionMilliseconds)
@@ -181,6 +197,13 @@ struct Totals {
                 "elections after healing slower than two election timeouts: \(slowElections), "
                     + "the slowest \(slowestElection) ms")
             print("histories that were checked using the Raft log: \(undecided)")
+        }
+        for excuse in Excuse.allCases {
+            guard let seeds = excused[excuse] else { continue }
+            let verdict = seeds.count > limit(of: excuse) ? "TOO MANY: " : ""
+            print(
+                "\(verdict)runs excused as \(excuse): \(seeds.count) of \(limit(of: excuse)) allowed, such as \(seeds.sorted().prefix(5))"
+            )
         }
         print(
             "simulate: \(runs) seeds, \(faults.values.reduce(0, +)) faults, \(operations) operations, "

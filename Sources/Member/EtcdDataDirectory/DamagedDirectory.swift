@@ -1,3 +1,5 @@
+import EtcdBackend
+import EtcdBolt
 import EtcdConfiguration
 import EtcdDisk
 import EtcdMembership
@@ -118,6 +120,24 @@ package struct DamagedDirectory {
 
     /// Removes the mark, and returns true, if the database may be used again: it reads well, is another file, or an operator keeps it.
     package func releaseDatabase() -> Bool { !mark.holds(for: restored) && (try? mark.remove()) != nil }
+
+    /// Whether the database that came with the snapshot at `index` has every put that can be read in this member's. If not, it is
+    /// removed.
+    package func isCovered(bySnapshotAt index: UInt64) throws(BackendError) -> Bool {
+        let disk = snapshots.disk
+        let options = BackendOptions(checksums: stateMachine.saved.checksums, readOnly: true)
+        let own: Backend
+        do {
+            own = try Backend(disk: disk, path: paths.database, options: options)
+        } catch {
+            guard damage.kind == .corrupt || error.isDamage || !disk.exists(paths.database) else { throw error }
+            return true
+        }
+        defer { own.close() }
+        let foreign = try Successor(at: snapshots.databasePath(index: index), on: disk).firstForeignPut(in: own.view())
+        if foreign != nil { _ = try? snapshots.removeDatabases(below: .max) }
+        return foreign == nil
+    }
 
     /// Makes the database that came with `snapshot` and `lineage` this member's, and returns where the old one is now, if there was one.
     ///

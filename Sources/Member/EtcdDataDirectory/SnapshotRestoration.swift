@@ -28,6 +28,8 @@ package struct SnapshotRestoration {
     package var progress: (_ done: Int, _ total: Int) -> Void = { _, _ in }
     /// The bytes copied at once. Hashing them takes milliseconds, far longer than handing work to a thread.
     package var chunkSize = 4 << 20
+    /// A simulated disk wants smaller segments.
+    package var logOptions = WriteAheadLog.Options()
     /// Runs two jobs that share nothing that either changes. A caller that has threads may run them side by side.
     package var runBoth: (_ disk: () -> Void, _ processor: () -> Void) -> Void = { disk, processor in
         disk()
@@ -91,7 +93,7 @@ package struct SnapshotRestoration {
         try explaining("cannot change the database \(paths.database)") {
             try rewrite(paths.database, members, place, disk)
         }
-        let restored = try RestoredLog.create(configuration, paths, disk: disk, options: .init())
+        let restored = try RestoredLog.create(configuration, paths, disk: disk, options: logOptions)
         try explaining("cannot write \(paths.snapshots)") {
             let tree = KeyTree()
             for member in members { Cluster.record(.added(member), in: tree) }

@@ -162,6 +162,7 @@ package final class MemberCore {
     /// Snapshots that Raft has asked to be sent.
     var transfers = SnapshotTransfers()
     package var history: OwnHistory
+    var snapshotIntake = SnapshotIntake()
     var recordsDigest = RecordsDigest()
     /// What is wrong with the database, if ``isDamaged``.
     var damageKind = DatabaseDamage.Kind.corrupt

@@ -15,6 +15,11 @@ package struct LostLog: Error, CustomStringConvertible {
     package let description: String
 
     init(_ damage: LogDamage) { description = "\(damage) \(Self.remedy)" }
+
+    /// Keeps the member from starting again, if its disk allows that.
+    package func mark(_ paths: MemberPaths, on disk: any Disk) {
+        try? DirectoryMark.logLost.set(description, paths, on: disk)
+    }
 }
 
 /// A member opened from its data directory, ready to run.

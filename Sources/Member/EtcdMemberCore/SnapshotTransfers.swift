@@ -127,7 +127,8 @@ extension MemberCore {
         for (member, transfer) in transfers.underWay where transfer.stage == .waiting {
             transfers.underWay[member]?.message.snapshot = snapshot
             transfers.underWay[member]?.message.context =
-                SnapshotLabel(history.record.lineage, repair: transfer.repair).encoded
+                SnapshotLabel(history.record.lineage, isConfirmed: history.record.isConfirmed, repair: transfer.repair)
+                .encoded
             transfers.underWay[member]?.stage = .committing
         }
     }

@@ -1,4 +1,5 @@
-/// One comparison of this member's history with the voters'. It asks as few as make a majority, and the rest only if those do not agree.
+/// One comparison of this member's history with the voters'. It asks as few as make a majority, and the rest only if those do not
+/// agree independently.
 struct Comparison {
     let span: HistorySpan
     /// That of the store which is compared.
@@ -6,8 +7,8 @@ struct Comparison {
     private(set) var poll: HashPoll
     private let timeout: Int64
     private var unasked: ArraySlice<UInt64>
-    /// Whether members that give no report are still to be asked for etcd's hash.
-    private var mayAskEtcd: Bool
+    /// Whether members that give no report are asked for etcd's hash.
+    private let asksEtcd: Bool
 
     /// - Parameters:
     ///   - earlier: the facts at the place that is compared.
@@ -20,7 +21,7 @@ struct Comparison {
         span = HistorySpan(after: after, through: earlier.position.revision, index: earlier.position.index)
         generation = earlier.generation
         self.timeout = timeout
-        mayAskEtcd = asksEtcd
+        self.asksEtcd = asksEtcd
         poll = HashPoll(facts)
         poll.own = earlier.position
         let rank = { (voter: UInt64) in (preferred.firstIndex(of: voter) ?? .max, voter) }
@@ -39,13 +40,8 @@ struct Comparison {
         _ ticket: Ticket, _ result: Integrity.Result, _ facts: Integrity.Facts, _ out: inout Outbox
     ) -> Bool {
         guard poll.take(ticket, result, now: facts.now, &out), poll.isComplete else { return false }
-        if poll.verdict != .agreed { ask(unasked.count, &out) }
-        if poll.isComplete, poll.verdict == .undecided, mayAskEtcd {
-            mayAskEtcd = false
-            for voter in poll.asked where poll.reports[voter] == nil {
-                poll.ask(voter, facts.hash(of: voter, at: span.through, compacted: facts.compactedRevision), &out)
-            }
-        }
+        if !poll.isIndependent { ask(unasked.count, &out) }
+        if poll.isComplete, poll.verdict == .undecided, asksEtcd { poll.askSilentAsEtcd(facts, &out) }
         return poll.isComplete
     }
 }

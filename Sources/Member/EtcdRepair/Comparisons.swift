@@ -5,7 +5,7 @@ import EtcdMembership
 /// Each member compares its history with that of the voters, and stops using its store if a majority has another.
 ///
 /// It compares the revisions since its last comparison, so the work follows the writes. All that the store keeps is compared after a
-/// start or a leader's snapshot, once a day, when revisions were skipped, and to learn the store's lineage.
+/// start or a leader's snapshot, once a day, when revisions were skipped, to learn the store's lineage, and to confirm a copy.
 struct Comparisons {
     /// A member asks about the state that it had this part of a pause ago, which the others have reached by now.
     private static let lead: Int64 = 4
@@ -51,7 +51,7 @@ struct Comparisons {
         guard case .idle = state else { invariantFailure("comparisons start once") }
         dispute = Dispute(opponents)
         revision = facts.position.revision
-        isUnverified = judges && !facts.isProven && revision > 1 && !facts.otherVoters.isEmpty
+        isUnverified = judges && !facts.isConfirmed && revision > 1 && !facts.otherVoters.isEmpty
         if dispute.refusesClients { out.note(.refusesClients(true)) }
         rest(facts, &out)
     }
@@ -94,7 +94,8 @@ struct Comparisons {
     private mutating func standAlone(_ facts: Integrity.Facts, _ out: inout Outbox) {
         revision = facts.position.revision
         isUnverified = false
-        if facts.isLeader && !facts.isProven { out.add(.chooseOrigin) }
+        if facts.mustChooseOrigin { out.add(.chooseOrigin) }
+        if facts.isLeader { out.add(.confirm(revision: revision)) }
         rest(facts, &out)
     }
 
@@ -118,7 +119,14 @@ struct Comparisons {
         if verdict == .agreed { revision = max(revision, comparison.span.through) }
         if undecided >= Self.attempts { skip(to: comparison.span.through) }
         let teacher = lineageSource(among: poll.agreeing, in: poll, facts)
-        let lacksLineage = teacher != nil || verdict == .agreed && facts.isLeader && !facts.isProven
+        let lacksLineage = teacher != nil || verdict == .agreed && facts.mustChooseOrigin
+        if verdict == .agreed, poll.isIndependent {
+            if !facts.isConfirmed {
+                if judges { wholeIsDue = .min }
+            } else if facts.now < wholeIsDue, whole == nil {
+                out.add(.confirm(revision: comparison.span.through))
+            }
+        }
         // Members of etcd never answer, and the whole store is not read for them.
         let isDue = (facts.now >= wholeIsDue || lacksLineage) && !poll.reports.isEmpty || dispute.isOpen
         if whole == nil, isDue, facts.now >= wholeMayBegin {
@@ -143,24 +151,25 @@ struct Comparisons {
         let work = min(poll.work, facts.maximumRead)
         wholeMayBegin = facts.now + max((facts.pause << doublings) / 2, work * Self.wholeShare)
         guard comparison.generation == facts.generation, verdict != .outvoted else { return }
+        if poll.isIndependent { out.add(.confirm(revision: comparison.span.through)) }
         if let teacher = lineageSource(among: poll.agreeing, in: poll, facts) {
             out.add(.adopt(teacher.lineage))
-        } else if verdict == .agreed, facts.isLeader, !facts.isProven {
+        } else if verdict == .agreed, facts.mustChooseOrigin {
             out.add(.chooseOrigin)
         }
     }
 
-    /// Whose lineage to take if the stores are equal. A member that cannot prove its own takes any that is proven. Otherwise it takes
+    /// Whose lineage to take if the stores are equal. A member that does not know its origin takes any that has one. Otherwise it takes
     /// the leader's if that could not repair it, so that all end with one.
     private func lineageSource(
         among members: [UInt64], in poll: HashPoll, _ facts: Integrity.Facts
     ) -> (member: UInt64, lineage: Lineage)? {
         guard let own = facts.position.lineage else { return nil }
         for member in members {
-            guard let theirs = poll.reports[member]?.wellFormedLineage, theirs.isProven else { continue }
+            guard let theirs = poll.reports[member]?.wellFormedLineage, theirs.origin != nil else { continue }
             let common = own.at(min(own.through, theirs.through))
             let isStranger = theirs.origin != own.origin || theirs.relation(to: common) != .continues
-            if !own.isProven || member == facts.leader && isStranger { return (member, theirs) }
+            if own.origin == nil || member == facts.leader && isStranger { return (member, theirs) }
         }
         return nil
     }
@@ -202,5 +211,6 @@ struct Comparisons {
 }
 
 extension Integrity.Facts {
-    fileprivate var isProven: Bool { position.lineage?.isProven ?? false }
+    fileprivate var isConfirmed: Bool { position.isConfirmed == true }
+    fileprivate var mustChooseOrigin: Bool { isLeader && position.lineage?.origin == nil }
 }

@@ -2,7 +2,8 @@ import EtcdDataDirectory
 import EtcdInvariants
 
 /// The leader's side of repairs. It gives its store only if that continues the damaged member's history, a quorum without that member
-/// has confirmed that it is current, and a majority of the voters has the same hash. The store travels as any snapshot does.
+/// has confirmed that it is current, and a majority of the voters has the same store. A member whose file is whole is
+/// overruled only by an independent majority. The store travels as any snapshot does.
 struct Donations {
     private enum Stage {
         case catchingUp(Ticket)
@@ -15,6 +16,9 @@ struct Donations {
         let repair: UInt64
         var stage = Stage.pausing(until: .min, .failed)
         var attempts: Int64 = 0
+        var needsIndependence = false
+        /// What the member is told while an attempt is under way. It keeps waiting for a person until one succeeds.
+        var interim = StoreOffer.comparing
 
         /// Each attempt reads the whole store, so the pause after one doubles up to half a minute.
         var backoff: Int64 { 250 << min(attempts, 7) }
@@ -47,8 +51,10 @@ struct Donations {
         var donation =
             all[member].flatMap { $0.repair == request.repair ? $0 : nil } ?? Donation(repair: request.repair)
         defer { all[member] = donation }
+        donation.needsIndependence = request.damage != .corrupt && !request.isDecided
+        if !donation.needsIndependence, donation.interim != .comparing { donation = Donation(repair: request.repair) }
         switch donation.stage {
-        case .catchingUp, .comparing: return .comparing
+        case .catchingUp, .comparing: return donation.interim
         case .sending:
             if !facts.receivers.contains(member) {
                 donation.stage = .pausing(until: facts.now + donation.backoff, .failed)
@@ -58,7 +64,7 @@ struct Donations {
             guard facts.now >= until else { return offer }
             donation.attempts += 1
             donation.stage = .catchingUp(out.order(.catchUp))
-            return .comparing
+            return donation.interim
         }
     }
 
@@ -72,11 +78,17 @@ struct Donations {
                 all[member]?.stage = .comparing(poll, generation: facts.generation)
             case .comparing(var poll, let generation):
                 guard poll.take(ticket, result, now: facts.now, &out) else { continue }
-                if poll.verdict == .agreed, facts.isLeader, !facts.isDamaged, generation == facts.generation {
+                poll.askSilentAsEtcd(facts, &out)
+                let isAgreed = poll.verdict == .agreed
+                let isEnough = donation.needsIndependence ? poll.isIndependent : isAgreed
+                if isEnough, facts.isLeader, !facts.isDamaged, generation == facts.generation {
                     invariant(!poll.asked.contains(member), "a damaged member has voted on its own repair")
                     all[member]?.stage = .sending
                     out.note(.donates(to: member))
                     out.add(.sendStore(to: member, repair: donation.repair))
+                } else if isAgreed, !isEnough, poll.isComplete {
+                    all[member]?.interim = .otherHistory(.unknown)
+                    all[member]?.stage = .pausing(until: facts.now + donation.backoff, .otherHistory(.unknown))
                 } else {
                     all[member]?.stage = poll.isComplete ? refused : .comparing(poll, generation: generation)
                 }
@@ -89,11 +101,10 @@ struct Donations {
         -> HashPoll
     {
         var poll = HashPoll(facts)
-        let revision = facts.position.revision
-        poll.ask(facts.memberID, .digest(HistorySpan(after: nil, through: revision)), after: [lead], &out)
+        let span = HistorySpan(after: nil, through: facts.position.revision, index: facts.position.index)
+        poll.ask(facts.memberID, .digest(span), after: [lead], &out)
         for voter in facts.otherVoters where voter != member {
-            poll.ask(
-                voter, facts.hash(of: voter, at: revision, compacted: facts.compactedRevision), after: [lead], &out)
+            poll.ask(voter, .history(of: voter, span, timeout: facts.wholeTimeout), after: [lead], &out)
         }
         return poll
     }

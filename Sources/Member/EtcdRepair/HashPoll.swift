@@ -38,6 +38,8 @@ struct HashPoll {
     private let voters: [UInt64]
     private let majority: Int
     private var open: [Ticket: Question] = [:]
+    /// The members that are asked nothing more.
+    private var exhausted: Set<UInt64> = []
     private var now: Int64
 
     /// A poll about the place at which the member is in `facts`.
@@ -58,6 +60,14 @@ struct HashPoll {
         attempt(Question(member: member, work: work, pauses: pauses[...], isPausing: false, askedAt: now), &out)
     }
 
+    /// Asks those that have given no report for their hash as etcd gives it, once.
+    mutating func askSilentAsEtcd(_ facts: Integrity.Facts, _ out: inout Outbox) {
+        for member in asked where reports[member] == nil && !open.values.contains(where: { $0.member == member }) {
+            guard exhausted.insert(member).inserted else { continue }
+            ask(member, facts.hash(of: member, at: own.revision, compacted: facts.compactedRevision), &out)
+        }
+    }
+
     private mutating func attempt(_ question: Question, _ out: inout Outbox) {
         var question = question
         let pause = question.isPausing ? nil : question.pauses.popFirst()
@@ -72,6 +82,8 @@ struct HashPoll {
         self.now = now
         switch result {
         case .digest(let digest): own.digest = digest
+        case .history(let report) where report.member ?? question.member != question.member:
+            exhausted.insert(question.member)
         case .history(let report): reports[question.member] = report
         case .hash(let hash): hashes[question.member] = hash
         case .done, .failed:
@@ -95,6 +107,13 @@ struct HashPoll {
     var agreeing: [UInt64] { voters.filter { vote(of: $0) == .same } }
 
     var differing: [UInt64] { voters.filter { ![nil, .same].contains(vote(of: $0)) } }
+
+    /// Whether the agreement cannot come from copies of one wrong store: all voters agree, or a majority whose stores are confirmed.
+    var isIndependent: Bool {
+        let ownVote = own.isConfirmed == true ? majority - needed : 0
+        let confirmed = agreeing.count { reports[$0]?.isConfirmed == true }
+        return verdict == .agreed && (agreeing.count == voters.count || ownVote + confirmed >= majority)
+    }
 
     var verdict: HistoryVerdict {
         if agreeing.count >= needed && own.digest != nil { return .agreed }

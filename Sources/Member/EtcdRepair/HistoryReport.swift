@@ -10,15 +10,21 @@ package struct HistoryReport: Codable, Equatable, Sendable {
     package var records: UInt64?
     /// Nil from an earlier release.
     package var lineage: Lineage?
+    /// See ``HistoryRecord/confirmedRevision``. Nil from an earlier release.
+    package var isConfirmed: Bool?
+    /// Who has answered; a copied directory may run at another member's address. Nil from an earlier release.
+    package var member: UInt64?
 
     package init(
-        index: UInt64, revision: Int64, digest: HistoryDigest? = nil, records: UInt64? = nil, lineage: Lineage? = nil
+        index: UInt64, revision: Int64, digest: HistoryDigest? = nil, records: UInt64? = nil, lineage: Lineage? = nil,
+        isConfirmed: Bool? = nil
     ) {
         self.index = index
         self.revision = revision
         self.digest = digest
         self.records = records
         self.lineage = lineage
+        self.isConfirmed = isConfirmed
     }
 
     /// How another member's history relates to this one.

@@ -89,8 +89,10 @@ package struct Integrity {
         case readDecision
         /// The store is that of a member with this history.
         case adopt(Lineage)
-        /// Give the store a new origin: a majority has the same, and nobody can prove where it came from.
+        /// Give the store an origin: a majority has the same, and nobody knows where it came from.
         case chooseOrigin
+        /// See ``HistoryRecord/confirmedRevision``.
+        case confirm(revision: Int64)
         case sendStore(to: UInt64, repair: UInt64)
         case confirmBase(UInt64, Bool)
         case raiseAlarm(member: UInt64)
@@ -128,7 +130,7 @@ package struct Integrity {
     /// Whether a snapshot must wait. A copy of a disputed store would decide by chance.
     package var isDisputed: Bool { comparisons.dispute.isOpen }
 
-    /// Whether the store came without checksums, and no other member has been asked about all of it since.
+    /// Whether the store was not confirmed at the start, and no other member has been asked about all of it since.
     package var isUnverified: Bool { comparisons.isUnverified && !isStopped }
 
     /// Whether this member is comparing or sending its store for a repair.

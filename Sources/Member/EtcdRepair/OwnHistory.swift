@@ -41,17 +41,24 @@ package struct OwnHistory {
         if record.opponents.contains(message.from) { return "its store was seen to differ from this one" }
         guard let label = SnapshotLabel(message) else { return nil }
         let relation = label.lineage.relation(to: record.lineage)
-        if relation == .otherLog || relation == .otherOrigin && record.lineage.isProven { return relation.description }
+        if relation == .otherLog || relation == .otherOrigin { return relation.description }
         labels = labels.suffix(Self.rememberedLabels - 1) + [label.lineage]
         return nil
+    }
+
+    /// The first revision that must be compared with the store that has come with `message`. Within one history, both have been
+    /// compared with a majority up to there.
+    package func firstUncomparedRevision(for message: Message) -> Int64 {
+        guard let label = SnapshotLabel(message), label.isConfirmed,
+            label.lineage.relation(to: record.lineage) == .continues
+        else { return 0 }
+        return record.confirmedRevision ?? 0
     }
 
     /// A leader's snapshot at `index` has replaced the store, with a database that has the entries up to `applied`.
     package mutating func installed(at index: UInt64, records digest: UInt64, applied: UInt64) {
         invariant(applied >= index, "a leader's database is behind its snapshot")
-        var unlabelled = record.lineage.at(index)
-        unlabelled.isProven = false
-        record = HistoryRecord(labels.last { $0.through == index } ?? unlabelled)
+        record = HistoryRecord(labels.last { $0.through == index } ?? record.lineage.at(index))
         records = [(applied, digest)]
         generation += 1
     }

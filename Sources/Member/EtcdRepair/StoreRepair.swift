@@ -52,6 +52,7 @@ package struct StoreRepair {
     package init(_ directory: DamagedDirectory, number: UInt64) {
         self.directory = directory
         request = StoreRequest(member: directory.memberID, repair: number, room: 0, lineage: directory.lineage)
+        request.damage = directory.damage.kind
         // A disk that spoils every store costs the cluster less and less: a second after 100 repairs, 25 after 500.
         pause = Int64(directory.damagedFiles * directory.damagedFiles / 10)
     }
@@ -59,7 +60,6 @@ package struct StoreRepair {
     package mutating func next() -> Step {
         request.room = directory.room
         request.isDecided = directory.decision == .giveWay
-        request.isAhead = directory.damage.kind == .ahead
         asksLeader = !leader.isEmpty
         if !asksLeader { position += 1 }
         let urls = asksLeader ? leader : directory.peers[position % directory.peers.count]
@@ -100,14 +100,24 @@ package struct StoreRepair {
     }
 
     /// Whether `message` came with the store for this repair. Snapshots that Raft has sent were not compared with a majority.
-    package func accepts(_ message: Message) -> Bool {
+    package func awaits(_ message: Message) -> Bool {
         guard let label = SnapshotLabel(message), label.repair == request.repair else { return false }
         return request.refusal(of: label.lineage) == nil
     }
 
+    /// Whether the store that came with `message` may replace this member's, which takes reading both. A file with puts that the
+    /// cluster lacks may be their only copy, so the member waits for a decision from then on.
+    package mutating func accepts(_ message: Message) -> Bool {
+        guard awaits(message), let index = message.snapshot?.metadata.index else { return false }
+        if request.isDecided { return true }
+        guard let isCovered = try? directory.isCovered(bySnapshotAt: index) else { return false }
+        if !isCovered { request.damage = .ahead }
+        return isCovered
+    }
+
     /// Makes the store that came with `message` this member's, and returns where the old one is now, if there was one.
     package mutating func install(_ message: Message) throws(StartError) -> String? {
-        guard accepts(message), let label = SnapshotLabel(message), let snapshot = message.snapshot else {
+        guard awaits(message), let label = SnapshotLabel(message), let snapshot = message.snapshot else {
             throw StartError("the decision to give way was taken back")
         }
         return try directory.install(snapshot, of: label.lineage)

@@ -11,8 +11,7 @@ package struct StoreRequest: Codable, Equatable, Sendable {
     package var room: Int
     /// The history that the member had.
     package var lineage: Lineage
-    /// Whether its database has entries that its log, and so its lineage, knows nothing of.
-    package var isAhead = false
+    package var damage = DatabaseDamage.Kind.corrupt
     /// Whether an operator has told it to give way.
     package var isDecided = false
 
@@ -29,7 +28,7 @@ package struct StoreRequest: Codable, Equatable, Sendable {
         // No decision helps: the member has acknowledged entries of another log, so it needs a new id.
         if relation == .otherLog { return relation }
         if isDecided { return nil }
-        return relation != .continues ? relation : isAhead ? .unknown : nil
+        return relation != .continues ? relation : damage == .ahead ? .unknown : nil
     }
 }
 
@@ -51,11 +50,14 @@ package enum StoreOffer: Codable, Equatable, Sendable {
 /// What a snapshot's message says about its store, in the field `context`, which etcd leaves empty and ignores.
 package struct SnapshotLabel: Equatable, Sendable {
     package var lineage: Lineage
+    /// See ``HistoryRecord/confirmedRevision``.
+    package var isConfirmed: Bool
     /// The repair that it is for; nil if Raft has asked for it.
     package var repair: UInt64?
 
-    package init(_ lineage: Lineage, repair: UInt64?) {
+    package init(_ lineage: Lineage, isConfirmed: Bool, repair: UInt64?) {
         self.lineage = lineage
+        self.isConfirmed = isConfirmed
         self.repair = repair
     }
 
@@ -63,24 +65,27 @@ package struct SnapshotLabel: Equatable, Sendable {
     package init?(_ message: Message) {
         guard message.type == .snapshot, let index = message.snapshot?.metadata.index else { return nil }
         var (lineage, repair) = (Lineage?.none, UInt64?.none)
+        var isConfirmed = false
         try? message.context.withUnsafeBytes { bytes in
             var reader = WireReader(bytes)
             while let tag = try reader.next() {
                 switch tag.field {
                 case 1: lineage = Lineage(decoding: try reader.bytes(tag))
                 case 2: repair = try reader.varint(tag)
+                case 3: isConfirmed = try reader.bool(tag)
                 default: try reader.skip(tag)
                 }
             }
         }
         guard let lineage else { return nil }
-        self.init(lineage.at(index), repair: repair)
+        self.init(lineage.at(index), isConfirmed: isConfirmed, repair: repair)
     }
 
     package var encoded: [UInt8] {
         var writer = WireWriter()
         writer.alwaysBytes(1, lineage.encoded)
         if let repair { writer.alwaysVarint(2, repair) }
+        writer.bool(3, isConfirmed)
         return writer.bytes
     }
 }

@@ -316,6 +316,7 @@ final class LoopTranscript {
         for work in given.backendWork {
             switch work {
             case .restore: orders.append("open the leader's snapshot")
+            case .compareSnapshot: orders.append("compare the leader's snapshot")
             case .defragment: orders.append("defragment")
             default: continue
             }

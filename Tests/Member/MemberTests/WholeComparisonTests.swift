@@ -18,7 +18,7 @@ import Testing
         scene = try SnapshotTests.Scene()
         leader.core.decideClusterVersion([.server, .server, .server], now: leader.now)
         try scene.trio.settle()
-        leader.core.history.record.lineage.isProven = false
+        leader.core.history.record.confirmedRevision = nil
         leader.loop.pace.comparisonPause = Integrity.usualPause
         leader.actsUnasked = true
         scene.trio.cut = []

@@ -8,13 +8,13 @@ import Testing
 /// Member 1 beside voters that answer at once, and what it decides in which second.
 private struct Scene {
     enum Peer {
-        case ours(hash: UInt32, Lineage = Lineage(".a"))
+        case ours(hash: UInt32, Lineage = Lineage(".a"), isConfirmed: Bool = true)
         case etcd(hash: UInt32)
         case down
     }
 
     var peers: [Peer]
-    var facts = Integrity.Facts(memberID: 1, position: HistoryReport(index: 10, revision: 5))
+    var facts = Integrity.Facts(memberID: 1, position: HistoryReport(index: 10, revision: 5, isConfirmed: true))
     private var integrity: Integrity
     private var due: [(time: Int64, ticket: Ticket, work: Integrity.Work)] = []
     private var lines: [String] = []
@@ -47,8 +47,11 @@ private struct Scene {
         return lines
     }
 
-    mutating func offer(to lineage: Lineage, isDecided: Bool = false) -> StoreOffer {
+    mutating func offer(to lineage: Lineage, damage: DatabaseDamage.Kind = .corrupt, isDecided: Bool = false)
+        -> StoreOffer
+    {
         var request = StoreRequest(member: 2, repair: 9, room: 1, lineage: lineage)
+        request.damage = damage
         request.isDecided = isDecided
         let (offer, actions) = integrity.offerStore(for: request, leaderURLs: [], facts)
         follow(actions)
@@ -65,13 +68,14 @@ private struct Scene {
         case .hashStore: return .ownHash(RevisionHash(hash: 7, revision: 5, compactRevision: -1, currentRevision: 5))
         case .listCompactionHashes: return .compactionHashes([])
         case .history(let member, let span, _):
-            guard case .ours(let hash, let lineage) = peers[Int(member - 2)] else { return .failed }
+            guard case .ours(let hash, let lineage, let isConfirmed) = peers[Int(member - 2)] else { return .failed }
             // The stores differ in an old revision.
             let digest = HistoryDigest(base: span.after ?? -1, hash: span.after == nil ? hash : 7)
-            return .history(HistoryReport(index: 10, revision: 5, digest: digest, lineage: lineage))
+            return .history(
+                HistoryReport(index: 10, revision: 5, digest: digest, lineage: lineage, isConfirmed: isConfirmed))
         case .hash(let member, _, _):
             switch peers[Int(member - 2)] {
-            case .ours(let hash, _), .etcd(let hash):
+            case .ours(let hash, _, _), .etcd(let hash):
                 return .hash(MemberHash(memberID: member, hash: hash, compactRevision: -1, currentRevision: 5))
             case .down: return .failed
             }
@@ -92,8 +96,9 @@ private struct Scene {
                 facts.position.lineage?.adopt(lineage)
                 line = "adopt origin \(lineage.origin ?? 0)"
             case .chooseOrigin:
-                facts.position.lineage?.begin(with: 99)
+                facts.position.lineage?.choose(origin: 99)
                 line = "choose origin"
+            case .confirm: if exchange(&facts.position.isConfirmed, with: true) != true { line = "confirm" }
             case .sendStore(let member, _): line = "send store to \(member)"
             case .confirmBase(_, let isConfirmed): line = "base \(isConfirmed)"
             case .raiseAlarm(let member): line = "alarm for \(member)"
@@ -146,7 +151,7 @@ private struct Scene {
     }
 
     @Test func aLineageIsLearnedOnlyFromAnEqualStore() {
-        let unknown = Lineage(".a", origin: nil, isProven: false)
+        let unknown = Lineage(".a", origin: nil)
         var follower = Scene(.ours(hash: 7, Lineage(".a", origin: 5)), .down, lineage: unknown)
         #expect(follower.pass(seconds: 60) == ["2: adopt origin 5"])
         var leader = Scene(.ours(hash: 7, unknown), .down, lineage: unknown, leader: 1)
@@ -164,6 +169,27 @@ private struct Scene {
         #expect(scene.offer(to: Lineage(".a")) == .comparing)
         #expect(scene.pass(seconds: 1) == ["1: send store to 2"])
         #expect(scene.offer(to: Lineage(".a")) == .sending)
+    }
+
+    @Test func aCopyIsConfirmedOnlyByMoreThanItsOriginal() {
+        var scene = Scene(.ours(hash: 7), .down)
+        scene.facts.position.isConfirmed = false
+        #expect(scene.pass(seconds: 60) == [])
+        scene.peers[1] = .ours(hash: 8)
+        #expect(scene.pass(seconds: 60) == [])
+        scene.peers[1] = .ours(hash: 7, isConfirmed: false)
+        #expect(scene.pass(seconds: 10) == ["122: confirm"])
+    }
+
+    @Test func aLeaderAndItsCopyOverruleNoWholeFile() {
+        var scene = Scene(.down, .ours(hash: 7, isConfirmed: false), leader: 1)
+        #expect(scene.offer(to: Lineage(".a"), damage: .differs) == .comparing)
+        for _ in 0..<3 {
+            #expect(scene.pass(seconds: 10) == [])
+            #expect(scene.offer(to: Lineage(".a"), damage: .differs) == .otherHistory(.unknown))
+        }
+        #expect(scene.offer(to: Lineage(".a"), damage: .differs, isDecided: true) == .comparing)
+        #expect(scene.pass(seconds: 1) == ["30: send store to 2"])
     }
 
     @Test func aBaseNeedsAMajorityAndWaitsForAMemberThatLags() {

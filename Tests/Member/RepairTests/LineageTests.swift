@@ -5,8 +5,9 @@ import Testing
 
 extension Lineage {
     /// A letter for each entry: its data, or `.` for none. A space begins the next term, and the first is term 2.
-    init(_ log: String, origin: UInt64? = Lineage.empty, isProven: Bool = true) {
-        self.init(origin: origin, isProven: isProven)
+    init(_ log: String, origin: UInt64? = Lineage.empty, chosen: UInt64? = nil) {
+        self.init(origin: chosen == nil ? origin : nil)
+        if let chosen { choose(origin: chosen) }
         for (number, term) in log.split(separator: " ", omittingEmptySubsequences: false).enumerated() {
             for letter in term.utf8 {
                 note(Entry(term: UInt64(number + 2), index: through + 1, data: letter == 0x2e ? [] : [letter]))
@@ -31,11 +32,11 @@ extension Lineage {
         (Lineage(".ab"), Lineage(".ab", origin: 7), .otherOrigin),
         (Lineage(".ab", origin: 7), Lineage(".a"), .otherOrigin),
         (Lineage(".ab"), Lineage("", origin: 7), .otherOrigin),
-        // Its file was replaced, or the member's origin is not known.
-        (Lineage(".ab", isProven: false), Lineage(".a"), .unknown),
+        // An origin that is not known, or made up, contradicts none.
+        (Lineage(".ab", chosen: 7), Lineage(".a"), .unknown),
+        (Lineage(".ab", chosen: 7), Lineage(".a", chosen: 8), .unknown),
+        (Lineage(".ab", chosen: 7), Lineage(".a", chosen: 7), .continues),
         (Lineage(".ab"), Lineage(".a", origin: nil), .unknown),
-        // What counts is the history that the member had, whatever has become of its file.
-        (Lineage(".ab"), Lineage(".a", isProven: false), .continues),
         // A member that joins has nothing to lose.
         (Lineage(".ab", origin: 7), Lineage(""), .continues),
     ])
@@ -53,15 +54,16 @@ extension Lineage {
         let whole = Lineage(".abc .de .f", origin: 7)
         for own in 0...whole.through {
             for theirs in 0...whole.through {
-                var learner = whole.at(own)
-                (learner.origin, learner.isProven) = (nil, false)
+                var learner = Lineage(".abc .de .f", origin: nil).at(own)
                 learner.adopt(whole.at(theirs))
                 #expect(learner == whole.at(own), "\(own) from \(theirs)")
             }
         }
     }
 
-    @Test func aRecordThatEndsBeforeTheSnapshotProvesNothing() { #expect(!Lineage(".ab").at(4).isProven) }
+    @Test func aMemberThatHadNothingDoesNotKnowTheOriginOfASnapshot() {
+        #expect(Lineage("").at(4).origin == nil && Lineage(".ab").at(4).origin == Lineage.empty)
+    }
 
     @Test func aChangedEncodingIsRefusedOrWellFormed() {
         let lineage = Lineage(".abc .de .f", origin: .max)
@@ -85,22 +87,23 @@ extension Lineage {
     ])
     func anOperatorDecidesAllButAnotherLog(own: Lineage, isAhead: Bool, isDecided: Bool, refusal: Lineage.Relation?) {
         var request = StoreRequest(member: 2, repair: 1, room: 0, lineage: own)
-        (request.isAhead, request.isDecided) = (isAhead, isDecided)
+        (request.damage, request.isDecided) = (isAhead ? .ahead : .corrupt, isDecided)
         #expect(request.refusal(of: Lineage(".abc")) == refusal)
     }
 
     @Test(arguments: [
         (Lineage?.some(Lineage(".abc")), false), (Lineage(".abc", origin: 7), true), (Lineage(".xbc"), true),
-        (Lineage(".abc", origin: 7, isProven: false), false), (nil, false),
+        (Lineage(".abc", chosen: 7), false), (nil, false),
     ])
     func onlyEvidenceRefusesASnapshot(leader: Lineage?, isRefused: Bool) {
         var history = OwnHistory(HistoryRecord(Lineage(".a")), records: 0, at: 2)
         var message = Message(
-            type: .snapshot, to: 2, context: leader.map { SnapshotLabel($0, repair: nil).encoded } ?? [])
+            type: .snapshot, to: 2,
+            context: leader.map { SnapshotLabel($0, isConfirmed: true, repair: nil).encoded } ?? [])
         message.snapshot = Snapshot(data: [], metadata: SnapshotMetadata(confState: ConfState(), index: 4, term: 2))
         #expect((history.refusal(of: message) != nil) == isRefused)
         guard !isRefused else { return }
         history.installed(at: 4, records: 0, applied: 4)
-        #expect(history.record.lineage.isProven == (leader?.isProven ?? false))
+        #expect(history.record.lineage == leader ?? Lineage(".a").at(4) && !history.record.isConfirmed)
     }
 }

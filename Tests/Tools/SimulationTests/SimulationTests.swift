@@ -11,8 +11,18 @@ import Testing
         #expect(report.violation == nil, "seed \(seed): \(report.last.joined(separator: "\n"))")
         #expect(report.operations > 100)
         #expect(report.entries > 20)
-        // These excuse a run, and must stay rare.
-        #expect(report.happenings["majorityLost"] == nil && report.happenings["backupBaseWasLate"] == nil)
+    }
+
+    @Test func anOperatorsMistakesCostNoLastCopy() throws {
+        var settings = SimulationSettings()
+        settings.hasOperator = true
+        var missing: Set = ["operated", "replacementJudged", "repairBegan", "endedWithLeader"]
+        for seed in 1...20 as ClosedRange<UInt64> where !missing.isEmpty {
+            let report = try Simulation(seed: seed, settings: settings).run()
+            #expect(report.violation == nil, "seed \(seed): \(report.last.joined(separator: "\n"))")
+            missing.subtract(report.happenings.keys)
+        }
+        #expect(missing == [])
     }
 
     @Test func fiveMembers() throws {

@@ -15,13 +15,20 @@ package struct HistoryRecord: Equatable, Sendable {
     package var lineage: Lineage
     /// The members whose stores differ from this one, while no majority shows which is right.
     package var opponents: Set<UInt64> = []
+    /// The last revision at which a majority had the same store. Nil for a store that has come from another member or through another
+    /// program, until enough others have confirmed it: a copy is no second opinion on its original.
+    package var confirmedRevision: Int64?
 
+    /// The record of a store that is not confirmed.
     package init(_ lineage: Lineage) { self.lineage = lineage }
+
+    package var isConfirmed: Bool { confirmedRevision != nil }
 }
 
 /// The file `member/history`: a ``HistoryRecord`` as of the last snapshot or later. The WAL has the rest.
 ///
-/// It is a protobuf message with the lineage in field 1 and the opponents in field 2, and then its CRC-32C in four bytes, little-endian.
+/// It is a protobuf message with the lineage in field 1, the opponents in 2 and the confirmed revision in 3, and then its
+/// CRC-32C in four bytes, little-endian.
 package struct HistoryFile: Sendable {
     private let disk: any Disk
     private let member: String
@@ -42,16 +49,19 @@ package struct HistoryFile: Sendable {
         return try? body.withUnsafeBytes { body in
             var lineage: Lineage?
             var opponents: [UInt64] = []
+            var confirmed: Int64?
             var reader = WireReader(body)
             while let tag = try reader.next() {
                 switch tag.field {
                 case 1: lineage = Lineage(decoding: try reader.bytes(tag))
                 case 2: try reader.appendVarints(tag, to: &opponents)
+                case 3: confirmed = Int64(exactly: try reader.varint(tag))
                 default: try reader.skip(tag)
                 }
             }
             var record = lineage.map(HistoryRecord.init)
             record?.opponents = Set(opponents)
+            record?.confirmedRevision = confirmed
             return record
         }
     }
@@ -60,6 +70,7 @@ package struct HistoryFile: Sendable {
         var writer = WireWriter()
         writer.alwaysBytes(1, record.lineage.encoded)
         for opponent in record.opponents.sorted() { writer.alwaysVarint(2, opponent) }
+        if let revision = record.confirmedRevision { writer.alwaysVarint(3, UInt64(clamping: revision)) }
         try file.write(Self.sealed(writer.bytes))
     }
 
@@ -71,12 +82,18 @@ package struct HistoryFile: Sendable {
 
     func remove() throws(DiskError) { try file.remove() }
 
-    private var stored: HistoryRecord { read() ?? HistoryRecord(Lineage(origin: nil)) }
+    /// A member has no file before its first snapshot, unless something has happened to its store.
+    private var stored: HistoryRecord {
+        if let record = read() { return record }
+        var record = HistoryRecord(Lineage(origin: nil))
+        if !file.exists { record.confirmedRevision = 0 }
+        return record
+    }
 
     /// The database is about to get new checksums, after which nothing would show that it may be another file.
-    func withdrawProof() throws(DiskError) {
+    func withdrawConfirmation() throws(DiskError) {
         var record = stored
-        record.lineage.isProven = false
+        record.confirmedRevision = nil
         do throws(DiskError) {
             try write(record)
         } catch {
@@ -102,9 +119,10 @@ package struct HistoryFile: Sendable {
             let records = applier.lessor.digest ^ applier.auth.state.digest
             let origin = (UInt64(truncatingIfNeeded: revision) << 32 | UInt64(hash)) ^ records
             record = HistoryRecord(Lineage(origin: origin, through: start.index))
+            record.confirmedRevision = 0
             try? write(record)
         } else if isNewFile {
-            record.lineage.isProven = backend.consistentIndex == 0
+            record.confirmedRevision = backend.consistentIndex == 0 ? 0 : nil
         }
         return continuing(record, log)
     }
@@ -128,9 +146,11 @@ package struct HistoryFile: Sendable {
     private func continuing(_ stored: HistoryRecord, _ log: RestoredLog) -> HistoryRecord {
         var record = stored
         if record.lineage.origin == nil, let entries = entriesFromBeginning(of: log) {
-            record.lineage = Lineage(origin: Lineage.empty, isProven: record.lineage.isProven)
+            record.lineage = Lineage(origin: Lineage.empty)
             for entry in entries { record.lineage.note(entry) }
         }
+        // A leader's snapshot may have come since the record was written.
+        if record.lineage.through < log.snapshot.metadata.index { record.confirmedRevision = nil }
         record.lineage = record.lineage.at(log.snapshot.metadata.index)
         for entry in log.entries where entry.index <= log.hardState.commit { record.lineage.note(entry) }
         return record

@@ -45,18 +45,17 @@ package struct Lineage: Codable, Equatable, Sendable {
     /// A member that has missed more elections than this waits for a person. It keeps a report at a few kilobytes.
     package static let maximumTerms = 128
 
-    /// ``empty``, the hash of a restored backup, or a number that a leader chose for a store of unknown origin.
-    package var origin: UInt64?
-    /// Whether `db` is known to be what this history made. It is not once another program has written or replaced the file.
-    package var isProven: Bool
+    /// ``empty``, or the hash of a restored backup. Nil if that is not known, as after a move from etcd.
+    package private(set) var origin: UInt64?
+    /// Whether a leader has made up the origin. Members share such a one only after their stores were found equal.
+    package private(set) var isOriginChosen = false
     /// The newest, in order.
     package private(set) var terms: [Term] = []
     /// The last entry that is accounted for.
     package private(set) var through: UInt64
 
-    package init(origin: UInt64?, isProven: Bool = true, through: UInt64 = 0) {
+    package init(origin: UInt64?, through: UInt64 = 0) {
         self.origin = origin
-        self.isProven = isProven
         self.through = through
     }
 
@@ -75,26 +74,26 @@ package struct Lineage: Codable, Equatable, Sendable {
         terms.removeFirst(max(0, terms.count - Self.maximumTerms))
     }
 
-    /// The history of a store that is at `index`. If this one ends earlier, it proves nothing about that store.
+    /// The history of a store that is at `index`. A member that had nothing has got that store from elsewhere.
     package func at(_ index: UInt64) -> Lineage {
         var result = self
-        result.isProven = isProven && origin != nil && through >= index
+        if through < index && holdsNothing { result.origin = nil }
         result.through = index
         result.terms.removeAll { $0.first > index }
         for place in result.terms.indices { result.terms[place].last = min(result.terms[place].last, index) }
         return result
     }
 
-    /// From now on the store counts as made from `origin`, whatever it was before.
-    package mutating func begin(with origin: UInt64) {
-        invariant(!isProven, "a proven history is given up")
+    /// From now on the store counts as made from `origin`.
+    package mutating func choose(origin: UInt64) {
+        invariant(self.origin == nil, "a known origin is given up")
         self.origin = origin
-        isProven = true
+        isOriginChosen = true
     }
 
     /// The whole store was found equal to that of a member with the history `other`.
     package mutating func adopt(_ other: Lineage) {
-        invariant(other.isProven, "a history is adopted only from a member that can prove it")
+        invariant(other.origin != nil, "a history is adopted from a member that does not know it")
         var adopted = other.at(min(through, other.through))
         for term in terms where term.last > adopted.through {
             if adopted.terms.last?.number == term.number {
@@ -113,8 +112,8 @@ package struct Lineage: Codable, Equatable, Sendable {
     package func relation(to earlier: Lineage) -> Relation {
         if forks(from: earlier) { return .otherLog }
         if earlier.holdsNothing { return .continues }
-        guard isProven, let origin, let earlierOrigin = earlier.origin else { return .unknown }
-        guard origin == earlierOrigin else { return .otherOrigin }
+        guard let origin, let earlierOrigin = earlier.origin else { return .unknown }
+        guard origin == earlierOrigin else { return isOriginChosen || earlier.isOriginChosen ? .unknown : .otherOrigin }
         // Terms before the oldest here are forgotten. The newest must be here in any case.
         let oldest = terms.first?.number ?? .max
         let needed = earlier.terms.filter { $0.number >= oldest || $0 == earlier.terms.last }
@@ -150,7 +149,7 @@ extension Lineage {
     package var encoded: [UInt8] {
         var writer = WireWriter()
         if let origin { writer.alwaysVarint(1, origin) }
-        writer.bool(2, isProven)
+        writer.bool(2, isOriginChosen)
         writer.varint(3, through)
         for term in terms {
             for number in [term.number, term.first, term.last, UInt64(term.fingerprint)] {
@@ -161,14 +160,14 @@ extension Lineage {
     }
 
     package init?(decoding bytes: UnsafeRawBufferPointer) {
-        self.init(origin: nil, isProven: false)
+        self.init(origin: nil)
         var numbers: [UInt64] = []
         var reader = WireReader(bytes)
         do {
             while let tag = try reader.next() {
                 switch tag.field {
                 case 1: origin = try reader.varint(tag)
-                case 2: isProven = try reader.bool(tag)
+                case 2: isOriginChosen = try reader.bool(tag)
                 case 3: through = try reader.varint(tag)
                 case 4: try reader.appendVarints(tag, to: &numbers)
                 default: try reader.skip(tag)

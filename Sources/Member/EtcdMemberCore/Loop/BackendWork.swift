@@ -6,6 +6,7 @@ import EtcdDataDirectory
 import EtcdDisk
 import EtcdMVCC
 import EtcdRaftMessages
+import EtcdRepair
 import EtcdWriteAheadLog
 
 /// Disk work that no write waits for, since the log already holds the data: backend commits, snapshot files,
@@ -18,6 +19,8 @@ package final class BackendWork {
         case commit(CommitJob, SnapshotPlan?)
         /// Preallocates the log's next segment, so that no write waits for it.
         case prepareSegment(WriteAheadLog)
+        /// Compares the database that came with a leader's snapshot with the member's own, from a revision on.
+        case compareSnapshot(index: UInt64, with: BackendView, since: Int64)
         /// Opens the state machine from a leader's snapshot.
         case restore(MemberLoop.Restoration)
         /// Removes the databases that came with leaders' snapshots older than this index.
@@ -105,6 +108,14 @@ package final class BackendWork {
                 reached(.savedSnapshot)
             }
             tell(.committed(job, snapshot))
+        case .compareSnapshot(let index, let own, let revision):
+            do {
+                let found = try Successor(at: snapshots.databasePath(index: index), on: disk)
+                    .firstDifference(from: own, since: revision)
+                tell(.snapshotCompared(found.map { .differs(revision: $0) } ?? .continues))
+            } catch {
+                tell(.snapshotCompared(.unreadable))
+            }
         case .restore(let restoration):
             if let work = defragmentation {
                 cancelDefragmentation()
@@ -156,7 +167,7 @@ package final class BackendWork {
 
     private var history: HistoryFile { HistoryFile(beside: snapshots.path, on: disk) }
 
-    /// A start that finds an older record cannot prove its history, and learns it again from the other members.
+    /// A start that finds an older record has its store confirmed again, and learns its history from the other members.
     private func save(_ record: HistoryRecord, _ reached: (Stage) -> Void) {
         do {
             if record.opponents.isEmpty { try history.decision.remove() }

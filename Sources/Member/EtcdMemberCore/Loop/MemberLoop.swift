@@ -54,6 +54,7 @@ package final class MemberLoop {
         case removedByPeers
         /// An operator has decided a dispute.
         case decided(Decision)
+        case snapshotCompared(SnapshotIntake.Finding)
     }
 
     /// The loop's intervals and step sizes, which the simulator makes smaller than a server's.
@@ -206,7 +207,9 @@ package final class MemberLoop {
         case .databaseRemoved: if !defragmentations.isBusy { defragment { _ in } }
         case .messages(let messages):
             if let sender = messages.first?.from { core.heard(from: sender, now: now) }
-            for message in messages where !takeForProposals(message) { core.step(message) }
+            for message in messages where !takeForProposals(message) && core.snapshotIntake.passes(message) {
+                core.step(message)
+            }
         case .unreachable(let peer):
             core.reportUnreachable(peer)
             if peer == core.leader { requests.forgetFlights() }
@@ -215,6 +218,7 @@ package final class MemberLoop {
         case .versions(let servers): versions.take(servers, core, now: now)
         case .removedByPeers: perform(.membership(.removed))
         case .decided(let decision): follow(decision)
+        case .snapshotCompared(let finding): core.finishSnapshotComparison(finding)
         }
     }
 
@@ -252,6 +256,7 @@ package final class MemberLoop {
             publication.proposeIfDue(core, now: now)
             pending.asksVersions = versions.question(core, now: now)
         }
+        if let order = core.beginSnapshotComparison() { pending.backendWork.append(order) }
         noteTerm()
         requests.admit(core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, pace: pace, &pending.answers)
         requests.propose(to: core, now: now, stamp: stamp)

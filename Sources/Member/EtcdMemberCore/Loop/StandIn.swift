@@ -15,7 +15,7 @@ extension MemberLoop.Event {
         switch self {
         case .messages, .appended, .unreachable, .gone: true
         case .proposals, .reads, .renewals, .committed, .restored, .snapshotSaved, .defragmented, .databaseRemoved,
-            .snapshotReported, .versions, .removedByPeers, .decided:
+            .snapshotReported, .versions, .removedByPeers, .decided, .snapshotCompared:
             false
         }
     }

@@ -32,8 +32,38 @@ extension MemberCore {
     /// Whether a leader's snapshot may replace the store. If not, the member stops using that too, since it cannot follow.
     func admitsSnapshot(_ message: Message) -> Bool {
         guard let refusal = history.refusal(of: message) else { return true }
-        distrustStore(.differs, "the leader \(Identity.text(message.from)) has sent a snapshot, but \(refusal)")
+        refuseSnapshot(message, because: refusal)
         return false
+    }
+
+    private func refuseSnapshot(_ message: Message, because reason: String) {
+        distrustStore(.differs, "the leader \(Identity.text(message.from)) has sent a snapshot, but \(reason)")
+    }
+
+    /// The index of the snapshot in `message`, unless Raft would ignore it.
+    private func indexToRestore(_ message: Message) -> UInt64? {
+        let index = message.snapshot?.metadata.index ?? 0
+        return message.term >= term && index > committedIndex ? index : nil
+    }
+
+    /// The order to compare a snapshot that has arrived. A store that has never had a key needs none.
+    func beginSnapshotComparison() -> BackendWork.Order? {
+        guard let message = snapshotIntake.begin() else { return nil }
+        guard let index = indexToRestore(message), applier.store.currentRevision > 1 else {
+            finishSnapshotComparison(.continues)
+            return nil
+        }
+        return .compareSnapshot(
+            index: index, with: applier.backend.view(), since: history.firstUncomparedRevision(for: message))
+    }
+
+    func finishSnapshotComparison(_ finding: SnapshotIntake.Finding) {
+        let message = snapshotIntake.finish()
+        if case .differs(let revision) = finding, indexToRestore(message) != nil {
+            refuseSnapshot(message, because: "its store differs from this member's at revision \(revision)")
+        } else if finding != .unreadable, !isDamaged {
+            step(message)
+        }
     }
 
     /// To be called once an entry of this run is applied. That comes after all that was committed before the start, so a database
@@ -53,7 +83,7 @@ extension MemberCore {
         return HistoryReport(
             index: index, revision: applier.store.currentRevision,
             records: asked ?? index <= index ? history.records(at: asked ?? index) : nil,
-            lineage: history.record.lineage)
+            lineage: history.record.lineage, isConfirmed: history.record.isConfirmed)
     }
 
     func integrityFacts(now: Int64, pause: Int64) -> Integrity.Facts {

@@ -14,7 +14,10 @@ extension MemberLoop {
             case .stop(let reason): core.distrustStore(.differs, reason)
             case .dispute(let opponents): core.history.record.opponents = opponents
             case .adopt(let lineage): core.history.record.lineage.adopt(lineage)
-            case .chooseOrigin: core.history.record.lineage.begin(with: core.nextRequestID())
+            case .chooseOrigin: core.history.record.lineage.choose(origin: core.nextRequestID())
+            case .confirm(let revision):
+                // Later revisions are saved with the next snapshot.
+                if exchange(&core.history.record.confirmedRevision, with: revision) != nil { continue }
             case .readDecision: pending.backendWork.append(.readDecision)
             case .sendStore(let member, let repair): core.donateStore(to: member, repair: repair)
             case .confirmBase(let id, let isConfirmed):
@@ -42,6 +45,7 @@ extension MemberLoop {
     /// Answers another member's comparison.
     func report(_ span: HistorySpan, _ reply: @escaping MemberRequest.Reply<HistoryReport?>) {
         var report = core.position(recordsAt: span.index)
+        report.member = core.settings.memberID
         order(.digest(span)) { [unowned self] outcome in
             if case .digest(let digest) = outcome { report.digest = digest }
             answer(reply, core.isDamaged ? nil : report)
@@ -72,7 +76,7 @@ extension MemberLoop {
 extension Integrity.Action {
     fileprivate var changesHistory: Bool {
         switch self {
-        case .dispute, .adopt, .chooseOrigin: true
+        case .dispute, .adopt, .chooseOrigin, .confirm: true
         default: false
         }
     }

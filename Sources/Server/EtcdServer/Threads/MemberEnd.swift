@@ -33,7 +33,7 @@ final class MemberEnd: Sendable {
                 metadata: ["path": .string(paths.database), "error": .string("\(damage)")])
             return run.end(with: damage)
         }
-        if error is LostLog { try? DirectoryMark.logLost.set("\(error)", paths, on: POSIXDisk()) }
+        (error as? LostLog)?.mark(paths, on: POSIXDisk())
         logger.critical("\(what)", metadata: ["error": .string("\(error)")])
         ended("\(what): \(error)")
     }

@@ -1,0 +1,121 @@
+import EtcdBackend
+import EtcdDataDirectory
+import EtcdDisk
+import EtcdMVCC
+import EtcdMessages
+
+/// What holds whatever an operator does, and however many histories that makes:
+///
+/// - Nothing automatic takes the last copy of an acknowledged write out of its place.
+/// - No member goes on serving what differs from its cluster.
+///
+/// Each key is put once and never deleted, so a store is judged by its contents alone.
+final class Ledger {
+    private typealias Contents = [String: String]
+
+    private struct Pair: Hashable {
+        var one: Int
+        var other: Int
+    }
+
+    static let value = "as-it-was-put"
+    /// How long two members that reach each other may both serve different stores, in microseconds.
+    static let longestDifference: Int64 = 10_000_000
+
+    private unowned let world: World
+    var acknowledged: Set<String> = []
+    private var differentSince: [Pair: Int64] = [:]
+    /// The keys over which each machine has refused clients since the operator last changed anything.
+    private var disputed: [Int: Set<String>] = [:]
+
+    init(world: World) {
+        self.world = world
+    }
+
+    func operated() { disputed = [:] }
+
+    /// The member on `machine` has decided by itself to replace its store by the one at `path`.
+    func replaces(on machine: SimulatedMachine, byDatabaseAt path: String) {
+        let new = contents(of: path, on: machine)
+        let others = [new] + world.machines.filter { $0 !== machine }.map(contents)
+        let lost = contents(on: machine).filter { key, value in
+            value == Self.value && acknowledged.contains(key) && !others.contains { $0[key] == value }
+        }
+        world.recorder.note(.replacementJudged, machine.number)
+        disputed[machine.number] = nil
+        guard let key = lost.keys.min() else { return }
+        world.recorder.violate(
+            "m\(machine.number) gives up the last copy of acknowledged writes: \(lost.count), such as \(key), for \(new[key] ?? "nothing")"
+        )
+    }
+
+    /// To be called a few times a second.
+    func checkServing() {
+        let processes = world.machines.compactMap(\.process)
+        for process in processes where process.loop.refusesClients && disputed[process.machine.number] == nil {
+            disputed[process.machine.number] = contestedKeys(of: process)
+        }
+        if !disputed.isEmpty, world.machines.contains(where: { $0.decision != nil }) { operated() }
+        let serving = processes.filter { $0.isReady && !$0.loop.refusesClients && !$0.core.isDamaged }
+        for process in serving {
+            guard let keys = disputed.removeValue(forKey: process.machine.number), !keys.isEmpty else { continue }
+            world.recorder.check(
+                !keys.isSubset(of: contestedKeys(of: process)),
+                "m\(process.machine.number) serves again, and nothing has decided for it")
+        }
+        guard world.isHealed else { return }
+        let stores = serving.map { (process: $0, contents: contents(on: $0.machine)) }
+        let earlier = exchange(&differentSince, with: [:])
+        for (one, own) in stores {
+            for (other, theirs) in stores where one.isPeer(of: other) && other.isPeer(of: one) {
+                guard one.core.appliedIndex <= other.core.appliedIndex, own.contains(where: { theirs[$0] != $1 }) else {
+                    continue
+                }
+                let numbers = [one.machine.number, other.machine.number].sorted()
+                let pair = Pair(one: numbers[0], other: numbers[1])
+                let since = earlier[pair] ?? world.simulator.now
+                differentSince[pair] = since
+                world.recorder.check(
+                    world.simulator.now - since <= Self.longestDifference,
+                    "m\(pair.one) and m\(pair.other) go on serving different stores")
+            }
+        }
+    }
+
+    /// The keys for which a voter has another value than `process`, and no majority the same.
+    private func contestedKeys(of process: MemberProcess) -> Set<String> {
+        let voters = world.machines.filter { process.core.confState.voters.contains($0.memberID) }
+        let stores = voters.map(contents)
+        let contested = contents(on: process.machine).filter { key, value in
+            stores.contains { $0[key] ?? value != value } && 2 * stores.count { $0[key] == value } <= voters.count
+        }
+        return Set(contested.keys)
+    }
+
+    private func contents(on machine: SimulatedMachine) -> Contents {
+        (try? machine.process?.core.applier.store.contents()) ?? contents(of: DirectoryImage.database, on: machine)
+    }
+
+    private func contents(of path: String, on machine: SimulatedMachine) -> Contents {
+        let disk = MemoryDisk()
+        var found: Contents = [:]
+        guard let bytes = machine.contents(of: path), (try? disk.plant(bytes, at: "db", modifiedAt: nil)) != nil,
+            let backend = try? Backend(disk: disk, path: "db", options: BackendOptions(checksums: nil, readOnly: true))
+        else { return found }
+        defer { backend.close() }
+        try? backend.view().forEach(fromMain: 0) { _, stored in
+            guard let put = try? KeyValueView(stored) else { return true }
+            found[String(decoding: put.key, as: UTF8.self)] = String(decoding: put.value, as: UTF8.self)
+            return true
+        }
+        return found
+    }
+}
+
+extension MemberProcess {
+    /// Two members that both run at the addresses of others cannot reach each other.
+    fileprivate func isPeer(of other: MemberProcess) -> Bool {
+        opened.memberID != other.opened.memberID && (machine.isAtHome || other.machine.isAtHome)
+            && other.core.applier.cluster.members[opened.memberID] != nil
+    }
+}

@@ -1,0 +1,54 @@
+/// A run in which a ``TiredOperator`` is among the faults. There is no single history for a model to follow, so the ``Ledger`` judges.
+struct OperatorRun {
+    /// In microseconds: long enough for a dispute to begin, and for more to happen in it.
+    private static let duration: Int64 = 25_000_000
+    private static let step: Int64 = 500_000
+
+    let world: World
+    let ledger: Ledger
+    let faults: Faults
+
+    /// Returns how often the operator has done what.
+    func run() -> [String: Int] {
+        let person = TiredOperator(world: world, ledger: ledger)
+        LedgerWriter(number: 1, world: world).begin()
+        person.begin()
+        faults.begin()
+        watch(for: Self.duration)
+        faults.end()
+        for machine in world.machines { machine.start() }
+        // The members need the rest to start and to elect a leader.
+        watch(for: Ledger.longestDifference * 4 / 3)
+        if world.leader != nil { world.recorder.note(.endedWithLeader, 0) }
+        return person.counts
+    }
+
+    private func watch(for duration: Int64) {
+        for _ in 0..<duration / Self.step where world.recorder.violation == nil {
+            world.simulator.run(until: world.simulator.now + Self.step)
+            ledger.checkServing()
+        }
+    }
+}
+
+/// Puts new keys through any member that serves, with quiet times, and compacts now and then.
+private final class LedgerWriter: SimulatedClient {
+    private var count = 0
+
+    override func begin() {
+        world.simulator.after(random.one(in: 60) ? random.within(0...12_000_000) : random.delay(around: 60_000)) {
+            [self] in begin()
+        }
+        stay(with: random.pick(world.machines))
+        guard let process = machine.process, process.isReady, !process.loop.refusesClients else { return }
+        if random.one(in: 80) {
+            process.propose(.compaction, Requests.compaction(process.publishedRevision, physical: false)) { _ in }
+        }
+        count += 1
+        let key = "k\(count)"
+        world.recorder.note(.invoked, -number, UInt64(count))
+        process.propose(.put, Requests.put(key, Ledger.value)) { [self] reply in
+            if case .success = reply { world.ledger?.acknowledged.insert(key) }
+        }
+    }
+}

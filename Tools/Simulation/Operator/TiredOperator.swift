@@ -1,0 +1,185 @@
+import EtcdDataDirectory
+import EtcdDisk
+import EtcdMembership
+
+/// A person who does to the members' files whatever can be done to them, at any moment and to any number of members at once.
+final class TiredOperator {
+    enum Action: CaseIterable {
+        case wipe
+        /// From a backup of any member and any age.
+        case restore
+        /// Any member's `db` of any age.
+        case copyDatabase
+        /// An older copy of the member's own directory.
+        case rollBack
+        /// Another member's directory, with its id.
+        case copyDirectory
+        case forceNewCluster
+        /// Removes what etcd does not know.
+        case tidy
+        /// A value changes in the file of a stopped member, perhaps before it has checksums.
+        case changeValue
+        case misapply
+        /// Answers a question without looking.
+        case decide
+    }
+
+    private unowned let world: World
+    private let ledger: Ledger
+    private var random: SimulationRandom
+    private var actions: [Action]
+    private var copies: [(machine: Int, image: DirectoryImage)] = []
+    private var changes = 0
+    private(set) var counts: [String: Int] = [:]
+
+    init(world: World, ledger: Ledger) {
+        self.world = world
+        self.ledger = ledger
+        var random = world.simulator.makeRandom()
+        // Few kinds in a run, so that a cluster is left for the next mistake.
+        actions = (0...random.below(3)).map { _ in random.pick(Action.allCases) }
+        if random.one(in: 3) { actions.append(random.pick([.changeValue, .misapply])) }
+        self.random = random
+    }
+
+    func begin() {
+        every(1_500_000) { [self] in keepCopy(of: random.pick(world.machines)) }
+        every(random.pick([2_000_000, 4_000_000, 8_000_000])) { [self] in act() }
+        every(random.pick([2_000_000, 5_000_000])) { [self] in takeAway() }
+    }
+
+    private func every(_ usual: Int64, _ body: @escaping () -> Void) {
+        world.simulator.after(random.within(usual / 4...usual * 7 / 4)) { [self] in
+            guard !world.isHealed else { return }
+            body()
+            every(usual, body)
+        }
+    }
+
+    private func keepCopy(of machine: SimulatedMachine) {
+        guard let image = try? machine.withoutFaults({ try DirectoryImage(machine.disk) }),
+            image.files[DirectoryImage.database] != nil
+        else { return }
+        copies.append((machine.number, image))
+    }
+
+    /// Stops a member for so long that it needs a snapshot, often in exchange for those that are away.
+    private func takeAway() {
+        let away = world.machines.filter { !$0.hasProcess }
+        restart(random.pick(world.machines), within: 12_000_000) {}
+        if !random.one(in: 4) { for machine in away { machine.start() } }
+    }
+
+    private func act() {
+        keepCopy(of: random.pick(world.machines))
+        guard !copies.isEmpty else { return }
+        let machines = world.machines.shuffled(using: &random)
+        let count = random.one(in: 2) ? 1 : 1 + random.below(machines.count)
+        if count > 1, random.one(in: 2) { for machine in machines { restart(machine, within: 6_000_000) {} } }
+        var action = random.pick(actions)
+        var source = random.pick(copies).image
+        for machine in machines.prefix(count) {
+            counts["\(action)", default: 0] += 1
+            world.recorder.note(.operated, machine.number, 0, 0, 0, "\(action)")
+            perform(action, on: machine, source)
+            if random.one(in: 3) { action = random.pick(actions) }
+            if random.one(in: 4) { source = random.pick(copies).image }
+        }
+    }
+
+    private func perform(_ action: Action, on machine: SimulatedMachine, _ source: DirectoryImage) {
+        let (disk, paths) = (machine.disk, MemberPaths(machine.configuration))
+        let database = source.files[DirectoryImage.database] ?? []
+        ledger.operated()
+        switch action {
+        case .wipe: restart(machine) { try wipe(machine) }
+        case .restore:
+            restart(machine) {
+                try wipe(machine)
+                try disk.plant(database, at: "backup", modifiedAt: nil)
+                var restoration = SnapshotRestoration(snapshot: "backup")
+                restoration.chunkSize = 10_000
+                restoration.checksIntegrity = false
+                restoration.logOptions.segmentSize = 16 << 10
+                try restoration.restore(machine.configuration, on: disk)
+            }
+        case .copyDatabase: restart(machine) { try disk.plant(database, at: paths.database, modifiedAt: nil) }
+        case .rollBack, .copyDirectory:
+            let fitting = copies.filter { ($0.machine == machine.number) == (action == .rollBack) }
+            guard !fitting.isEmpty else { return }
+            restart(machine) {
+                try wipe(machine)
+                try random.pick(fitting).image.plant(on: disk)
+            }
+        case .forceNewCluster: restart(machine) { machine.configuration.forcesNewCluster = true }
+        case .tidy:
+            restart(machine) {
+                for name in try disk.list(paths.member) where name != "wal" && name != "snap" {
+                    try disk.remove("\(paths.member)/\(name)")
+                }
+            }
+        case .changeValue:
+            restart(machine) {
+                var bytes = machine.contents(of: paths.database) ?? []
+                let places = bytes.ranges(of: Ledger.value.utf8)
+                guard !places.isEmpty else { return }
+                bytes.replaceSubrange(random.pick(places), with: nextWrongValue())
+                try disk.plant(bytes, at: paths.database, modifiedAt: nil)
+                if !random.one(in: 3) { try disk.remove(paths.checksums) }
+            }
+        case .misapply: misapply(on: machine)
+        case .decide:
+            guard machine.repair != nil || machine.process?.loop.refusesClients == true else { return }
+            let decision: Decision = random.pick([.giveWay, .keep])
+            machine.withoutFaults { try? DecisionFile(in: paths.member, on: disk).write(decision) }
+        }
+    }
+
+    /// A command that fails goes unnoticed.
+    private func restart(_ machine: SimulatedMachine, within longest: Int64 = 3_000_000, _ change: () throws -> Void) {
+        if machine.powerIsLost { machine.losePower() } else { machine.kill() }
+        machine.withoutFaults { try? change() }
+        machine.retired = nil
+        machine.start(after: random.within(0...longest))
+    }
+
+    private func wipe(_ machine: SimulatedMachine) throws {
+        guard machine.disk.exists(DirectoryImage.folder) else { return }
+        try machine.disk.remove(DirectoryImage.folder)
+        try machine.disk.synchronizeDirectory(".")
+    }
+
+    /// No two members go wrong in the same way by themselves.
+    private func nextWrongValue() -> [UInt8] {
+        changes += 1
+        return Array("\(changes)\(Ledger.value)".utf8.prefix(Ledger.value.utf8.count))
+    }
+
+    private func misapply(on machine: SimulatedMachine) {
+        let wrong = nextWrongValue()
+        var index: UInt64?
+        machine.process?.core.misreading = { entry in
+            guard index ?? entry.index == entry.index, let place = entry.data.firstRange(of: Ledger.value.utf8) else {
+                return entry
+            }
+            index = entry.index
+            var entry = entry
+            entry.data.replaceSubrange(place, with: wrong)
+            return entry
+        }
+    }
+}
+
+extension World {
+    /// Whether the first peer that answers keeps the member without a log on `machine` from founding its cluster again.
+    func objects(toFounderOn machine: SimulatedMachine) -> Bool {
+        let configuration = machine.configuration
+        let peers = machines.filter { !network[machine.number, $0.number].isBlocked }.compactMap(\.responsiveProcess)
+        guard !DataDirectory.exists(configuration, on: machine.disk), let cluster = peers.first?.core.applier.cluster,
+            let founders = try? configuration.initialCluster().members(token: configuration.initialClusterToken),
+            let own = founders.first(where: { $0.name == machine.name })
+        else { return false }
+        return RunningCluster(id: cluster.id, members: cluster.sortedMembers).objection(toFounder: own, of: founders)
+            != nil
+    }
+}
