@@ -158,10 +158,14 @@ extension MemberCore {
     /// election timeout, because they accept nothing from it once they have applied its removal. If the transfer has
     /// not succeeded within that time, it is removed anyway.
     private func waitsForHandover(_ change: ConfigurationChange, now: Int64) -> Bool {
-        guard change.type == .removeNode, change.nodeID == leader else { return false }
         if let start = membershipChanges.handoverStart(of: change.id) {
-            return now < start + settings.electionMilliseconds
+            let election = settings.electionMilliseconds
+            if change.nodeID == leader { return now < start + election }
+            // The writes that were sent to it during the transfer have two links to cross, and are lost once it is removed.
+            let passingOn = 2 * (followedSince - start + election / Int64(settings.electionTicks))
+            return now < followedSince + min(passingOn, election)
         }
+        guard change.type == .removeNode, change.nodeID == leader else { return false }
         let own = confState.voters.contains(settings.memberID) ? settings.memberID : nil
         guard let target = isLeader ? bestFollower : own else { return false }
         raft.transferLeadership(to: target)

@@ -57,11 +57,14 @@ struct Outbox {
 
     static func entryBytes(of message: Message) -> Int { message.entries.reduce(0) { $0 + $1.encodedSize } }
 
+    /// A request to transfer leadership stays behind the proposals, which must reach the leader while it takes them.
+    static func overtakes(_ message: Message) -> Bool { message.entries.isEmpty && message.type != .transferLeader }
+
     /// Returns what did not fit.
     mutating func add(_ message: Message, now: NIODeadline) -> Loss {
         var loss = Loss()
         let expiry = now + lifetime
-        if message.entries.isEmpty {
+        if Self.overtakes(message) {
             control.add(message, expiry: expiry, &loss)
         } else if message.type == .propose {
             for chunk in Self.chunks(of: message) { bulk.add(chunk, expiry: expiry, &loss) }

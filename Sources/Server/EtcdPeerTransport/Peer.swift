@@ -93,7 +93,8 @@ final class Peer {
             core.events.snapshotReported(id, false)
         } else if message.type == .append, appends.isOpen {
             appends.send(message)
-        } else if messages.isOpen, message.entries.isEmpty || pipeline.outbox.isEmpty && messages.hasRoom(for: message)
+        } else if messages.isOpen,
+            Outbox.overtakes(message) || pipeline.outbox.isEmpty && messages.hasRoom(for: message)
         {
             messages.send(message)
         } else {

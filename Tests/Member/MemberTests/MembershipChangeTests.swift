@@ -320,8 +320,10 @@ extension SimulatedMember {
         let asked = ([leader] + group.followers)[asked]
         let change = try asked.core.removeMember(leader.id, now: asked.now)
         try group.settle()
-        #expect(try asked.takeChange(change)?.get().count == 2)
         #expect(!leader.core.isLeader)
+        #expect(asked.takeChange(change) == nil, "writes may still be on their way through the former leader")
+        try group.tick(5)
+        #expect(try asked.takeChange(change)?.get().count == 2)
         let next = try #require(group.followers.first { $0.core.isLeader })
         group.trio.cut = [leader.id]
         let id = next.put("a", "1")
@@ -473,6 +475,27 @@ extension SimulatedMember {
         try group.tick(2)
         #expect(target.core.isLeader && follower.readyReads == [7] && follower.failedReads.isEmpty)
         #expect(follower.takeReply(write) != nil)
+    }
+
+    /// They are more than a window, and the leader may be removed before there is room for the rest.
+    @Test(arguments: [true, false])
+    func writesThatWaitedForATransferLeaveTogether(succeeds: Bool) throws {
+        let group = try Group()
+        let (leader, target, follower) = (group.leader, group.followers[0], group.followers[1])
+        leader.loop.pace.minimumWindow = 1_000
+        leader.loop.pace.uncommittedBytes = 125
+        leader.loop.requests = RequestQueue(pace: leader.loop.pace)
+        try leader.core.moveLeader(to: target.id, token: 5, now: leader.now)
+        for key in 0..<5 { follower.put("\(key)", String(repeating: "v", count: 900)) }
+        follower.core.askForReceipt(of: 1)
+        follower.turn()
+        leader.take(.messages(exchange(&follower.messages, with: [])))
+        leader.turn()
+        #expect(!leader.messages.contains { $0.type == .readIndexResponse }, "the follower would send more")
+        if !succeeds { leader.messages = [] }
+        try group.tick(12)
+        #expect(target.core.isLeader == succeeds)
+        #expect(try follower.contents().count == 5)
     }
 
     @Test func aTransferCountsHoweverLongTheTargetWritesItsVote() throws {

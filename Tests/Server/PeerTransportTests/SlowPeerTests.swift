@@ -65,6 +65,15 @@ import Testing
         try await two.stop()
     }
 
+    @Test("A request to transfer leadership overtakes no proposal")
+    func transferInOutbox() {
+        var outbox = Outbox(lifetime: .seconds(7))
+        let sent = [proposal(0..<1, bytes: 1), Message(type: .transferLeader, to: 2, from: 1)]
+        for message in sent { _ = outbox.add(message, now: .now()) }
+        let taken = sent.compactMap { _ in outbox.take(withEntries: true) }
+        #expect(taken == sent)
+    }
+
     @Test("The outbox gives up a message only when its client has")
     func outbox() {
         var outbox = Outbox(lifetime: .seconds(7))

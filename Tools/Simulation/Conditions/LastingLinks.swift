@@ -2,7 +2,7 @@ import EtcdRaftMessages
 
 /// Links that lose nothing, and are as long and as thin as lasting conditions say.
 ///
-/// As in the transport, appends and forwarded proposals queue on a connection each. ReadIndex requests queue with the proposals, and
+/// As in the transport, appends and forwarded proposals queue on a connection each. ReadIndex and transfer requests queue with the proposals, and
 /// any other message waits for one proposal at the most.
 struct LastingLinks {
     private enum Queue: Int, CaseIterable {
@@ -42,7 +42,7 @@ struct LastingLinks {
         let queue: Queue =
             switch message.type {
             case .append: .appends
-            case .propose, .readIndex: .proposals
+            case .propose, .readIndex, .transferLeader: .proposals
             default: .others
             }
         var sentAt = max(queues[place(queue)].sentAt, now)

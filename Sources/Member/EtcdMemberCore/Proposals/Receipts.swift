@@ -23,6 +23,9 @@ extension MemberLoop {
             guard let flight = message.entries.first.flatMap({ MemberCore.flight(ofReceipt: $0.data) }) else { break }
             requests.land(flight, now: now)
             return true
+        case .readIndex where !core.takesProposals:
+            // Without receipts a follower keeps its writes for the next leader, and this one has little to pass on.
+            return message.entries.first.flatMap { MemberCore.flight(ofReceipt: $0.data) } != nil
         case .propose where message.entries.contains(where: { $0.type != .normal }), .transferLeader:
             // A stand-in cannot tell what went to the last leader from what goes to this one.
             if core.isLeader, core.term == failover.term { proposeAll() }

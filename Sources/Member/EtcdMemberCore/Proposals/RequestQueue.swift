@@ -42,6 +42,8 @@ struct RequestQueue {
     /// Since when the batch has waited for more, and since when the backend has had too much to commit.
     private var gatheringSince: Int64?
     private var backendFullSince: Int64?
+    /// Whether this member has been transferring its leadership since Raft last took proposals.
+    private var wasTransferring = false
 
     init(pace: MemberLoop.Pace) {
         queue = ProposalQueue(
@@ -162,6 +164,9 @@ struct RequestQueue {
             queue.window.noteWrite(bytes: write.bytes, milliseconds: write.milliseconds)
         }
         landCommitted(upTo: core.committedIndex, now: now)
+        // However a transfer ends, this member may be stopped or removed next.
+        let isLastChance = isLastChance || wasTransferring && core.takesProposals
+        wasTransferring = !core.takesProposals && (wasTransferring || core.isLeader)
         queue.fill(ignoringRoom: isLastChance)
         guard !queue.batch.isEmpty, core.takesProposals, isLastChance || !gathers(core, now: now) else { return }
         for item in queue.batch where item.stamp != stamp { if let id = item.id { proposed[id]?.proposed = stamp } }
