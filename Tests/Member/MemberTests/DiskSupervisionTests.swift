@@ -39,6 +39,22 @@ import Testing
         #expect(!first.core.isLeader)
     }
 
+    @Test func renewalsDoNotWaitForTheDiskOfAFormerLeader() throws {
+        let trio = try Trio(seed: 1)
+        let first = try trio.elect()
+        first.propose(.leaseGrant, Requests.grant(7, ttl: 3))
+        try trio.settle()
+        first.diskStalls = true
+        first.put("a", "1")
+        try trio.settle()
+        first.take(.renewals([Renewal(lease: 7, caller: nil, reply: .client(origin: 0, ticket: 1))]))
+        for _ in 0..<15 { try trio.tick() }
+        let asked = first.errands.compactMap { errand -> UInt64? in
+            if case .ask(let member, .leases, _) = errand.work { member.id } else { nil }
+        }
+        #expect(asked == [id(try trio.elect())])
+    }
+
     /// The others are no better, or too few to elect one of them.
     @Test(arguments: [2, 3])
     func aLeaderStaysWhileNoQuorumDoesBetter(stalledDisks: Int) throws {

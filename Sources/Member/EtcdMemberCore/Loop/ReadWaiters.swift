@@ -56,6 +56,12 @@ struct ReadWaiters {
         return tokens.compactMap { waiting.removeValue(forKey: $0) }
     }
 
+    /// The renewals, oldest first.
+    mutating func takeRenewals() -> [Waiting] {
+        let tokens = waiting.filter { if case .renewals = $0.value { true } else { false } }.keys.sorted()
+        return tokens.compactMap { take($0) }
+    }
+
     mutating func takeAll() -> [Waiting] {
         defer { waiting = [:] }
         return waiting.sorted { $0.key < $1.key }.map(\.value)
@@ -72,6 +78,9 @@ extension MemberLoop {
     func finishReads(_ output: MemberCore.Output) {
         for token in output.readyReads { if let waiting = reads.take(token) { finish(waiting, nil) } }
         for (token, error) in output.failedReads { if let waiting = reads.take(token) { finish(waiting, error) } }
+        // Even confirmed renewals go to the next leader at once: its clock runs while they would wait for this member's disk.
+        guard output.leaderChanged, !core.isLeader else { return }
+        for waiting in reads.takeRenewals() { finish(waiting, .leaderChanged) }
     }
 
     func expireReads() {
