@@ -1,12 +1,14 @@
 import EtcdRaft
 import EtcdRaftMessages
 
-/// An event on the WAL's disk that an operator should know about.
+/// An event on a member's disk that an operator should know about.
 package enum DiskNotice: Equatable, Sendable {
     /// No write has finished for this many milliseconds.
     case stalled(milliseconds: Int64)
     /// The leader transfers its leadership because of its own disk.
     case handingOver(to: UInt64)
+    /// The same because a commit of its `db` does not finish.
+    case handingOverForDatabase(to: UInt64)
     /// The leader stepped down, because of its disk.
     case resigned
     /// Writes finish again.
@@ -45,6 +47,17 @@ extension MemberCore {
         guard diskHasFailed || watchdog.isOutpaced else { return diskSupervision.handover = nil }
         guard isLeader, confState.voters != [settings.memberID] else { return }
         giveWay()
+    }
+
+    /// To be called in each tick. A leader whose `db` alone is stalled serves until its memory is full, so it does not step down if
+    /// the transfer fails.
+    func superviseCommit() {
+        // A stand-in does not learn that a commit has finished.
+        guard !wasStoodIn else { return }
+        commitWatchdog.tick(applied: appliedIndex)
+        guard let better = commitWatchdog.takeBetterVoter(), isLeader, takesProposals, !diskIsStalled else { return }
+        output.diskNotices.append(.handingOverForDatabase(to: better))
+        raft.transferLeadership(to: better)
     }
 
     /// Transfers leadership to the follower with the longest log; within Raft's window it has even the entries that the leader could

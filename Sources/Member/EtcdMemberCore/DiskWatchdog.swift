@@ -25,7 +25,7 @@ struct DiskWatchdog {
 
     /// A disk is worse than the quorum's if it is behind by this many of their commits. Equal disks differ by less: a write may wait
     /// for the one before it, and for the three syncs of a new segment.
-    private static let outpacedFactor = 4
+    static let outpacedFactor = 4
     /// Elections and quorum checks wait for the disks of others for at most this many election timeouts; slower ones serve no request anyway.
     private static let maximumElectionDelay = 5
 

@@ -191,6 +191,7 @@ package final class MemberCore {
     var lastEmptyIndex: UInt64 = 0
     var handovers: [LeadershipHandover] = []
     var watchdog: DiskWatchdog
+    var commitWatchdog: CommitWatchdog
     var diskSupervision = DiskSupervision()
     var output = Output()
     /// The size of the longer replies in this turn, in bytes.
@@ -234,6 +235,7 @@ package final class MemberCore {
         var seeds = requestIDs
         reads = ReadQueue(seed: seeds.next())
         watchdog = DiskWatchdog(electionTicks: settings.electionTicks)
+        commitWatchdog = CommitWatchdog(electionTicks: settings.electionTicks)
         prepareApplier()
     }
 
@@ -280,6 +282,7 @@ package final class MemberCore {
     /// One heartbeat interval has passed.
     package func tick() {
         let awaitsDisks = watchdog.tick(committed: committedIndex)
+        superviseCommit()
         if isLeader {
             // Followers of etcd answer no heartbeat while they sync, which takes them about as long as it takes here.
             if watchdog.isInSlowWrite { raft.beat() } else { raft.tick() }
@@ -306,6 +309,9 @@ package final class MemberCore {
         if message.type == .timeoutNow { transferTerm = message.term + 1 }
         // Only the vote requests of a transfer have a context.
         if message.type == .vote && !message.context.isEmpty { transferTerm = message.term }
+        if message.type == .heartbeatResponse, confState.voters.contains(message.from) {
+            commitWatchdog.heard(from: message.from, index: message.index)
+        }
         if message.type == .propose && keepsForLater(message) { return }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }
         // A message that does not fit the state is dropped, as a network may drop it.
@@ -330,6 +336,7 @@ package final class MemberCore {
 
     /// A commit of all that has been applied begins.
     package func backendCommitBegins() {
+        commitWatchdog.began(index: appliedIndex)
         for index in physicalCompactions.indices where physicalCompactions[index].stage == .compacted {
             physicalCompactions[index].stage = .committing
         }
@@ -338,6 +345,7 @@ package final class MemberCore {
 
     /// The commit that began last has finished.
     package func backendCommitted() {
+        commitWatchdog.finished()
         physicalCompactions.removeAll { compaction in
             guard compaction.stage == .committing else { return false }
             output.outcomes.append(
@@ -543,6 +551,9 @@ package final class MemberCore {
     }
 
     private func send(_ message: Message) {
+        var message = message
+        // Raft does not use this field of the response, here or in etcd.
+        if message.type == .heartbeatResponse { message.index = commitWatchdog.durableIndex }
         if message.type == .vote || message.type == .preVoteResponse && !message.reject {
             watchdog.awaitElection(term: message.term, isCandidate: message.type == .vote)
         }

@@ -135,13 +135,14 @@ extension MemberThread {
     }
 
     private func log(_ notice: DiskNotice, hasFailed: Bool) {
-        let reason = hasFailed ? "its disk has failed" : "the disk of the write-ahead log is stalled"
+        let file = if case .handingOverForDatabase = notice { "database" } else { "write-ahead log" }
+        let reason = hasFailed ? "its disk has failed" : "the disk of the \(file) is stalled"
         switch notice {
         case .stalled(let milliseconds):
             logger.warning(
                 "the disk of the write-ahead log is stalled",
                 metadata: ["local-member-id": localID, "waited": .string("\(milliseconds)ms")])
-        case .handingOver(let target):
+        case .handingOver(let target), .handingOverForDatabase(let target):
             logger.warning(
                 "handing over leadership since \(reason)",
                 metadata: ["local-member-id": localID, "transferee-member-id": .string(Identity.text(target))])

@@ -1,0 +1,53 @@
+/// Times the commits of the backend, and compares one that lasts with what the other voters commit meanwhile.
+///
+/// Like ``DiskWatchdog`` it counts ticks, so that a pause of the process is not held against the disk.
+struct CommitWatchdog {
+    private struct Commit {
+        /// Of the last entry that it contains.
+        var index: UInt64
+        var ticks = 0
+        /// A later entry: the newest when the commit had lasted an election timeout. Whoever has it in `db` has overtaken the commit.
+        var probe: (index: UInt64, tick: Int)?
+        /// The first voter that had it, and the tick from which that makes it the better one.
+        var rival: (id: UInt64, tick: Int)?
+    }
+
+    private let electionTicks: Int
+    private var commit: Commit?
+    /// The last entry that a commit of this process has brought into `db`.
+    private(set) var durableIndex: UInt64 = 0
+
+    init(electionTicks: Int) {
+        self.electionTicks = electionTicks
+    }
+
+    mutating func began(index: UInt64) { commit = Commit(index: index) }
+
+    mutating func finished() { durableIndex = commit.take()?.index ?? durableIndex }
+
+    /// A heartbeat interval has passed.
+    mutating func tick(applied: UInt64) {
+        guard var running = commit else { return }
+        running.ticks += 1
+        if running.probe == nil, running.ticks >= electionTicks, applied > running.index {
+            running.probe = (applied, running.ticks)
+        }
+        commit = running
+    }
+
+    /// The `db` of `voter` has the entries up to `index`.
+    mutating func heard(from voter: UInt64, index: UInt64) {
+        guard let running = commit, running.rival == nil, let probe = running.probe, index >= probe.index else {
+            return
+        }
+        let lead = max(electionTicks, DiskWatchdog.outpacedFactor * (running.ticks - probe.tick + 1))
+        commit?.rival = (voter, running.ticks + lead)
+    }
+
+    /// The voter whose `db` does far better, once. Another attempt needs new evidence.
+    mutating func takeBetterVoter() -> UInt64? {
+        guard let running = commit, let rival = running.rival, running.ticks >= rival.tick else { return nil }
+        commit = Commit(index: running.index)
+        return rival.id
+    }
+}
