@@ -264,16 +264,18 @@ import Testing
         func cancelled(_ reason: CancelReason) {}
     }
 
-    @Test func slowSendersKeepTheirGrantsWhileTheLinkIsBusy() throws {
+    @Test(arguments: [true, false])
+    func slowSendersKeepTheirGrantsWhileTheLinkIsBusy(sendsAnything: Bool) throws {
         let memory = RequestMemory(limit: 1 << 20)
         let (slow, waiting) = (try connectRaw(memory), try connectRaw(memory))
         try Self.announce(2_000_000, stream: 1, on: slow)
         try Self.announce(500_000, stream: 1, on: waiting)
         for _ in 0..<10 {
             memory.granted.arrived.wrappingAdd(1 << 20, ordering: .relaxed)
+            if sendsAnything { try slow.write(Frame(.data, stream: 1, [1])) }
             slow.loop.advanceTime(by: .seconds(1))
         }
-        #expect(memory.granted.used == 2_000_000)
+        #expect(memory.granted.used == (sendsAnything ? 2_000_000 : 500_000))
         slow.loop.advanceTime(by: .seconds(3))
         #expect(memory.granted.used == 500_000)
     }

@@ -10,7 +10,7 @@ final class StallDetector: @unchecked Sendable {
     static let progress = 64 << 10
 
     /// The same for all senders together. Clients that share a thin link are each slow, but the memory is of no more use
-    /// to others, who would send through that link too.
+    /// to others, who would send through that link too. It does not count for one that has sent nothing at all.
     private static let jointProgress = 2 << 20
 
     private let budget: SharedBudget
@@ -66,7 +66,7 @@ final class StallDetector: @unchecked Sendable {
             guard isHolding else { return }
             idleSeconds += 1
             let total = budget.arrived.load(ordering: .relaxed)
-            if total &- arrived >= Self.jointProgress { (arrived, idleSeconds) = (total, 0) }
+            if moved > 0, total &- arrived >= Self.jointProgress { (arrived, moved, idleSeconds) = (total, 0, 0) }
             if idleSeconds > seconds, budget.isWanted(byOthersThan: connection) { onStall?() }
             schedule()
         }
