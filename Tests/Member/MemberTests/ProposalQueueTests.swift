@@ -122,6 +122,32 @@ import Testing
         #expect(batches.count <= 2 * batches.joined().reduce(0) { $0 + $1.data.count } / 20_000)
     }
 
+    @Test func withdrawnWritesLeaveTheirRoomAndTheOthersTheirOrder() {
+        var queue = ProposalQueue(.init(minimum: 1_000, maximum: 1_000))
+        for id in 0..<9 as Range<UInt64> {
+            Self.add(.put, Requests.put("k", String(repeating: "v", count: id < 6 ? 900 : 1)), id: id, to: &queue)
+        }
+        let withdrawn = queue.withdraw([0, 1, 2, 3, 4, 7, 99])
+        #expect(withdrawn == [0, 1, 2, 3, 4, 7])
+        #expect(Self.drain(&queue).joined().compactMap(\.id) == [5, 6, 8])
+        #expect(!queue.isBusy)
+    }
+
+    @Test func aWriteThatIsCancelledWithoutALeaderIsNeverApplied() throws {
+        let trio = try Trio(seed: 1)
+        let member = trio.members[0]
+        member.actsUnasked = true
+        let id = member.request(.put, Requests.put("cancelled", "1"), ticket: 1)
+        _ = member.request(.put, Requests.put("wanted", "1"), ticket: 2)
+        member.take(.proposals(.init(origin: 0, proposals: [], arrival: 0, cancelled: [id])))
+        member.turn()
+        member.tick()
+        #expect(member.answers.map(\.ticket) == [1], "its memory is free")
+        _ = try trio.elect()
+        try trio.tick()
+        #expect(try member.contents() == ["wanted": "1"])
+    }
+
     @Test func aChangeOfRolesHoldsBackNoWrite() {
         var queue = ProposalQueue(.init(minimum: 1_000, maximum: 1_000))
         for id in 0..<2 as Range<UInt64> {

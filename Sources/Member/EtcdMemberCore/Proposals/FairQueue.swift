@@ -59,6 +59,17 @@ struct FairQueue<Element> {
 
     mutating func removeOldest() { remove(at: head) }
 
+    /// Takes out elements that are not served, and so use up nobody's share.
+    mutating func removeAll(where isGone: (Element) -> Bool) -> [Element] {
+        let owed = debt
+        defer { debt = isEmpty ? 0 : owed }
+        return (head..<offset + line.count).compactMap { position in
+            guard let element = waiting(at: position)?.element, isGone(element) else { return nil }
+            remove(at: position)
+            return element
+        }
+    }
+
     private mutating func remove(at position: Int) {
         guard let gone = waiting(at: position) else { return }
         line[position - offset] = nil

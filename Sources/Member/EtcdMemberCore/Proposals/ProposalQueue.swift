@@ -211,13 +211,7 @@ struct ProposalQueue {
 
     /// Takes out what has timed out, and returns how many of those were other members'.
     mutating func expire(now: Int64) -> Int {
-        var forwarded = 0
-        for item in batch where now >= item.deadline {
-            taken[item.lane.rawValue] -= item.data.count
-            batchBytes -= item.data.count
-            if item.id == nil { forwarded += 1 }
-        }
-        batch.removeAll { now >= $0.deadline }
+        var forwarded = removeFromBatch { now >= $0.deadline }.count { $0.id == nil }
         for lane in lines.indices {
             while let waiting = lines[lane].queue.oldest, now >= waiting.item.deadline {
                 lines[lane].queue.removeOldest()
@@ -226,5 +220,28 @@ struct ProposalQueue {
             }
         }
         return forwarded
+    }
+
+    /// Takes out those of the requests `ids` that Raft has not got, and returns them.
+    mutating func withdraw(_ ids: Set<UInt64>) -> [UInt64] {
+        func isNamed(_ item: Item) -> Bool { item.id.map(ids.contains) ?? false }
+        var gone = removeFromBatch(where: isNamed)
+        for lane in lines.indices {
+            for waiting in lines[lane].queue.removeAll(where: { isNamed($0.item) }) {
+                noteLeft(waiting)
+                gone.append(waiting.item)
+            }
+        }
+        return gone.compactMap(\.id)
+    }
+
+    private mutating func removeFromBatch(where isGone: (Item) -> Bool) -> [Item] {
+        let gone = batch.filter(isGone)
+        for item in gone {
+            taken[item.lane.rawValue] -= item.data.count
+            batchBytes -= item.data.count
+        }
+        batch.removeAll(where: isGone)
+        return gone
     }
 }

@@ -43,8 +43,11 @@ extension MemberLoop {
         package var proposals: [Proposal]
         /// When the first of them arrived, by the owner's finer clock.
         package var arrival: Int64
+        /// The ids of these or earlier requests whose callers have given up. Each still gets its ``Answer``.
+        package var cancelled: [UInt64]
 
-        package init(origin: Int, proposals: [Proposal], arrival: Int64) {
+        package init(origin: Int, proposals: [Proposal], arrival: Int64, cancelled: [UInt64] = []) {
+            self.cancelled = cancelled
             self.origin = origin
             self.proposals = proposals
             self.arrival = arrival

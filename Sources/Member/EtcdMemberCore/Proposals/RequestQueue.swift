@@ -26,6 +26,8 @@ struct RequestQueue {
     private var queue: ProposalQueue
     /// By the requests' ids.
     private var proposed: [UInt64: Waiter] = [:]
+    /// Those whose callers have given up since the last tick. One search of the queue serves them all.
+    private var cancelled: Set<UInt64> = []
     /// Requests that the quota refuses. They are answered once the cluster-wide NOSPACE alarm is raised: a client that
     /// asks for the alarms after its refusal finds it, as it does with etcd.
     private var refusedForSpace: [Waiter] = []
@@ -105,6 +107,7 @@ struct RequestQueue {
         queue.fill()
         let deadline = now + core.settings.requestTimeout
         for batch in backlog {
+            for id in batch.cancelled { cancelled.insert(id) }
             for proposal in batch.proposals {
                 let waiter = Waiter(
                     origin: batch.origin, ticket: proposal.ticket, kind: proposal.kind, deadline: deadline,
@@ -254,8 +257,11 @@ struct RequestQueue {
     /// Takes what has timed out from the queue, and returns how many of those were forwarded. It does not touch the state machine.
     mutating func expireQueued(now: Int64) -> Int { queue.expire(now: now) }
 
-    /// Fails the requests that have timed out, and returns how many.
+    /// Fails the requests that have timed out, or were cancelled before Raft got them, and returns how many.
     mutating func expire(_ core: MemberCore, now: Int64, _ answers: inout MemberLoop.Answers) -> Int {
+        if !cancelled.isEmpty {
+            for id in queue.withdraw(exchange(&cancelled, with: [])) { proposed[id]?.deadline = now }
+        }
         var expired: [(id: UInt64, waiter: Waiter)] = []
         for (id, waiter) in proposed where now >= waiter.deadline { expired.append((id, waiter)) }
         // In the order of their ids, so that a run can be repeated.

@@ -20,6 +20,7 @@ final class RequestBatcher: @unchecked Sendable {
     /// A call that waits for its request to be applied.
     private struct WaitingCall {
         var call: UnaryCall
+        var id: UInt64
         /// The call's span, when it is traced.
         var span: CallSpan?
         /// Gets the outcome in place of the call.
@@ -41,6 +42,11 @@ final class RequestBatcher: @unchecked Sendable {
     private var reads: [Read] = []
     private var readsArrival: Int64 = 0
     private var renewals: [Renewal] = []
+    /// All calls share this hook, since one for each would cost every write an allocation.
+    private lazy var noteCancellation: (CancelReason) -> Void = { [weak self] _ in self?.reportCancelledSoon() }
+    private var hasCancelledCalls = false
+    /// Cancelled calls are looked for at most this often, so that many of them do not mean many searches.
+    private static let cancellationGrain = TimeAmount.milliseconds(20)
 
     init(eventLoop: any EventLoop, origin: Int, needs: RequestBatchers.Needs) {
         self.eventLoop = eventLoop
@@ -59,10 +65,22 @@ final class RequestBatcher: @unchecked Sendable {
         response: SharedBudget.Claim?, then: Reply?
     ) {
         if proposals.isEmpty { proposalsArrival = Clock.nanoseconds }
-        let ticket = calls.add(WaitingCall(call: call, span: call.span, then: then, response: response))
+        let ticket = calls.add(WaitingCall(call: call, id: id, span: call.span, then: then, response: response))
+        call.onCancel(noteCancellation)
         let sender = MemberLoop.Sender(user: user, connection: call.connectionNumber)
         proposals.append(
             MemberLoop.Proposal(id: id, kind: kind, entry: entry, cost: cost, ticket: ticket, sender: sender))
+    }
+
+    private func reportCancelledSoon() {
+        guard !exchange(&hasCancelledCalls, with: true) else { return }
+        eventLoop.scheduleTask(in: Self.cancellationGrain) { [self] in
+            hasCancelledCalls = false
+            let ids = calls.places.compactMap { $0?.call.isCancelled == true ? $0?.id : nil }
+            guard !ids.isEmpty else { return }
+            flush()
+            needs.member.send(.loop(.proposals(.init(origin: origin, proposals: [], arrival: 0, cancelled: ids))))
+        }
     }
 
     /// Runs `body` when the published view holds everything that was committed before.
@@ -170,7 +188,7 @@ final class RequestBatcher: @unchecked Sendable {
 
 /// Calls that wait for another thread, indexed by small, reused numbers.
 private struct Tickets<Waiting> {
-    private var places: [Waiting?] = []
+    private(set) var places: [Waiting?] = []
     private var free: [UInt32] = []
 
     mutating func add(_ waiting: Waiting) -> UInt32 {
