@@ -492,10 +492,11 @@ extension SimulatedMember {
         leader.take(.messages(exchange(&follower.messages, with: [])))
         leader.turn()
         #expect(!leader.messages.contains { $0.type == .readIndexResponse }, "the follower would send more")
-        if !succeeds { leader.messages = [] }
+        let before = target.core.raft.basicStatus.lastIndex
+        if !succeeds { (leader.messages, target.diskStalls, follower.diskStalls) = ([], true, true) }
         try group.tick(12)
         #expect(target.core.isLeader == succeeds)
-        #expect(try follower.contents().count == 5)
+        #expect(target.core.raft.basicStatus.lastIndex == before + (succeeds ? 6 : 5))
     }
 
     @Test func aTransferCountsHoweverLongTheTargetWritesItsVote() throws {

@@ -15,7 +15,8 @@ import Testing
     private static let kinds: [String: @Sendable (LastingConditions) -> Bool] = [
         "disks slower than the election timeout": { $0.synchronization > $0.electionTimeout },
         "a long link": { $0.roundTrip >= 600_000 },
-        "a leader's disk that stalls": { $0.stallsLeader },
+        "a leader's disk that stalls": { $0.stallsLeader && !$0.sparesLog },
+        "a leader's db that stalls": { $0.stallsLeader && $0.sparesLog },
         "slow reads": { $0.disturbances == [.slowRead] && $0.longestDisturbance > $0.electionTimeout },
     ]
 

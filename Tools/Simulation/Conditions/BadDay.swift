@@ -15,6 +15,8 @@ final class BadDay {
     private var endsAt = Int64.max
     private var stallsAt = Int64.max
     private var isOver = false
+    /// The process whose `db` is stalled.
+    private var occupied: MemberProcess?
 
     init(world: World, _ conditions: LastingConditions, leader: MemberProcess) {
         self.world = world
@@ -64,6 +66,9 @@ final class BadDay {
         world.progress = nil
         world.network.lasting?.heal()
         for machine in world.members { machine.diskSpeed.lasting = nil }
+        occupied?.backendWork.isBusy = false
+        // Any order wakes the thread.
+        if let process = occupied.take() { process.order(.prepareSegment(process.opened.log)) }
     }
 
     // MARK: Crowds
@@ -135,8 +140,19 @@ final class BadDay {
     private func stallLeader() {
         stallsAt = .max
         world.recorder.note(.leaderStalled, progress.leader.machine.number)
-        progress.leader.machine.diskSpeed.isStopped = true
+        if conditions.sparesLog {
+            occupyBackend(of: progress.leader)
+        } else {
+            progress.leader.machine.diskSpeed.isStopped = true
+        }
         progress.leaderStalls()
+    }
+
+    /// Takes the backend's thread between two orders, until the day is over.
+    private func occupyBackend(of process: MemberProcess) {
+        guard !process.backendWork.isBusy else { return process.later(10) { [self] in occupyBackend(of: process) } }
+        process.backendWork.isBusy = true
+        occupied = process
     }
 
     private func strike(_ disturbance: LastingConditions.Disturbance, for length: Int64) {

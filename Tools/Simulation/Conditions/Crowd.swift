@@ -61,8 +61,13 @@ final class Crowd: SimulatedClient {
         let request = Requests.put("\(isLarge ? "v" : "r")\(random.below(8))", "\(number)-\(left % 100_000)" + filler)
         let connection = number * 10_000 + (sharesConnections ? 0 : caller)
         let floor = world.newestRevision
-        progress.ask(demand, bytes: Self.smallEntry + filler.utf8.count, on: machine) { process, reply in
-            process.propose(.put, request, connection: connection, reply: reply)
+        let (bytes, givesUp) = (Self.smallEntry + filler.utf8.count, caller % 10 == 9)
+        progress.ask(demand, bytes: bytes, givesUp: givesUp, on: machine) { process, reply in
+            let id = process.propose(.put, request, connection: connection, reply: reply)
+            guard givesUp else { return }
+            process.later(Int64(caller) * 1_000) {
+                process.send(.loop(.proposals(.init(origin: 0, proposals: [], arrival: 0, cancelled: [id]))))
+            }
         } completion: { [self] reply in
             if case .success(let bytes) = reply, let revision = Answer(bytes)?.revision {
                 world.recorder.check(

@@ -28,6 +28,8 @@ struct LastingConditions {
     let longestDisturbance: Int64
     /// Whether the leader's disk stops for good at some time.
     let stallsLeader: Bool
+    /// Whether that is only the disk of its `db`.
+    let sparesLog: Bool
     /// Whether large values are written as fast as the cluster takes them.
     let hasFlood: Bool
     let segmentSize: Int
@@ -46,6 +48,7 @@ struct LastingConditions {
         let electionTimeout = 10 * Self.heartbeat(suiting: roundTrip)
         longestDisturbance = disturbances.isEmpty ? 0 : random.pick([1, 3, 6]) * electionTimeout / 2
         stallsLeader = random.one(in: 4)
+        sparesLog = random.one(in: 3)
     }
 
     /// The default as long as it will do, and then the round trip, as the manual advises.
@@ -82,7 +85,7 @@ extension LastingConditions: CustomStringConvertible {
         ]
         if let bandwidth { parts.append("links of \(bandwidth / 1_000) kB/s") }
         parts += disturbances.map { "\($0) up to \(longestDisturbance / 1_000) ms" }
-        if stallsLeader { parts.append("a leader's disk that stalls") }
+        if stallsLeader { parts.append("a leader's \(sparesLog ? "db" : "disk") that stalls") }
         if hasFlood { parts.append("a flood") }
         return parts.joined(separator: ", ")
     }

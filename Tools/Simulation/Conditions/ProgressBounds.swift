@@ -69,8 +69,11 @@ struct ProgressBounds {
     /// The election takes the candidate's and a voter's syncs, each after one that is under way, and the new leader writes an entry.
     func replacement(_ backlog: Backlog) -> Int64 {
         let quorum = smallWrite(backlog) - sync - roundTrip + newSegment + conditions.heartbeat
+        // A commit of `db` begins after a write and gets an election timeout. A follower's own comes after one that is under way.
+        let head = conditions.sparesLog ? quorum + conditions.electionTimeout : 0
+        let others = quorum + (conditions.sparesLog ? 4 * sync + 2 * conditions.heartbeat : 0)
         let evidence =
-            quorum + max(conditions.electionTimeout, 4 * (quorum + conditions.heartbeat)) + conditions.heartbeat
+            head + others + max(conditions.electionTimeout, 4 * (others + conditions.heartbeat)) + conditions.heartbeat
         return 2 * conditions.heartbeat + evidence + 4 * sync + 2 * roundTrip + 2 * smallWrite(backlog)
     }
 

@@ -86,9 +86,9 @@ final class ProgressObserver {
 
     var isAtRest: Bool { waiting == 0 }
 
-    /// Makes a request that adds `bytes` to the log, and judges its response.
+    /// Makes a request that adds `bytes` to the log, and judges its response. None is owed if the caller `givesUp`.
     func ask(
-        _ demand: Demand, bytes: Int = 0, on machine: SimulatedMachine,
+        _ demand: Demand, bytes: Int = 0, givesUp: Bool = false, on machine: SimulatedMachine,
         _ request: @escaping (MemberProcess, _ reply: @escaping (MemberProcess.Reply) -> Void) -> Void,
         completion: @escaping (MemberProcess.Reply) -> Void
     ) {
@@ -99,7 +99,7 @@ final class ProgressObserver {
         world.recorder.note(.invoked, machine.number)
         process.later(0) { [self] in
             request(process) { [self] reply in
-                judge(reply, to: demand, by: process, since: start)
+                if !givesUp { judge(reply, to: demand, by: process, since: start) }
                 // A write that has timed out may still be on its way.
                 let lingers = (try? reply.get()) == nil ? process.core.settings.requestTimeout * 1_000 : 0
                 world.simulator.after(lingers) { [self] in count(demand, -bytes) }
