@@ -447,7 +447,7 @@ def test_the_line_of_the_start(member_with):
 @pytest.mark.ours_only
 @pytest.mark.parametrize("step", [-10, 0, 10])
 def test_threads_keep_the_priority_that_the_member_was_given(directory, monkeypatch, step):
-    """As by `nice` or systemd's `Nice=`. Only the work on passwords steps back."""
+    """As by `nice` or systemd's `Nice=`."""
     if step < 0 and os.geteuid() != 0:
         pytest.skip("only root may raise a priority")
     member = Member(settings.UNDER_TEST, directory)
@@ -462,6 +462,6 @@ def test_threads_keep_the_priority_that_the_member_was_given(directory, monkeypa
                 threads.add(((task / "comm").read_text().strip(), os.getpriority(os.PRIO_PROCESS, int(task.name))))
         given = os.getpriority(os.PRIO_PROCESS, pid)
         assert ("etcd-log", given) in threads
-        assert all(niceness == given for name, niceness in threads if name != "etcd-password"), threads
+        assert all(niceness == given for _, niceness in threads), threads
     finally:
         member.close()

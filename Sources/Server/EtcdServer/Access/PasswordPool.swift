@@ -11,21 +11,21 @@ import Synchronization
 /// member's thread ever waits for it.
 ///
 /// Few passwords are with those threads at a time. The others wait, and their connections take turns, so that a flood of
-/// logins delays little but itself. It takes little more than processor time that would be idle otherwise (`HashingThreads`). Passwords whose
+/// logins delays little but itself. Passwords whose
 /// clients have gone are skipped. A correct password is remembered as a keyed digest while the user's hash stays the
 /// same, so that thousands of clients of one user that reconnect at once do not each cost a full hash.
 final class PasswordPool: Sendable {
-    /// The number of threads that hash; the other cores are left to the member.
-    private static let threads = max(1, System.coreCount / 2)
+    /// The number of threads that hash. They have the priority of all others, or logins would time out on a busy machine.
+    private static let threads = System.coreCount
     /// The number of users whose password is remembered.
     private static let rememberedLimit = 10_000
 
-    private let hashing = HashingThreads(count: PasswordPool.threads)
-    /// For signing tokens. That takes locks that other threads need, too, so it cannot have idle priority.
-    private let signing = LowPriorityQueue("etcd-tokens")
+    private let hashing = JobQueue("etcd-passwords", threads: PasswordPool.threads)
+    /// For signing tokens, which must not wait behind hashes.
+    private let signing = JobQueue("etcd-tokens", threads: 1)
     private let cost: Int
     /// Counts passwords, not bytes. One connection gets half of it, which keeps the threads busy.
-    private let places = SharedBudget(limit: 4 * PasswordPool.threads)
+    private let places = SharedBudget(limit: 2 * PasswordPool.threads)
     private let key = SymmetricKey(size: .bits256)
     private let remembered = Mutex<[String: [UInt8]]>([:])
 
@@ -34,7 +34,7 @@ final class PasswordPool: Sendable {
     }
 
     func shutDown() async {
-        hashing.stop()
+        await hashing.stop()
         await signing.stop()
     }
 
@@ -94,7 +94,7 @@ final class PasswordPool: Sendable {
         let isSo = Atomic<Bool>(false)
     }
 
-    /// Runs `work` on the threads that hash, perhaps twice, and then `body` on the event loop of `call`.
+    /// Runs `work` on the threads that hash, and then `body` on the event loop of `call`.
     private func enqueue<Value: Sendable>(
         for call: UnaryCall, _ place: SharedBudget.Claim,
         _ body: @escaping @Sendable (Result<Value, EtcdError>) -> Void,
@@ -103,22 +103,13 @@ final class PasswordPool: Sendable {
         let eventLoop = call.eventLoop
         let departure = Departure()
         call.onCancel { _ in departure.isSo.store(true, ordering: .relaxed) }
-        let finish = { @Sendable (result: Result<Value, EtcdError>) in
-            eventLoop.execute {
-                body(result)
-                // Now, because a thread of idle priority may keep the job for long.
-                place.resize(to: 0)
-            }
-        }
-        hashing.submit {
-            let result = departure.isSo.load(ordering: .relaxed) ? .failure(.stopped) : work()
-            return { finish(result) }
-        } stopped: {
-            finish(.failure(.stopped))
+        hashing.submit { isStopped in
+            let result = isStopped || departure.isSo.load(ordering: .relaxed) ? .failure(.stopped) : work()
+            eventLoop.execute { withExtendedLifetime(place) { body(result) } }
         }
     }
 
-    /// Runs `work` on a thread of low priority.
+    /// Runs `work` on the thread that signs tokens.
     func perform(_ work: @escaping @Sendable () -> Void) {
         signing.submit { isStopped in if !isStopped { work() } }
     }
