@@ -111,7 +111,8 @@ def test_directories_are_exchanged(cluster_with, kinds):
     cluster = cluster_with(*kinds, **SNAPSHOTS, **{"enable-v2": True})
     furnish(cluster, 4, 130)
     before = assert_same_everywhere(cluster)
-    for member in cluster.members:
+    # Ours go first: if all were ours for a moment, the cluster version could rise above that of etcd.
+    for member in sorted(cluster.members, key=lambda member: member.kind == GO):
         cluster.exchange(member, OURS if member.kind == GO else GO)
         cluster.wait_healthy()
         after = assert_same_everywhere(cluster)
