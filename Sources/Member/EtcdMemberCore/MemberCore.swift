@@ -257,8 +257,11 @@ package final class MemberCore {
         held += requests.map { Held(id: $0.id, data: $0.data, deadline: deadline) }
     }
 
+    /// Whether a leadership transfer began the current term.
+    package var isTransferTerm: Bool { transferTerm == term }
+
     /// Whether a leadership transfer is between two leaders. Unlike after a leader's loss, the next one is about to be there.
-    var awaitsTransferee: Bool { leader == 0 && transferTerm == term }
+    var awaitsTransferee: Bool { leader == 0 && isTransferTerm }
 
     /// Whether Raft accepts proposals now.
     var takesProposals: Bool { leader != 0 && (!isLeader || raft.basicStatus.leadTransferee == 0) }
@@ -540,7 +543,7 @@ package final class MemberCore {
     private func noteLeader(now: Int64) {
         let current = (leader: leader, term: term)
         guard followed != current else { return }
-        let keepsReads = transferTerm == term && followed.leader != settings.memberID
+        let keepsReads = isTransferTerm && followed.leader != settings.memberID
         followed = current
         followedSince = now
         hasNewLeader = true

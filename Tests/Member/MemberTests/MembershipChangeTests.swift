@@ -499,6 +499,19 @@ extension SimulatedMember {
         #expect(target.core.raft.basicStatus.lastIndex == before + (succeeds ? 6 : 5))
     }
 
+    @Test func aWriteThatAFormerLeaderPassesOnLateSucceeds() throws {
+        let group = try Group()
+        let (leader, target, follower) = (group.leader, group.followers[0], group.followers[1])
+        _ = follower.request(.put, Requests.put("a", "1"), ticket: 1)
+        follower.turn()
+        let late = exchange(&follower.messages, with: [])
+        try leader.core.moveLeader(to: target.id, token: 5, now: leader.now)
+        try group.tick(30)
+        leader.take(.messages(late))
+        try group.settle()
+        _ = try #require(follower.answers.first).reply.get()
+    }
+
     @Test func aTransferCountsHoweverLongTheTargetWritesItsVote() throws {
         let group = try Group()
         let (leader, other) = (group.leader, group.followers[0])

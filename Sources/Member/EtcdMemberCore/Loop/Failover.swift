@@ -44,6 +44,8 @@ extension MemberLoop {
             failover.stranded[index].errands.removeAll { !asked.contains($0) }
             waiting.subtract(failover.stranded[index].requests)
         }
+        // A leader that hands over passes them on, which takes as long as its links and the next one's queue need.
+        if core.isTransferTerm { waiting = [] }
         failover.stranded.append(
             Failover.Stranded(term: failover.term, requests: waiting, errands: asked.sorted()))
         failover.stranded.removeAll { $0.requests.isEmpty && $0.errands.isEmpty }
