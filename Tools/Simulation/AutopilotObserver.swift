@@ -113,6 +113,8 @@ extension MemberProcess {
 
     /// Notes the requests that leave for a leader, or for this leader's log.
     func noteHanded(_ dispatch: MemberLoop.Dispatch) {
+        // A leader that hands over is not lost: it passes its requests on.
+        if core.isTransferTerm { autopilot.handed = autopilot.handed.mapValues { _ in core.term } }
         for index in dispatch.messages.indices where dispatch.messages[index].type == .propose {
             noteHanded(dispatch.messages[index].entries)
         }

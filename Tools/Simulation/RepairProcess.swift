@@ -25,7 +25,11 @@ final class RepairProcess {
     }
 
     private func later(_ delay: Int64, _ body: @escaping () -> Void) {
-        world.simulator.after(delay) { [self] in if machine.repair === self { body() } }
+        world.simulator.after(delay) { [self] in
+            guard machine.repair === self else { return }
+            // A repair passes over errors of reading, but does not outlive its machine.
+            if machine.powerIsLost { machine.fail("repair", StartError("the power is gone")) } else { body() }
+        }
     }
 
     func ask() {
@@ -65,10 +69,7 @@ final class RepairProcess {
 
     /// `message` has arrived, and its database is on the disk.
     func take(_ message: Message) {
-        guard repair.accepts(message), let snapshot = message.snapshot else {
-            if machine.powerIsLost { machine.fail("repair", StartError("the power is gone")) }
-            return
-        }
+        guard repair.accepts(message), let snapshot = message.snapshot else { return }
         later(machine.synchronizationTime()) { [self] in
             world.observer.repairs(machine, from: snapshot.metadata)
             if machine.decision != .giveWay || world.settings.mistake == .givesWayToAnyMajority {
