@@ -62,7 +62,7 @@ def dispute(cluster_with) -> Cluster:
     wrong.options["wal-dir"] = str((wrong.data_dir / "member/wal").rename(wrong.directory / "wal"))
     wrong.launch()
     for member in (wrong, right):
-        choice(cluster, member, "--give-way")
+        choice(cluster, member, "snapshot save")
     return cluster
 
 
@@ -75,6 +75,17 @@ def test_the_wrong_member_of_a_dispute_gives_way(dispute: Cluster) -> None:
     typed([command])
     wait_value(dispute.members, VALUE)
     wait_well(dispute)
+
+
+def test_a_dispute_whose_third_member_is_gone_ends_with_a_new_cluster(dispute: Cluster, directory: Path) -> None:
+    right = dispute.members[1]
+    command, report = choice(dispute, right, "snapshot save")
+    assert "--give-way" not in repr(report) and f"start {right.name} once with --force-new-cluster" in repr(report), report
+    typed([command], directory)
+    assert VALUE in next(directory.glob("*.db")).read_bytes()
+    dispute.kill_all()
+    right.start("--force-new-cluster")
+    wait_value([right], VALUE)
 
 
 def test_a_member_whose_opponent_is_gone_keeps_its_data(dispute: Cluster) -> None:

@@ -422,12 +422,15 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
             "etcdutl decide --give-way --member=1 '/a b'  # on a",
             "etcdutl decide --give-way --member=2 '/a b'  # on b",
         ]
-        #expect(choices([1: against("2"), 2: against("1")]) { $0.kill(3) } == giveWay)
-        #expect(
-            choices([1: against("2")]) { $0.kill(2) } == [
-                giveWay[0], "etcdutl decide --keep --member=1 '/a b'  # on a",
-            ])
-        #expect(choices([1: against("2")]) { $0.hide(2) } == [giveWay[0]])
+        func savesOnly(_ commands: [String]) -> Bool {
+            !commands.isEmpty && commands.allSatisfy { $0.contains("snapshot save") }
+        }
+        #expect(choices([1: against("2"), 2: against("1")]) == giveWay)
+        // Whoever gave way here would leave the quorum, and get no store.
+        #expect(savesOnly(choices([1: against("2"), 2: against("1")]) { $0.kill(3) }))
+        #expect(savesOnly(choices([1: against("2", "3"), 2: against("1", "3"), 3: against("1", "2")])))
+        #expect(savesOnly(choices([1: against("2")]) { $0.hide(2) }))
+        #expect(choices([1: against("2")]) { $0.kill(2) }.last == "etcdutl decide --keep --member=1 '/a b'  # on a")
         #expect(
             choices(of: 2, [1: against("2"), 2: against("1")]) == [
                 "etcdctl --endpoints=http://b:2379 member remove 1",

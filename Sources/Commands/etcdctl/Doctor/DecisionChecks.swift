@@ -13,26 +13,28 @@ extension Examination {
         let others = opponents.isEmpty ? "another member" : opponents.map { described([$0]) }.joined(separator: ", ")
         let lead =
             "\(described([member])) refuses clients: it differs from \(others), and no majority shows which is right."
-        // A store is given only by a quorum that agrees, and those who share this member's will not.
-        let allies = view.voters.filter {
-            $0.standing?.opponentIDs.contains(where: standing.opponentIDs.contains) == true
+        // A store is given only by a quorum that runs and agrees, and those who share this member's will not.
+        let donors = view.voters.filter {
+            $0.standing?.opponentIDs.contains(where: standing.opponentIDs.contains) != true
         }
-        let donors = view.voters.count { voter in
-            !allies.contains { $0.id == voter.id } || standing.opponentIDs.contains(voter.id)
-        }
-        let quorum = ClusterView.quorum(of: view.voters.count)
-        if !view.isListed || donors >= quorum {
+        let silent = view.voters.filter { $0.status == nil }
+        if !view.isListed || donors.count(where: { $0.status != nil }) >= ClusterView.quorum(of: view.voters.count) {
             offer(
                 member, "\(lead) If the data of \(name) is the wrong one, let it give way; it keeps its file.",
                 deciding("--give-way", member, standing))
-        } else {
-            let urls = opponents.compactMap(\.endpoint?.url)
-            let canRemove = !urls.isEmpty && view.voters.count { $0.status != nil } >= quorum
+        } else if silent.isEmpty, !donors.isEmpty, view.voters.allSatisfy({ $0.state?.hasLeader == true }) {
             offer(
                 member,
-                "\(lead) Too few others could give it a store. If the data of \(name) is the wrong one, remove it"
-                    + "\(canRemove ? "" : " when the others run"), and add it again later; it keeps its directory.",
-                canRemove ? [writer.line(["member", "remove", NumberText.hex(member.id)], at: urls)] : [])
+                "\(lead) Too few others could give it a store. If the data of \(name) is the wrong one, remove it, and add it "
+                    + "again later; it keeps its directory.",
+                [writer.line(["member", "remove", NumberText.hex(member.id)], at: donors.compactMap(\.endpoint?.url))])
+        } else {
+            let first =
+                silent.isEmpty
+                ? "No quorum has one store. If" : "Bring back \(Self.names(silent)). If that cannot be done and"
+            offer(
+                member, "\(lead) \(first) the data of \(name) is the right one, save it. \(Self.forcing(name))",
+                saving(member))
         }
         // One that only this machine cannot reach would contradict it again, or be overruled unheard.
         guard !opponents.isEmpty, opponents.allSatisfy({ !$0.responds && $0.isConnected != true }) else { return }
@@ -75,9 +77,12 @@ extension Examination {
         } else {
             offer(
                 member,
-                "If the data of \(name) is the right one, save the cluster's. Then stop all members, start \(name) once with "
-                    + "--force-new-cluster, and add the others again with empty directories.", saving(other))
+                "If the data of \(name) is the right one, save the cluster's. \(Self.forcing(name))", saving(other))
         }
+    }
+
+    private static func forcing(_ name: String) -> String {
+        "Then stop all members, start \(name) once with --force-new-cluster, move the others' directories aside, and add them again."
     }
 
     /// All machines may have the same path, so the command names the member, and refuses any other's directory.

@@ -61,8 +61,11 @@ extension Examination {
     /// The members with the newest revision, the keys and the last write that any of them is known to have.
     func described(_ side: [MemberView]) -> String {
         let extents = side.compactMap { $0.standing?.contents ?? facts.extents[$0.id] }
-        let revision = extents.map(\.revision).max().map { "revision \($0)" }
-        let keys = extents.compactMap(\.keys).first.map { "\($0) \($0 == 1 ? "key" : "keys")" }
+        let newest = extents.map(\.revision).max()
+        let revision = newest.map { "revision \($0)" }
+        let keys = extents.filter { $0.revision == newest }.compactMap(\.keys).first.map {
+            "\($0) \($0 == 1 ? "key" : "keys")"
+        }
         let written = side.compactMap(\.standing?.writtenAt).max().map { "file written \(Self.time(Double($0)))" }
         let parts = [revision, keys, written].compactMap(\.self)
         return Self.names(side) + (parts.isEmpty ? "" : " (\(parts.joined(separator: ", ")))")

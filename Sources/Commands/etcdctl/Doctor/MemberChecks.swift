@@ -170,7 +170,8 @@ extension Examination {
         guard view.isListed else {
             return add(.critical, "\(lead) The other members are not known, and may have one: give all as --endpoints.")
         }
-        let responding = view.voters.filter(\.responds)
+        let responding = view.voters.filter { $0.responds && !$0.isUnderRepair }
+        let repairs = view.voters.contains(where: \.isUnderRepair) ? " and are not under repair" : ""
         let needed = ClusterView.quorum(of: view.voters.count)
         let advice =
             responding.count >= needed
@@ -179,7 +180,8 @@ extension Examination {
                 + "newest data once with --force-new-cluster."
         add(
             .critical,
-            "\(lead) \(responding.count) of \(view.voters.count) voters respond; it takes \(needed). \(advice)")
+            "\(lead) \(responding.count) of \(view.voters.count) voters respond\(repairs); it takes \(needed). \(advice)"
+        )
     }
 
     mutating func lag() {
