@@ -134,7 +134,7 @@ extension MemberProcess {
         backendWork.isBusy = true
         let order = backendWork.orders.removeFirst()
         var time = random.delay(around: 20)
-        if case .commit = order { time += 2 * machine.synchronizationTime() }
+        if case .commit = order { time += machine.synchronizationTime(count: 2) }
         afterDisk(time) { [self] in
             if case .defragment = order {
                 for begins in backendWork.beforeDefragmentation { begins() }

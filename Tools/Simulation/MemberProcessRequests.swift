@@ -18,7 +18,7 @@ extension MemberProcess {
     func ask<Value>(
         _ make: (@escaping MemberRequest.Reply<Value>) -> MemberRequest, _ reply: @escaping (Value) -> Void
     ) {
-        let request = make(Self.reply(reply))
+        let request = make(self.reply(reply))
         send(.perform { $0.loop.take(request: request) })
     }
 
@@ -26,6 +26,16 @@ extension MemberProcess {
     static func reply<Value>(_ body: @escaping (Value) -> Void) -> MemberRequest.Reply<Value> {
         nonisolated(unsafe) let body = body
         return { body($0) }
+    }
+
+    /// A reply that is let go when this process ends, since the two usually hold each other.
+    func reply<Value>(_ body: @escaping (Value) -> Void) -> MemberRequest.Reply<Value> {
+        var held = Optional(body)
+        let call = openCall { held = nil }
+        return Self.reply { [weak self] value in
+            self?.closeCall(call)
+            held?(value)
+        }
     }
 
     /// Carries out what `orders` say about requests.

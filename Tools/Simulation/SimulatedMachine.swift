@@ -283,10 +283,10 @@ final class SimulatedMachine {
     /// Whether the power went in the middle of a call to the disk.
     var powerIsLost: Bool { disk.hasLostPower }
 
-    /// How long a synchronisation that begins now takes, in microseconds.
-    func synchronizationTime() -> Int64 {
+    /// How long `count` synchronisations take from now on, in microseconds.
+    func synchronizationTime(count: Int64 = 1) -> Int64 {
         let usual =
             diskSpeed.lasting.map { random.within($0 * 3 / 4...$0) } ?? random.delay(around: diskSpeed.synchronization)
-        return max(usual, diskSpeed.stalledUntil - world.simulator.now)
+        return max(count * usual, diskSpeed.stalledUntil - world.simulator.now)
     }
 }

@@ -8,8 +8,8 @@ struct CommitWatchdog {
         var ticks = 0
         /// A later entry: the newest when the commit had lasted an election timeout. Whoever has it in `db` has overtaken the commit.
         var probe: (index: UInt64, tick: Int)?
-        /// The first voter that had it, and the tick from which that makes it the better one.
-        var rival: (id: UInt64, tick: Int)?
+        /// The first voter that had it, and the ticks in which that makes it the better one.
+        var rival: (id: UInt64, ticks: Range<Int>)?
     }
 
     private let electionTicks: Int
@@ -40,14 +40,18 @@ struct CommitWatchdog {
         guard let running = commit, running.rival == nil, let probe = running.probe, index >= probe.index else {
             return
         }
-        let lead = max(electionTicks, DiskWatchdog.outpacedFactor * (running.ticks - probe.tick + 1))
-        commit?.rival = (voter, running.ticks + lead)
+        let taken = running.ticks - probe.tick + 1
+        let start = running.ticks + max(electionTicks, DiskWatchdog.outpacedFactor * taken)
+        commit?.rival = (voter, start..<start + taken)
     }
 
-    /// The voter whose `db` does far better, once. Another attempt needs new evidence.
+    /// The voter whose `db` does far better. Raft gives up a transfer after an election timeout, so it is named for as long as its disk
+    /// has needed. Another attempt needs new evidence.
     mutating func takeBetterVoter() -> UInt64? {
-        guard let running = commit, let rival = running.rival, running.ticks >= rival.tick else { return nil }
-        commit = Commit(index: running.index)
+        guard let running = commit, let rival = running.rival, running.ticks >= rival.ticks.lowerBound else {
+            return nil
+        }
+        if running.ticks + 1 >= rival.ticks.upperBound { commit = Commit(index: running.index) }
         return rival.id
     }
 }

@@ -78,7 +78,7 @@ final class BackupThreads {
 
     private func saveBase(in line: BackupLine, _ finish: @escaping (Upkeep.Outcome) -> Void) {
         var spooled: SpooledBase?
-        let confirmed = MemberProcess.reply { [self] (isConfirmed: Bool) in
+        let confirmed = process.reply { [self] (isConfirmed: Bool) in
             guard process.isAlive, let base = spooled.take() else { return }
             guard isConfirmed || process.makes(.savesUnconfirmedBase) else { return finish(.unconfirmed) }
             backup.call(from: process, { $0.save(base, in: line) }, finish)
