@@ -129,7 +129,7 @@ final class MemberProcess {
 
     private func woken(for time: Int64) {
         guard isAlive else { return }
-        if isPaused { return simulator.at(pausedUntil) { [self] in woken(for: time) } }
+        if isPaused { return later(0) { [self] in woken(for: time) } }
         guard wakesAt == time else { return }
         wakesAt = nil
         turn()
@@ -340,6 +340,7 @@ final class MemberProcess {
         for renewal in orders.renewals { answer(renewal) }
         followRequests(orders)
         if !orders.applied.commits.isEmpty {
+            world.ledger?.applied(orders.applied.commits.count, on: self)
             post(orders.applied.commits, view: core.applier.store.publisher.latest())
         }
         for body in orders.callbacks where isAlive { body() }

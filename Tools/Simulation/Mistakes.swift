@@ -60,6 +60,8 @@ package enum Mistake: String, CaseIterable, Sendable {
     case countsCopies
     /// Lets a leader's snapshot replace its store without comparing the two.
     case takesAnySnapshot
+    /// Takes a leader's entries wherever their indexes and terms match.
+    case followsAnyLeader
     /// Leaves a request that was with a lost leader to its timeout.
     case outwaitsFailover
     /// Does not tell the leader's autopilot that it is defragmenting.
@@ -84,7 +86,7 @@ package enum Mistake: String, CaseIterable, Sendable {
     case savesUnconfirmedBase
 
     var needsOperator: Bool {
-        [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot].contains(self)
+        [.givesWayToAnyMajority, .forgetsDisputes, .countsCopies, .takesAnySnapshot, .followsAnyLeader].contains(self)
     }
 
     /// Without this workload the mistake shows late or never.

@@ -222,6 +222,8 @@ final class World {
             }
             return true
         }
+        var message = message
+        if settings.mistake == .followsAnyLeader, message.type == .append { message.context = [] }
         process.send(.loop(.messages([message])))
         return true
     }

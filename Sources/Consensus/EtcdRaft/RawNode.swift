@@ -117,6 +117,9 @@ public final class RawNode {
     /// snapshot; if it has not, it rejects that like any probe.
     package func probe(_ member: UInt64, after index: UInt64) { replica.probe(member, after: index) }
 
+    /// Whether this leader has yet to find out where the log of `member` agrees with its own.
+    package func isProbing(_ member: UInt64) -> Bool { replica.tracker[member]?.state == .probe }
+
     private func stepLocal(_ message: Message) {
         do throws(StepError) {
             try replica.step(message)

@@ -17,7 +17,8 @@ package struct DamagedDirectory {
     package let paths: MemberPaths
     package let snapshots: SnapshotDirectory
     /// The history that this member had.
-    package let lineage: Lineage
+    package var lineage: Lineage { history.lineage }
+    private let history: HistoryRecord
     /// The peer URLs of the other members, as far as the log and the flags know them. There is at least one.
     package let peers: [[String]]
     /// The databases that earlier repairs have set aside.
@@ -84,7 +85,7 @@ package struct DamagedDirectory {
         self.paths = paths
         self.snapshots = snapshots
         self.mark = mark
-        lineage = HistoryFile(beside: paths.snapshots, on: disk).load(restored).lineage
+        history = HistoryFile(beside: paths.snapshots, on: disk).load(restored)
         reserve = 2 * logOptions.segmentSize
         stateMachine = StateMachineFiles(
             configuration, disk: disk, snapshots: snapshots, database: paths.database, memberID: restored.memberID,
@@ -134,9 +135,18 @@ package struct DamagedDirectory {
             return true
         }
         defer { own.close() }
-        let foreign = try Successor(at: snapshots.databasePath(index: index), on: disk).firstForeignPut(in: own.view())
-        if foreign != nil { _ = try? snapshots.removeDatabases(below: .max) }
-        return foreign == nil
+        let successor = try Successor(at: snapshots.databasePath(index: index), on: disk)
+        let view = own.view()
+        let isCovered =
+            switch (damage.kind == .corrupt, history.isConfirmed) {
+            // What still passes its checksums is as this member wrote it.
+            case (true, true): successor.firstDifference(from: view, since: 0) == nil
+            // The file may be anybody's.
+            case (false, false): successor.firstForeignPut(in: view) == nil && !successor.sharesNoPut(with: view)
+            default: successor.firstForeignPut(in: view) == nil
+            }
+        if !isCovered { _ = try? snapshots.removeDatabases(below: .max) }
+        return isCovered
     }
 
     /// Makes the database that came with `snapshot` and `lineage` this member's, and returns where the old one is now, if there was one.

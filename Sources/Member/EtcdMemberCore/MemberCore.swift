@@ -285,13 +285,13 @@ package final class MemberCore {
     /// One heartbeat interval has passed.
     package func tick() {
         let awaitsDisks = watchdog.tick(committed: committedIndex)
-        superviseCommit()
         if isLeader {
             // Followers of etcd answer no heartbeat while they sync, which takes them about as long as it takes here.
             if watchdog.isInSlowWrite { raft.beat() } else { raft.tick() }
         } else if !awaitsDisks {
             raft.tick()
         }
+        superviseCommit()
     }
 
     /// Shortens the wait for a leader, so that at least two heartbeat intervals are left. A member that has just
@@ -316,6 +316,7 @@ package final class MemberCore {
             commitWatchdog.heard(from: message.from, index: message.index)
         }
         if message.type == .propose && keepsForLater(message) { return }
+        if message.type == .append || message.type == .heartbeat, !history.follows(message) { return }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }
@@ -555,7 +556,8 @@ package final class MemberCore {
 
     private func send(_ message: Message) {
         var message = message
-        // Raft does not use this field of the response, here or in etcd.
+        // Raft does not use these fields, here or in etcd.
+        if message.type == .append, raft.isProbing(message.to) { message.context = history.record.lineage.encoded }
         if message.type == .heartbeatResponse { message.index = commitWatchdog.durableIndex }
         if message.type == .vote || message.type == .preVoteResponse && !message.reject {
             watchdog.awaitElection(term: message.term, isCandidate: message.type == .vote)

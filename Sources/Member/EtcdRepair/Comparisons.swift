@@ -28,7 +28,7 @@ struct Comparisons {
     var dispute = Dispute([])
     /// New checksums vouch for earlier damage too, and a copy of that would outvote the member that is right.
     private(set) var isUnverified = false
-    /// False if it compares only to learn its lineage.
+    /// False if differences in keys are left to etcd's checks.
     private let judges: Bool
     private var state = State.idle
     private var whole: Comparison?
@@ -41,6 +41,9 @@ struct Comparisons {
     private var wholeFailures: Int64 = 0
     /// The voters that agreed last. They are asked early, so that one which is down delays a single comparison.
     private var agreeing: [UInt64] = []
+    /// The voters against which members of etcd have confirmed this store. Those can hash only all of it, and are not asked again for
+    /// each new revision.
+    private var overruled: Set<UInt64> = []
 
     init(judges: Bool) {
         self.judges = judges
@@ -73,6 +76,8 @@ struct Comparisons {
             guard !facts.otherVoters.isEmpty else { return standAlone(facts, &out) }
             state = .leading(out.order(.pause(facts.pause / Self.lead)), facts)
         case .leading(ticket, let earlier):
+            // Without the lead, the leader at least has reached the place.
+            let earlier = facts.compactedRevision > earlier.position.revision ? facts : earlier
             if facts.compactedRevision > revision { skip(to: facts.compactedRevision) }
             let comparison = Comparison(
                 at: earlier, after: revision, timeout: Self.timeout, preferred: [facts.leader] + agreeing,
@@ -114,7 +119,7 @@ struct Comparisons {
         // A voter that needs a snapshot has nothing to compare before it gets one.
         if poll.reports.values.allSatisfy({ $0.index < facts.firstIndex - 1 }) { isUnverified = false }
         let verdict = conclude(comparison, facts, &out)
-        guard verdict != .outvoted || !isJudging else { return state = .idle }
+        guard verdict != .outvoted || !isJudged(poll) else { return state = .idle }
         undecided = verdict == .agreed ? 0 : undecided + 1
         if verdict == .agreed { revision = max(revision, comparison.span.through) }
         if undecided >= Self.attempts { skip(to: comparison.span.through) }
@@ -123,7 +128,7 @@ struct Comparisons {
         if verdict == .agreed, poll.isIndependent {
             if !facts.isConfirmed {
                 if judges { wholeIsDue = .min }
-            } else if facts.now < wholeIsDue, whole == nil {
+            } else if isWholeCompared(facts) {
                 out.add(.confirm(revision: comparison.span.through))
             }
         }
@@ -174,8 +179,12 @@ struct Comparisons {
         return nil
     }
 
+    private func isWholeCompared(_ facts: Integrity.Facts) -> Bool { facts.now < wholeIsDue && whole == nil }
+
     /// The initial corruption check opens disputes whatever the other flags say.
-    private var isJudging: Bool { judges || dispute.isOpen }
+    private func isJudged(_ poll: HashPoll) -> Bool {
+        judges || dispute.isOpen || poll.differing.compactMap(poll.vote).contains(where: \.isBeyondKeys)
+    }
 
     private mutating func conclude(
         _ comparison: Comparison, _ facts: Integrity.Facts, _ out: inout Outbox
@@ -184,20 +193,25 @@ struct Comparisons {
         // A leader's snapshot may have replaced the store meanwhile.
         guard comparison.generation == facts.generation else { return .undecided }
         let (poll, isWhole) = (comparison.poll, comparison.span.after == nil)
-        let (verdict, differing) = (poll.verdict, poll.differing)
+        let (verdict, differing) = (
+            poll.verdict, poll.differing.filter { poll.verdict != .undecided || !overruled.contains($0) }
+        )
         agreeing = poll.agreeing
-        guard isJudging else { return verdict }
+        overruled.subtract(agreeing)
+        if verdict == .agreed, !poll.hashes.isEmpty { overruled.formUnion(differing) }
+        guard isJudged(poll) else { return verdict }
         out.note(.compared(verdict, revision: comparison.span.through, differing: differing))
         if verdict != .outvoted, isWhole || !dispute.needsWholeStore {
             dispute.drop(verdict == .agreed ? dispute.opponents : Set(agreeing), &out)
         }
         if verdict == .undecided, !differing.isEmpty {
-            dispute.add(differing, inWholeStore: isWhole, now: facts.now, &out)
+            if !dispute.isOpen { wholeMayBegin = .min }
+            dispute.add(differing, inWholeStore: isWhole || !isWholeCompared(facts), now: facts.now, &out)
         }
         guard verdict == .outvoted else { return verdict }
         let what =
             switch differing.first.flatMap(poll.vote) {
-            case .otherLog: "log entries"
+            case .otherHistory: "first keys or log entries"
             case .otherRecords: "leases, users or roles"
             default: "keys"
             }

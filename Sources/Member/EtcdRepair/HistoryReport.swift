@@ -28,17 +28,28 @@ package struct HistoryReport: Codable, Equatable, Sendable {
     }
 
     /// How another member's history relates to this one.
-    package enum Vote: Hashable {
+    package enum Vote: Equatable {
         case same
-        /// It has applied other entries.
-        case otherLog
+        /// It began with other keys, or has applied other entries.
+        case otherHistory(Lineage)
         /// The same entries cannot have made both revisions.
         case otherRevision(Int64, index: UInt64)
         case otherKeys(HistoryDigest)
         case otherRecords(UInt64)
 
+        /// Whether etcd's own checks could miss this difference, since their hash covers only keys.
+        var isBeyondKeys: Bool {
+            switch self {
+            case .otherHistory, .otherRecords: true
+            case .same, .otherRevision, .otherKeys: false
+            }
+        }
+
         /// Whether the two members may have one history.
         func fits(_ second: Vote) -> Bool {
+            if case .otherHistory(let one) = self, case .otherHistory(let other) = second {
+                return !one.contradicts(other)
+            }
             guard case .otherRevision(let revision, let index) = self,
                 case .otherRevision(let secondRevision, let secondIndex) = second
             else { return self == second }
@@ -57,7 +68,7 @@ package struct HistoryReport: Codable, Equatable, Sendable {
 
     /// Nil if `other` shows nothing: it lags, or has compacted elsewhere.
     package func vote(of other: HistoryReport) -> Vote? {
-        if let theirs = other.wellFormedLineage, lineage?.forks(from: theirs) == true { return .otherLog }
+        if let theirs = other.wellFormedLineage, lineage?.contradicts(theirs) == true { return .otherHistory(theirs) }
         let theirs = other.digest.flatMap { $0.base == digest?.base ? $0 : nil }
         if let theirs, theirs != digest { return .otherKeys(theirs) }
         // Only the order counts here: a restored store has many revisions at its first index, and a member that joins it has none.

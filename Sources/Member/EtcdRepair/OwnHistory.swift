@@ -17,6 +17,8 @@ package struct OwnHistory {
     /// The hash of leases, users and roles from each index on, in order.
     private var records: [(index: UInt64, digest: UInt64)]
     private var labels: [Lineage] = []
+    /// The leader that has shown another history.
+    private var stranger: (id: UInt64, term: UInt64)?
 
     /// - Parameter records: the hash of leases, users and roles in the store, which has the entries up to `index`.
     package init(_ record: HistoryRecord, records: UInt64, at index: UInt64) {
@@ -33,6 +35,22 @@ package struct OwnHistory {
 
     /// The hash of leases, users and roles after the entry at `index`, which is applied. Nil if that is forgotten.
     package func records(at index: UInt64) -> UInt64? { records.last { $0.index <= index }?.digest }
+
+    /// Whether Raft may have this append or heartbeat. It would take the entries of another history wherever indexes and terms happen
+    /// to match. So a leader sends its lineage with each probe, and one that contradicts this member's is not heard; which of the two
+    /// stops is for their comparisons to find.
+    package mutating func follows(_ message: Message) -> Bool {
+        if message.type == .append, !message.context.isEmpty,
+            let theirs = message.context.withUnsafeBytes({ Lineage(decoding: $0) })
+        {
+            if record.lineage.contradicts(theirs) {
+                stranger = (message.from, message.term)
+            } else if stranger?.id == message.from {
+                stranger = nil
+            }
+        }
+        return stranger?.id != message.from || stranger?.term != message.term
+    }
 
     /// Why the snapshot in `message` must not replace this store; nil if it may.
     ///
@@ -60,6 +78,7 @@ package struct OwnHistory {
         invariant(applied >= index, "a leader's database is behind its snapshot")
         record = HistoryRecord(labels.last { $0.through == index } ?? record.lineage.at(index))
         records = [(applied, digest)]
+        stranger = nil
         generation += 1
     }
 }

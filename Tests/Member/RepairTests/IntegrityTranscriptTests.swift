@@ -14,6 +14,7 @@ private struct Scene {
     }
 
     var peers: [Peer]
+    var differsInNewRevisions = false
     var facts = Integrity.Facts(memberID: 1, position: HistoryReport(index: 10, revision: 5, isConfirmed: true))
     private var integrity: Integrity
     private var due: [(time: Int64, ticket: Ticket, work: Integrity.Work)] = []
@@ -69,8 +70,8 @@ private struct Scene {
         case .listCompactionHashes: return .compactionHashes([])
         case .history(let member, let span, _):
             guard case .ours(let hash, let lineage, let isConfirmed) = peers[Int(member - 2)] else { return .failed }
-            // The stores differ in an old revision.
-            let digest = HistoryDigest(base: span.after ?? -1, hash: span.after == nil ? hash : 7)
+            let digest = HistoryDigest(
+                base: span.after ?? -1, hash: span.after == nil || differsInNewRevisions ? hash : 7)
             return .history(
                 HistoryReport(index: 10, revision: 5, digest: digest, lineage: lineage, isConfirmed: isConfirmed))
         case .hash(let member, _, _):
@@ -135,6 +136,22 @@ private struct Scene {
     @Test func aDisputeOutlastsARestartAndAMemberOfEtcdMayEndIt() {
         var scene = Scene(.ours(hash: 8), .etcd(hash: 7), opponents: [2])
         #expect(scene.pass(seconds: 10) == ["0: refuse clients", "2: dispute []", "2: serve clients"])
+    }
+
+    @Test func aDisputeThatEtcdHasDecidedStaysDecided() {
+        var scene = Scene(.ours(hash: 8), .etcd(hash: 7))
+        scene.differsInNewRevisions = true
+        #expect(scene.pass(seconds: 600) == ["2: dispute [2]", "2: dispute []"])
+    }
+
+    @Test func threeHistoriesAreADispute() {
+        var scene = Scene(.ours(hash: 7, Lineage(".a", origin: 5)), .ours(hash: 7, Lineage(".a", origin: 6)))
+        #expect(scene.pass(seconds: 10) == ["2: dispute [2, 3]", "7: refuse clients"])
+    }
+
+    @Test func whatEtcdsCheckCannotSeeIsJudgedBesideIt() {
+        var scene = Scene(.ours(hash: 7, Lineage(".x")), .ours(hash: 7, Lineage(".x")), period: 6_000)
+        #expect(scene.pass(seconds: 10) == ["2: stop"])
     }
 
     @Test func twoAgainstTwoIsADispute() {

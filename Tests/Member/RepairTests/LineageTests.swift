@@ -65,6 +65,30 @@ extension Lineage {
         #expect(Lineage("").at(4).origin == nil && Lineage(".ab").at(4).origin == Lineage.empty)
     }
 
+    @Test func foundersMayCallEachOtherByDifferentNames() {
+        let founders = ["short", "long"].map { name in
+            var lineage = Lineage(origin: Lineage.empty)
+            lineage.note(Entry(term: 1, index: 1, type: .configurationChange, data: Array(name.utf8)))
+            return lineage
+        }
+        #expect(founders[0] == founders[1])
+    }
+
+    @Test(arguments: [
+        (Lineage?.some(Lineage(".abc")), true), (Lineage("."), true), (nil, true), (Lineage(".abc", chosen: 7), true),
+        (Lineage(".abc", origin: 7), false), (Lineage(".xbc"), false), (Lineage(".a .x"), false),
+    ])
+    func aLeaderOfAnotherHistoryIsNotHeardInItsTerm(leader: Lineage?, isHeard: Bool) {
+        var history = OwnHistory(HistoryRecord(Lineage(".abc")), records: 0, at: 4)
+        let messages = [
+            Message(type: .append, to: 2, term: 5, context: leader?.encoded ?? []),
+            Message(type: .append, to: 2, term: 5),
+            Message(type: .heartbeat, to: 2, term: 5), Message(type: .heartbeat, to: 2, term: 6),
+        ]
+        let heard = messages.map { history.follows($0) }
+        #expect(heard == [isHeard, isHeard, isHeard, true])
+    }
+
     @Test func aChangedEncodingIsRefusedOrWellFormed() {
         let lineage = Lineage(".abc .de .f", origin: .max)
         let bytes = lineage.encoded

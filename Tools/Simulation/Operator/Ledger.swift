@@ -1,4 +1,5 @@
 import EtcdBackend
+import EtcdBolt
 import EtcdDataDirectory
 import EtcdDisk
 import EtcdMVCC
@@ -7,6 +8,7 @@ import EtcdMessages
 /// What holds whatever an operator does, and however many histories that makes:
 ///
 /// - Nothing automatic takes the last copy of an acknowledged write out of its place.
+/// - No member applies the entries of another history to its store.
 /// - No member goes on serving what differs from its cluster.
 ///
 /// Each key is put once and never deleted, so a store is judged by its contents alone.
@@ -24,6 +26,10 @@ final class Ledger {
 
     private unowned let world: World
     var acknowledged: Set<String> = []
+    /// False once the operator has parted a `db` from its lineage. Members then mix histories until their next comparison.
+    var areLineagesTrue = true
+    /// The key before each one, in the first store that had it.
+    private var predecessors: [String: String] = [:]
     private var differentSince: [Pair: Int64] = [:]
     /// The keys over which each machine has refused clients since the operator last changed anything.
     private var disputed: [Int: Set<String>] = [:]
@@ -47,6 +53,25 @@ final class Ledger {
         world.recorder.violate(
             "m\(machine.number) gives up the last copy of acknowledged writes: \(lost.count), such as \(key), for \(new[key] ?? "nothing")"
         )
+    }
+
+    /// `process` has just made `count` revisions. A put of another history could as well have been a deletion.
+    func applied(_ count: Int, on process: MemberProcess) {
+        guard areLineagesTrue else { return }
+        let first = process.core.applier.store.currentRevision - Int64(count) + 1
+        var before = ""
+        try? process.core.applier.backend.view().forEach(fromMain: first - 1) { revision, stored in
+            let key = (try? KeyValueView(stored)).map { String(decoding: $0.key, as: UTF8.self) } ?? ""
+            defer { before = key }
+            guard revision.main >= first else { return true }
+            let known = predecessors[key] ?? before
+            predecessors[key] = known
+            world.recorder.check(
+                known == before || !acknowledged.contains(before),
+                "m\(process.machine.number) applies an entry of another history: \(key) after \(before), not after \(known)"
+            )
+            return true
+        }
     }
 
     /// To be called a few times a second.
@@ -99,8 +124,15 @@ final class Ledger {
     private func contents(of path: String, on machine: SimulatedMachine) -> Contents {
         let disk = MemoryDisk()
         var found: Contents = [:]
+        var checksums: ChecksumFile?
+        // What fails its checksum is no copy.
+        if path == DirectoryImage.database, let bytes = machine.contents(of: DirectoryImage.checksums) {
+            try? disk.plant(bytes, at: "checksums", modifiedAt: nil)
+            checksums = ChecksumFile(disk: disk, path: "checksums", sizes: ChecksumFile.Sizes())
+        }
         guard let bytes = machine.contents(of: path), (try? disk.plant(bytes, at: "db", modifiedAt: nil)) != nil,
-            let backend = try? Backend(disk: disk, path: "db", options: BackendOptions(checksums: nil, readOnly: true))
+            let backend = try? Backend(
+                disk: disk, path: "db", options: BackendOptions(checksums: checksums, readOnly: true))
         else { return found }
         defer { backend.close() }
         try? backend.view().forEach(fromMain: 0) { _, stored in

@@ -91,6 +91,7 @@ final class TiredOperator {
         let (disk, paths) = (machine.disk, MemberPaths(machine.configuration))
         let database = source.files[DirectoryImage.database] ?? []
         ledger.operated()
+        if action == .copyDatabase || action == .tidy { ledger.areLineagesTrue = false }
         switch action {
         case .wipe: restart(machine) { try wipe(machine) }
         case .restore:

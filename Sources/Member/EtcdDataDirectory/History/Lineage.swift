@@ -65,8 +65,9 @@ package struct Lineage: Codable, Equatable, Sendable {
         through = entry.index
         guard !entry.data.isEmpty else { return }
         if terms.last?.number == entry.term { return terms[terms.count - 1].last = entry.index }
-        append(
-            Term(number: entry.term, first: entry.index, last: entry.index, fingerprint: CRC32C.update(0, entry.data)))
+        // Each founder writes term 1 for itself, with the names by which it knows the others.
+        let fingerprint = entry.term == 1 ? 0 : CRC32C.update(0, entry.data)
+        append(Term(number: entry.term, first: entry.index, last: entry.index, fingerprint: fingerprint))
     }
 
     private mutating func append(_ term: Term) {
@@ -112,8 +113,7 @@ package struct Lineage: Codable, Equatable, Sendable {
     package func relation(to earlier: Lineage) -> Relation {
         if forks(from: earlier) { return .otherLog }
         if earlier.holdsNothing { return .continues }
-        guard let origin, let earlierOrigin = earlier.origin else { return .unknown }
-        guard origin == earlierOrigin else { return isOriginChosen || earlier.isOriginChosen ? .unknown : .otherOrigin }
+        guard origin != nil, origin == earlier.origin else { return contradicts(earlier) ? .otherOrigin : .unknown }
         // Terms before the oldest here are forgotten. The newest must be here in any case.
         let oldest = terms.first?.number ?? .max
         let needed = earlier.terms.filter { $0.number >= oldest || $0 == earlier.terms.last }
@@ -126,8 +126,17 @@ package struct Lineage: Codable, Equatable, Sendable {
         return hasAll ? .continues : .unknown
     }
 
+    /// Whether the two are known to be different histories.
+    package func contradicts(_ other: Lineage) -> Bool {
+        if let own = knownOrigin, let theirs = other.knownOrigin, own != theirs { return true }
+        return forks(from: other)
+    }
+
+    /// A member that joins has none yet.
+    private var knownOrigin: UInt64? { isOriginChosen || through == 0 && origin == Self.empty ? nil : origin }
+
     /// In one log, terms grow with the index, and an index has one entry.
-    package func forks(from other: Lineage) -> Bool {
+    private func forks(from other: Lineage) -> Bool {
         terms.contains { own in
             other.terms.contains { theirs in
                 guard own.number != theirs.number else {

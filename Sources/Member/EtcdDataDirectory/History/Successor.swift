@@ -36,11 +36,27 @@ package struct Successor: ~Copyable {
     package func firstForeignPut(in own: BackendView) -> Int64? {
         var fingerprints: Set<UInt64>?
         return firstPut(in: own, since: 0) { put, counterpart in
-            guard let put = try? KeyValueView(put) else { return false }
-            if let other = try? counterpart.map(KeyValueView.init), other.key.elementsEqual(put.key) { return false }
+            guard !Self.haveOneKey(put, counterpart), let put = try? KeyValueView(put) else { return false }
             if fingerprints == nil { fingerprints = allFingerprints() }
             return fingerprints?.contains(put.fingerprint) != true
         }
+    }
+
+    /// Whether `own` has puts, and this has none of them any more. Then nothing in the two files shows that they are related.
+    package func sharesNoPut(with own: BackendView) -> Bool {
+        var hasPuts = false
+        try? own.forEach(fromMain: 0) { key, _ in
+            hasPuts = !key.isTombstone
+            return !hasPuts
+        }
+        return hasPuts && firstPut(in: own, since: 0, where: Self.haveOneKey) == nil
+    }
+
+    private static func haveOneKey(_ put: UnsafeRawBufferPointer, _ counterpart: UnsafeRawBufferPointer?) -> Bool {
+        guard let put = try? KeyValueView(put), let other = try? counterpart.map(KeyValueView.init) else {
+            return false
+        }
+        return other.key.elementsEqual(put.key)
     }
 
     private func allFingerprints() -> Set<UInt64> {

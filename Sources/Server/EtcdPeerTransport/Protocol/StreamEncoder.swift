@@ -28,7 +28,7 @@ package struct StreamEncoder: Sendable {
 
     /// Whether the receiver already knows all of `message` except its entries and its commit index.
     private func goesOn(_ message: Message) -> Bool {
-        index == message.index && term == message.logTerm && message.logTerm == message.term
+        index == message.index && term == message.logTerm && message.logTerm == message.term && message.context.isEmpty
     }
 
     /// The bytes that ``encode(_:into:)`` writes for `message` if it is the next.
