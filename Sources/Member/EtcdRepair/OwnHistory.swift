@@ -48,6 +48,10 @@ package struct OwnHistory {
             } else if stranger?.id == message.from {
                 stranger = nil
             }
+            // Only a term's leader commits in it. So this probe is stale, or from another run of that term with nothing to show yet.
+            if let last = record.lineage.terms.last, last.number == message.term, last.first > message.commit {
+                return false
+            }
         }
         return stranger?.id != message.from || stranger?.term != message.term
     }

@@ -89,6 +89,15 @@ extension Lineage {
         #expect(heard == [isHeard, isHeard, isHeard, true])
     }
 
+    @Test(arguments: [(1, false), (2, true)] as [(UInt64, Bool)])
+    func aLeaderHasCommittedWhatItsFollowerHasInItsTerm(commit: UInt64, isHeard: Bool) {
+        var history = OwnHistory(HistoryRecord(Lineage(".abc")), records: 0, at: 4)
+        var probe = Message(type: .append, to: 2, term: 2, context: Lineage(".").encoded)
+        probe.commit = commit
+        let follows = history.follows(probe)
+        #expect(follows == isHeard)
+    }
+
     @Test func aChangedEncodingIsRefusedOrWellFormed() {
         let lineage = Lineage(".abc .de .f", origin: .max)
         let bytes = lineage.encoded
