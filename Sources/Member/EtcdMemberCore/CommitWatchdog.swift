@@ -6,7 +6,7 @@ struct CommitWatchdog {
         /// Of the last entry that it contains.
         var index: UInt64
         var ticks = 0
-        /// A later entry: the newest when the commit had lasted an election timeout. Whoever has it in `db` has overtaken the commit.
+        /// A later entry: the newest when the commit became overdue. Whoever has it in `db` has overtaken the commit.
         var probe: (index: UInt64, tick: Int)?
         /// The first voter that had it, and the ticks in which that makes it the better one.
         var rival: (id: UInt64, ticks: Range<Int>)?
@@ -14,6 +14,8 @@ struct CommitWatchdog {
 
     private let electionTicks: Int
     private var commit: Commit?
+    /// Whether the backend has so much to commit that writes wait for it.
+    var delaysWrites = false
     /// The last entry that a commit of this process has brought into `db`.
     private(set) var durableIndex: UInt64 = 0
 
@@ -25,11 +27,12 @@ struct CommitWatchdog {
 
     mutating func finished() { durableIndex = commit.take()?.index ?? durableIndex }
 
-    /// A heartbeat interval has passed.
-    mutating func tick(applied: UInt64) {
+    /// A heartbeat interval has passed. A commit that delays nobody gets the request timeout, so that a cold cache deposes no leader.
+    mutating func tick(applied: UInt64, requestTicks: Int) {
         guard var running = commit else { return }
         running.ticks += 1
-        if running.probe == nil, running.ticks >= electionTicks, applied > running.index {
+        if running.probe == nil, running.ticks >= (delaysWrites ? electionTicks : requestTicks), applied > running.index
+        {
             running.probe = (applied, running.ticks)
         }
         commit = running

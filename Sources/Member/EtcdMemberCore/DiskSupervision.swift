@@ -54,7 +54,8 @@ extension MemberCore {
     func superviseCommit() {
         // A stand-in does not learn that a commit has finished.
         guard !wasStoodIn else { return }
-        commitWatchdog.tick(applied: appliedIndex)
+        let requestTicks = Int(settings.requestTimeout) * settings.electionTicks / Int(settings.electionMilliseconds)
+        commitWatchdog.tick(applied: appliedIndex, requestTicks: requestTicks)
         guard let better = commitWatchdog.takeBetterVoter(), isLeader, takesProposals, !diskIsStalled else { return }
         output.diskNotices.append(.handingOverForDatabase(to: better))
         raft.transferLeadership(to: better)

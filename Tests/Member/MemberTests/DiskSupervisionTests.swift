@@ -109,13 +109,13 @@ import Testing
 
     /// The ticks that a commit of `db` takes on the leader and on the two followers, and who leads in the end.
     @Test(arguments: [
-        ([999, 1, 999], 1), ([999, 999, 5], 2), ([999, 999, 999], 0), ([40, 30, 30], 0), ([15, 1, 1], 0),
+        ([999, 1, 999], 1), ([999, 999, 5], 2), ([999, 999, 999], 0), ([100, 80, 80], 0), ([60, 1, 1], 0),
     ])
     func aLeaderWhoseDatabaseStallsGivesWayOnlyToABetterOne(ticks: [Int], last: Int) throws {
         let trio = try Trio(seed: 7)
         let first = try trio.elect()
         let (members, term) = ([first] + trio.members.filter { $0 !== first }, first.core.term)
-        for tick in 1...100 {
+        for tick in 1...160 {
             members[1].put("a", "\(tick)")
             try trio.settle()
             for (member, duration) in zip(members, ticks) {

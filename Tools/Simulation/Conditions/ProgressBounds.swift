@@ -69,8 +69,8 @@ struct ProgressBounds {
     /// The election takes the candidate's and a voter's syncs, each after one that is under way, and the new leader writes an entry.
     func replacement(_ backlog: Backlog) -> Int64 {
         let quorum = smallWrite(backlog) - sync - roundTrip + newSegment + conditions.heartbeat
-        // A commit of `db` begins after a write and gets an election timeout. A follower's own comes after one that is under way.
-        let head = conditions.sparesLog ? quorum + conditions.electionTimeout : 0
+        // A commit of `db` begins after a write and gets the request timeout. A follower's own comes after one that is under way.
+        let head = conditions.sparesLog ? quorum + 5_000_000 + 2 * conditions.electionTimeout : 0
         let others = quorum + (conditions.sparesLog ? 4 * sync + 2 * conditions.heartbeat : 0)
         let evidence =
             head + others + max(conditions.electionTimeout, 4 * (others + conditions.heartbeat)) + conditions.heartbeat

@@ -399,6 +399,7 @@ package final class MemberLoop {
 
     /// The part of a tick that a stand-in does too.
     func tickRaft() {
+        core.commitWatchdog.delaysWrites = requests.isBackendFull
         core.tick()
         requests.askForReceiptAgain(core)
         let forwarded = requests.expireQueued(now: now)

@@ -64,6 +64,8 @@ struct RequestQueue {
     /// Whether requests wait for room.
     var isHeldBack: Bool { queue.isHeldBack }
 
+    var isBackendFull: Bool { backendFullSince != nil }
+
     /// The ids of the requests that were proposed and are not applied.
     var unapplied: [UInt64] {
         let held = Set(queue.ids)
