@@ -32,7 +32,7 @@ os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 from witnesses import Witnesses  # noqa: E402
 from wounds import WOUNDS, Target  # noqa: E402
 
-from harness import settings  # noqa: E402
+from harness import metrics, settings  # noqa: E402
 from harness.api import Failure  # noqa: E402
 from harness.cluster import OURS, Cluster, ClusterMember  # noqa: E402
 from harness.waiting import halt  # noqa: E402
@@ -199,6 +199,10 @@ class Run:
             return is_well or not member.is_running or (is_alone and member.log().count(REPAIRING) > repairs)
 
         self.wait(is_over, f"{member} to heal", member)
+        if is_well and kind == "history" and len(self.ours) > 1:
+            # It learns its lineage again by its second comparison, of the whole store. An injury before that would be a second one.
+            name, url = "swift_etcd_hash_comparisons_total", f"http://{member.endpoint}"
+            self.wait(lambda: metrics.scrape(url)[name].value(result="agreed") > 2, f"{member} to learn its lineage", member)
         if is_well:
             return "repaired" if member.log().count(REPAIRING) > repairs else "unharmed"
         if kind not in LOG_FILES and len(self.ours) > 1:

@@ -178,7 +178,7 @@ import Testing
             "PeerTransportTests/TransportTests/localAddress",
         ],
         "experimental-initial-corrupt-check": [
-            endToEnd + "test_corruption.py::test_a_damaged_member_does_not_start"
+            endToEnd + "test_corruption.py::test_among_members_of_etcd_a_damaged_member_does_not_start"
         ],
         "experimental-compact-hash-check-enabled": [
             endToEnd + "test_corruption.py::test_compactions_are_compared"

@@ -63,6 +63,10 @@ import Testing
         let earlier = try DirectoryImage(of: leader)
         _ = try leader.core.removeMember(leader.core.settings.memberID, now: leader.now)
         try trio.settle()
+        // A former leader gets up to an election timeout to pass on its writes.
+        for _ in 0..<leader.core.settings.electionTicks where leader.core.applier.cluster.removed.isEmpty {
+            try trio.tick()
+        }
         try leader.stop()
         var image = try DirectoryImage(of: leader)
         if !isStored {
