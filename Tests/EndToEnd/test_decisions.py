@@ -155,6 +155,20 @@ def test_a_database_of_another_cluster_is_not_replaced(cluster_with, missed):
     assert serves(member) is None
 
 
+def test_a_compaction_does_not_hide_the_keys_of_another_cluster(cluster_with):
+    (other,) = filled(cluster_with, OURS).members
+    other.stop()
+    cluster = cluster_with(OURS, OURS, OURS)
+    member = cluster.followers()[0]
+    for _ in range(80):
+        revision = member.put("own").header.revision
+    member.ask("KV.Compact", revision=revision, physical=True)
+    member.stop()
+    shutil.copy(database(other), database(member))
+    member.launch()
+    assert_waits(member, state="undecided", relation="unknown")
+
+
 def test_a_wrong_store_and_its_copy_do_not_outvote_the_right_one(cluster_with):
     cluster = cluster_with(OURS, OURS, OURS, snapshot_count=20, snapshot_catchup_entries=5)
     wrong, right, copy = cluster.members

@@ -142,7 +142,7 @@ package struct DamagedDirectory {
             // What still passes its checksums is as this member wrote it.
             case (true, true): successor.firstDifference(from: view, since: 0) == nil
             // The file may be anybody's.
-            case (false, false): successor.firstForeignPut(in: view) == nil && !successor.sharesNoPut(with: view)
+            case (false, false): successor.firstForeignPut(in: view) == nil && successor.knowsAllKeys(of: view)
             default: successor.firstForeignPut(in: view) == nil
             }
         if !isCovered { _ = try? snapshots.removeDatabases(below: .max) }

@@ -316,7 +316,11 @@ package final class MemberCore {
             commitWatchdog.heard(from: message.from, index: message.index)
         }
         if message.type == .propose && keepsForLater(message) { return }
-        if message.type == .append || message.type == .heartbeat, !history.follows(message) { return }
+        if message.type == .append || message.type == .heartbeat || message.type == .readIndexResponse,
+            !history.follows(message)
+        {
+            return
+        }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }

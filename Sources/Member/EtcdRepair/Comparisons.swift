@@ -123,6 +123,9 @@ struct Comparisons {
         undecided = verdict == .agreed ? 0 : undecided + 1
         if verdict == .agreed { revision = max(revision, comparison.span.through) }
         if undecided >= Self.attempts { skip(to: comparison.span.through) }
+        // The other side may have found a difference in older revisions.
+        let accusers = poll.reports.filter { $0.value.opponents?.contains(facts.memberID) == true }.keys
+        if judges, !overruled.isSuperset(of: accusers) { wholeIsDue = .min }
         let teacher = lineageSource(among: poll.agreeing, in: poll, facts)
         let lacksLineage = teacher != nil || verdict == .agreed && facts.mustChooseOrigin
         if verdict == .agreed, poll.isIndependent {
@@ -197,7 +200,8 @@ struct Comparisons {
             poll.verdict, poll.differing.filter { poll.verdict != .undecided || !overruled.contains($0) }
         )
         agreeing = poll.agreeing
-        overruled.subtract(agreeing)
+        // One that agrees in new revisions and still disputes has not been repaired.
+        overruled.subtract(agreeing.filter { poll.reports[$0]?.opponents?.contains(facts.memberID) != true })
         if verdict == .agreed, !poll.hashes.isEmpty { overruled.formUnion(differing) }
         guard isJudged(poll) else { return verdict }
         out.note(.compared(verdict, revision: comparison.span.through, differing: differing))

@@ -14,6 +14,8 @@ package struct HistoryReport: Codable, Equatable, Sendable {
     package var isConfirmed: Bool?
     /// Who has answered; a copied directory may run at another member's address. Nil from an earlier release.
     package var member: UInt64?
+    /// The members with which it is in a dispute. Nil from an earlier release.
+    package var opponents: Set<UInt64>?
 
     package init(
         index: UInt64, revision: Int64, digest: HistoryDigest? = nil, records: UInt64? = nil, lineage: Lineage? = nil,

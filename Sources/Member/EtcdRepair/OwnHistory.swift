@@ -36,7 +36,7 @@ package struct OwnHistory {
     /// The hash of leases, users and roles after the entry at `index`, which is applied. Nil if that is forgotten.
     package func records(at index: UInt64) -> UInt64? { records.last { $0.index <= index }?.digest }
 
-    /// Whether Raft may have this append or heartbeat. It would take the entries of another history wherever indexes and terms happen
+    /// Whether Raft may have this message of a leader. It would take the entries of another history wherever indexes and terms happen
     /// to match. So a leader sends its lineage with each probe, and one that contradicts this member's is not heard; which of the two
     /// stops is for their comparisons to find.
     package mutating func follows(_ message: Message) -> Bool {

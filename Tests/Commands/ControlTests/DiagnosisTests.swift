@@ -429,7 +429,7 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
         // Whoever gave way here would leave the quorum, and get no store.
         #expect(savesOnly(choices([1: against("2"), 2: against("1")]) { $0.kill(3) }))
         #expect(savesOnly(choices([1: against("2", "3"), 2: against("1", "3"), 3: against("1", "2")])))
-        #expect(savesOnly(choices([1: against("2")]) { $0.hide(2) }))
+        #expect(choices([1: against("2"), 2: against("1")]) { $0.hide(3) } == giveWay)
         #expect(choices([1: against("2")]) { $0.kill(2) }.last == "etcdutl decide --keep --member=1 '/a b'  # on a")
         #expect(
             choices(of: 2, [1: against("2"), 2: against("1")]) == [

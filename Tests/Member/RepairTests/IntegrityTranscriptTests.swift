@@ -14,6 +14,7 @@ private struct Scene {
     }
 
     var peers: [Peer]
+    var peersOpponents: Set<UInt64> = []
     var differsInNewRevisions = false
     var facts = Integrity.Facts(memberID: 1, position: HistoryReport(index: 10, revision: 5, isConfirmed: true))
     private var integrity: Integrity
@@ -72,8 +73,10 @@ private struct Scene {
             guard case .ours(let hash, let lineage, let isConfirmed) = peers[Int(member - 2)] else { return .failed }
             let digest = HistoryDigest(
                 base: span.after ?? -1, hash: span.after == nil || differsInNewRevisions ? hash : 7)
-            return .history(
-                HistoryReport(index: 10, revision: 5, digest: digest, lineage: lineage, isConfirmed: isConfirmed))
+            var report = HistoryReport(
+                index: 10, revision: 5, digest: digest, lineage: lineage, isConfirmed: isConfirmed)
+            report.opponents = peersOpponents
+            return .history(report)
         case .hash(let member, _, _):
             switch peers[Int(member - 2)] {
             case .ours(let hash, _, _), .etcd(let hash):
@@ -142,6 +145,14 @@ private struct Scene {
         var scene = Scene(.ours(hash: 8), .etcd(hash: 7))
         scene.differsInNewRevisions = true
         #expect(scene.pass(seconds: 600) == ["2: dispute [2]", "2: dispute []"])
+    }
+
+    @Test func aDisputeHasTwoSides() {
+        var scene = Scene(.ours(hash: 7), .down)
+        #expect(scene.pass(seconds: 60) == [])
+        scene.peers[0] = .ours(hash: 8)
+        scene.peersOpponents = [1]
+        #expect(scene.pass(seconds: 10) == ["62: dispute [2]", "67: refuse clients"])
     }
 
     @Test func threeHistoriesAreADispute() {

@@ -1,3 +1,6 @@
+import EtcdMVCC
+import EtcdMemberCore
+
 /// A run in which a ``TiredOperator`` is among the faults. There is no single history for a model to follow, so the ``Ledger`` judges.
 struct OperatorRun {
     /// In microseconds: long enough for a dispute to begin, and for more to happen in it.
@@ -48,7 +51,27 @@ private final class LedgerWriter: SimulatedClient {
         let key = "k\(count)"
         world.recorder.note(.invoked, -number, UInt64(count))
         process.propose(.put, Requests.put(key, Ledger.value)) { [self] reply in
-            if case .success = reply { world.ledger?.acknowledged.insert(key) }
+            guard case .success = reply else { return }
+            world.ledger?.acknowledged.insert(key)
+            read(key, writtenThrough: process)
+        }
+    }
+
+    /// A linearizable read through a member that follows the same leader in the same log has the key.
+    private func read(_ key: String, writtenThrough writer: MemberProcess) {
+        guard let reader = random.pick(world.machines).process, reader.isReady else { return }
+        let term = writer.core.history.record.lineage.terms.last
+        reader.confirmRead { [self] error in
+            guard error == nil, !reader.loop.refusesClients, let term,
+                let own = reader.core.history.record.lineage.terms.last,
+                own.fingerprint == term.fingerprint, own.last >= term.last, writer.isAlive,
+                reader.core.leader == writer.core.leader
+            else { return }
+            let found = try? reader.core.applier.store.view().range(key: Array(key.utf8), end: nil, countOnly: true) {
+                _ in
+            }
+            world.recorder.check(
+                found?.count != 0, "m\(reader.machine.number) answers a read without the acknowledged \(key)")
         }
     }
 }

@@ -17,8 +17,8 @@ extension Examination {
         let donors = view.voters.filter {
             $0.standing?.opponentIDs.contains(where: standing.opponentIDs.contains) != true
         }
-        let silent = view.voters.filter { $0.status == nil }
-        if !view.isListed || donors.count(where: { $0.status != nil }) >= ClusterView.quorum(of: view.voters.count) {
+        let silent = view.voters.filter { !$0.takesPart }
+        if !view.isListed || donors.count(where: \.takesPart) >= ClusterView.quorum(of: view.voters.count) {
             offer(
                 member, "\(lead) If the data of \(name) is the wrong one, let it give way; it keeps its file.",
                 deciding("--give-way", member, standing))
@@ -101,4 +101,9 @@ extension Examination {
                 separator: " ")
         ]
     }
+}
+
+extension MemberView {
+    /// Whether it takes part in Raft. One that waits for a snapshot does, and answers no client yet.
+    fileprivate var takesPart: Bool { !isUnderRepair && (responds || isConnected == true) }
 }

@@ -155,7 +155,14 @@ extension Examination {
 
     private mutating func missingQuorum() {
         guard view.isListed || !view.members.allSatisfy(\.isUnderRepair) else {
-            return add(.unchecked, "A member under repair does not know whether the others have one.")
+            guard view.members.count > 1 else {
+                return add(.unchecked, "A member under repair does not know whether the others have one.")
+            }
+            return add(
+                .critical,
+                "No endpoint serves, and several members are under repair: \(view.members.map { described([$0]) }.joined(separator: ", ")). "
+                    + "Give all as --endpoints. If these are a majority, no repair can end by itself: stop all, look at each db with "
+                    + "etcdutl export, and start the member with the right data once with --force-new-cluster.")
         }
         guard !view.undecided.contains(where: { $0.standing?.isDisputed == true }) else {
             return add(

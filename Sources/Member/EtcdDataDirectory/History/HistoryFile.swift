@@ -111,8 +111,10 @@ package struct HistoryFile: Sendable {
         var record = stored
         let (start, backend) = (log.snapshot.metadata, applier.backend)
         let isNewFile = backend.database.hasNewChecksums
-        // Only a restore leaves a snapshot in term 1, which has no leader.
-        if start.term == 1, backend.consistentIndex <= start.index, isNewFile || record.lineage.origin == nil {
+        // Only a restore leaves a snapshot in term 1, which has no leader. etcd 3.4 applies leases without raising its consistent index.
+        if start.term == 1, log.entries.allSatisfy({ $0.term == 1 }), backend.consistentIndex <= start.index,
+            isNewFile || record.lineage.origin == nil
+        {
             let revision = applier.store.currentRevision
             let hash = try applier.store.view().hashByRevision(revision).hash
             // Leases, users and roles make no revision, so two backups may differ in them alone.

@@ -42,14 +42,19 @@ package struct Successor: ~Copyable {
         }
     }
 
-    /// Whether `own` has puts, and this has none of them any more. Then nothing in the two files shows that they are related.
-    package func sharesNoPut(with own: BackendView) -> Bool {
-        var hasPuts = false
-        try? own.forEach(fromMain: 0) { key, _ in
-            hasPuts = !key.isTombstone
-            return !hasPuts
+    /// Whether this has a put or a deletion of every key that exists in `own`. A compaction may have dropped that, but nothing shows it.
+    package func knowsAllKeys(of own: BackendView) -> Bool {
+        var keys: Set<[UInt8]> = []
+        try? own.forEach(fromMain: 0) { revision, stored in
+            guard let key = try? [UInt8](KeyValueView(stored).key), !key.isEmpty else { return true }
+            if revision.isTombstone { keys.remove(key) } else { keys.insert(key) }
+            return true
         }
-        return hasPuts && firstPut(in: own, since: 0, where: Self.haveOneKey) == nil
+        try? backend.view().forEach(fromMain: 0) { _, stored in
+            if let change = try? KeyValueView(stored) { keys.remove([UInt8](change.key)) }
+            return !keys.isEmpty
+        }
+        return keys.isEmpty
     }
 
     private static func haveOneKey(_ put: UnsafeRawBufferPointer, _ counterpart: UnsafeRawBufferPointer?) -> Bool {

@@ -45,6 +45,7 @@ extension MemberLoop {
     /// Answers another member's comparison.
     func report(_ span: HistorySpan, _ reply: @escaping MemberRequest.Reply<HistoryReport?>) {
         var report = core.position(recordsAt: span.index)
+        report.opponents = core.history.record.opponents
         report.member = core.settings.memberID
         order(.digest(span)) { [unowned self] outcome in
             if case .digest(let digest) = outcome { report.digest = digest }
