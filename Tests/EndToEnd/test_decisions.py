@@ -103,6 +103,23 @@ def test_a_backup_that_differs_only_in_roles_is_not_overwritten(cluster_with):
     assert b"newer" in database(member).read_bytes()
 
 
+def test_members_of_three_backups_say_so_without_a_leader(cluster_with):
+    (source,) = cluster_with(OURS).members
+    cluster = cluster_with(OURS, OURS, OURS)
+    cluster.kill_all()
+    for member in cluster.members:
+        source.put(member.name)
+        source.stop()
+        shutil.rmtree(member.data_dir)
+        restore(database(source), member)
+        source.start()
+        reconnect(source)
+    for member in cluster.members:
+        member.launch()
+    for keys, member in enumerate(cluster.members, 1):
+        assert_waits(member, state="disputed", contents={"keys": keys, "revision": keys + 1})
+
+
 def test_members_that_have_begun_again_do_not_outvote_the_survivor(cluster_with):
     cluster = filled(cluster_with, OURS, OURS, OURS)
     survivor, *others = cluster.members

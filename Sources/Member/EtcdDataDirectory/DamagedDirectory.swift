@@ -137,14 +137,11 @@ package struct DamagedDirectory {
         defer { own.close() }
         let successor = try Successor(at: snapshots.databasePath(index: index), on: disk)
         let view = own.view()
+        // What still reads in a corrupt file may be right. A whole one is known to differ, and unless confirmed may be anybody's.
         let isCovered =
-            switch (damage.kind == .corrupt, history.isConfirmed) {
-            // What still passes its checksums is as this member wrote it.
-            case (true, true): successor.firstDifference(from: view, since: 0) == nil
-            // The file may be anybody's.
-            case (false, false): successor.firstForeignPut(in: view) == nil && successor.knowsAllKeys(of: view)
-            default: successor.firstForeignPut(in: view) == nil
-            }
+            damage.kind == .corrupt
+            ? successor.firstDifference(from: view, since: 0) == nil
+            : successor.firstForeignPut(in: view) == nil && (history.isConfirmed || successor.knowsAllKeys(of: view))
         if !isCovered { _ = try? snapshots.removeDatabases(below: .max) }
         return isCovered
     }

@@ -316,11 +316,7 @@ package final class MemberCore {
             commitWatchdog.heard(from: message.from, index: message.index)
         }
         if message.type == .propose && keepsForLater(message) { return }
-        if message.type == .append || message.type == .heartbeat || message.type == .readIndexResponse,
-            !history.follows(message)
-        {
-            return
-        }
+        guard history.follows(message) else { return }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }
@@ -561,7 +557,9 @@ package final class MemberCore {
     private func send(_ message: Message) {
         var message = message
         // Raft does not use these fields, here or in etcd.
-        if message.type == .append, raft.isProbing(message.to) { message.context = history.record.lineage.encoded }
+        if message.type == .preVote || message.type == .append && raft.isProbing(message.to) {
+            message.context = history.record.lineage.encoded
+        }
         if message.type == .heartbeatResponse { message.index = commitWatchdog.durableIndex }
         if message.type == .vote || message.type == .preVoteResponse && !message.reject {
             watchdog.awaitElection(term: message.term, isCandidate: message.type == .vote)

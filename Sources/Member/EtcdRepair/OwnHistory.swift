@@ -36,14 +36,14 @@ package struct OwnHistory {
     /// The hash of leases, users and roles after the entry at `index`, which is applied. Nil if that is forgotten.
     package func records(at index: UInt64) -> UInt64? { records.last { $0.index <= index }?.digest }
 
-    /// Whether Raft may have this message of a leader. It would take the entries of another history wherever indexes and terms happen
-    /// to match. So a leader sends its lineage with each probe, and one that contradicts this member's is not heard; which of the two
-    /// stops is for their comparisons to find.
+    /// Whether Raft may have `message`. It would mix two histories wherever their indexes and terms happen to match. So pre-votes and
+    /// probes carry their sender's lineage, and one that contradicts this member's is not heard; which of the two stops is for their
+    /// comparisons to find.
     package mutating func follows(_ message: Message) -> Bool {
-        if message.type == .append, !message.context.isEmpty,
-            let theirs = message.context.withUnsafeBytes({ Lineage(decoding: $0) })
-        {
-            if record.lineage.contradicts(theirs) {
+        switch message.type {
+        case .preVote: return !isContradicted(by: message)
+        case .append where !message.context.isEmpty:
+            if isContradicted(by: message) {
                 stranger = (message.from, message.term)
             } else if stranger?.id == message.from {
                 stranger = nil
@@ -52,8 +52,19 @@ package struct OwnHistory {
             if let last = record.lineage.terms.last, last.number == message.term, last.first > message.commit {
                 return false
             }
+        case .readIndexResponse:
+            // A leader has all that was committed in earlier terms.
+            if let last = record.lineage.terms.last, last.number < message.term, last.last > message.index {
+                return false
+            }
+        case .append, .heartbeat: break
+        default: return true
         }
         return stranger?.id != message.from || stranger?.term != message.term
+    }
+
+    private func isContradicted(by message: Message) -> Bool {
+        message.context.withUnsafeBytes { Lineage(decoding: $0) }.map(record.lineage.contradicts) ?? false
     }
 
     /// Why the snapshot in `message` must not replace this store; nil if it may.

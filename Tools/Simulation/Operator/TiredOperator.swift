@@ -90,7 +90,7 @@ final class TiredOperator {
     private func perform(_ action: Action, on machine: SimulatedMachine, _ source: DirectoryImage) {
         let (disk, paths) = (machine.disk, MemberPaths(machine.configuration))
         let database = source.files[DirectoryImage.database] ?? []
-        ledger.operated()
+        if action != .misapply { ledger.operated() }
         if action == .copyDatabase || action == .tidy { ledger.areLineagesTrue = false }
         switch action {
         case .wipe: restart(machine) { try wipe(machine) }

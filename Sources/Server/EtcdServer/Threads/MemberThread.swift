@@ -84,7 +84,7 @@ final class MemberThread: @unchecked Sendable {
     private lazy var conditionLog = ConditionLog(core.settings, logger: logger)
 
     /// - Parameters:
-    ///   - ready: called once when the member serves: it has a leader and has published itself.
+    ///   - ready: called when the member serves: it has a leader and has published itself. Also in each tick of a dispute.
     ///   - removed: called once when this member was removed from the cluster and is to stop.
     ///   - end: receives the reason why the member cannot continue.
     init(ready: @escaping @Sendable () -> Void, removed: @escaping @Sendable () -> Void, end: MemberEnd) {
@@ -295,7 +295,8 @@ final class MemberThread: @unchecked Sendable {
         storeV2?.showCounts(of: core.applier.keyTree)
         answer(orders, turnStart: turnStart, visiting: wantsVisit ? running.watch : nil)
         for body in orders.callbacks { body() }
-        if orders.becomesReady { ready() }
+        // Members in a dispute may never have a leader, and `doctor` must reach them.
+        if orders.becomesReady || orders.hasTicked && loop.refusesClients { ready() }
         if orders.stopsAsRemoved { removed() }
         if let end = orders.end { return lose(end) }
         askVersions(of: orders.asksVersions)

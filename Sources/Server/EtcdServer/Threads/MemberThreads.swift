@@ -21,7 +21,7 @@ final class MemberThreads {
     private var others: [ServiceThread] = []
 
     /// - Parameters:
-    ///   - ready: called once when the member serves: it has a leader and has published itself.
+    ///   - ready: called when the member serves: it has a leader and has published itself. Also in each tick of a dispute.
     ///   - removed: called once when the member was removed from the cluster and is to stop.
     ///   - end: receives the reason why the member cannot continue.
     init(
