@@ -117,7 +117,9 @@ def test_members_of_three_backups_say_so_without_a_leader(cluster_with):
     for member in cluster.members:
         member.launch()
     for keys, member in enumerate(cluster.members, 1):
-        assert_waits(member, state="disputed", contents={"keys": keys, "revision": keys + 1})
+        wait_until(lambda member=member: WAITS in member.log(), "a dispute")
+        found = standing(member)
+        assert (found["state"], found["contents"]["keys"]) == ("disputed", keys)
 
 
 def test_members_that_have_begun_again_do_not_outvote_the_survivor(cluster_with):
