@@ -200,7 +200,7 @@ class Run:
 
         self.wait(is_over, f"{member} to heal", member)
         if is_well and kind == "history" and len(self.ours) > 1:
-            # It learns its lineage again by its second comparison, of the whole store. An injury before that would be a second one.
+            # It learns its lineage again by its second comparison, of the whole store. Until then it is still injured.
             name, url = "swift_etcd_hash_comparisons_total", f"http://{member.endpoint}"
             self.wait(lambda: metrics.scrape(url)[name].value(result="agreed") > 2, f"{member} to learn its lineage", member)
         if is_well:

@@ -42,8 +42,8 @@ extension MemberProcess {
     func followRequests(_ orders: MemberLoop.Orders) {
         followAutopilot(orders)
         for case .integrity(.check(let note)) in orders.notes { judge(note) }
-        for case .integrity(.compared(.agreed, _, _)) in orders.notes {
-            world.recorder.note(.historyCompared, machine.number)
+        for case .integrity(.compared(.agreed, let revision, let differing)) in orders.notes {
+            world.recorder.note(.historyCompared, machine.number, UInt64(revision), UInt64(differing.count))
         }
         for case .integrity(.compared(.undecided, _, let differing)) in orders.notes where !differing.isEmpty {
             world.injuries.disputed(by: machine)

@@ -36,6 +36,8 @@ struct Comparisons {
     /// Revisions up to here need no comparison of their own.
     private var revision: Int64 = 0
     private var undecided = 0
+    /// Where the last opponent was found. A slow comparison of an earlier place says nothing about that.
+    private var disputedIndex: UInt64 = 0
     private var wholeIsDue = Int64.min
     private var wholeMayBegin = Int64.min
     private var wholeFailures: Int64 = 0
@@ -205,10 +207,11 @@ struct Comparisons {
         if verdict == .agreed, !poll.hashes.isEmpty { overruled.formUnion(differing) }
         guard isJudged(poll) else { return verdict }
         out.note(.compared(verdict, revision: comparison.span.through, differing: differing))
-        if verdict != .outvoted, isWhole || !dispute.needsWholeStore {
+        if verdict != .outvoted, poll.own.index >= disputedIndex, isWhole || !dispute.needsWholeStore {
             dispute.drop(verdict == .agreed ? dispute.opponents : Set(agreeing), &out)
         }
         if verdict == .undecided, !differing.isEmpty {
+            if !dispute.opponents.isSuperset(of: differing) { disputedIndex = max(disputedIndex, poll.own.index) }
             if !dispute.isOpen { wholeMayBegin = .min }
             dispute.add(differing, inWholeStore: isWhole || !isWholeCompared(facts), now: facts.now, &out)
         }

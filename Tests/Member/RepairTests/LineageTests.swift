@@ -98,6 +98,13 @@ extension Lineage {
         #expect(follows == isHeard)
     }
 
+    @Test func aTermBeginsInOnePlaceForAllWhoHaveSeenThat() {
+        #expect(Lineage(".a .bc").contradicts(Lineage(".a. .x")))
+        var late = Lineage(".a").at(4)
+        late.note(Entry(term: 3, index: 5, data: Array("c".utf8)))
+        #expect(!late.contradicts(Lineage(".a .bc")) && !Lineage(".a .bc").contradicts(late))
+    }
+
     @Test func aChangedEncodingIsRefusedOrWellFormed() {
         let lineage = Lineage(".abc .de .f", origin: .max)
         let bytes = lineage.encoded

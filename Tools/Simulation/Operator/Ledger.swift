@@ -109,6 +109,7 @@ final class Ledger {
 
     /// The keys for which a voter has another value than `process`, and no majority the same.
     private func contestedKeys(of process: MemberProcess) -> Set<String> {
+        guard process.machine.isAtHome else { return [] }
         let voters = world.machines.filter { process.core.confState.voters.contains($0.memberID) }
         let stores = voters.map(contents)
         let contested = contents(on: process.machine).filter { key, value in

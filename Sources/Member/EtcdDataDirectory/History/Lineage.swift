@@ -53,6 +53,8 @@ package struct Lineage: Codable, Equatable, Sendable {
     package private(set) var terms: [Term] = []
     /// The last entry that is accounted for.
     package private(set) var through: UInt64
+    /// The last entry that was not seen, since it came in a snapshot without a lineage; 0 for none.
+    private var lastUnseen: UInt64 = 0
 
     package init(origin: UInt64?, through: UInt64 = 0) {
         self.origin = origin
@@ -62,6 +64,7 @@ package struct Lineage: Codable, Equatable, Sendable {
     /// `entry` is committed. Entries come in order, and may come again after a start.
     package mutating func note(_ entry: Entry) {
         guard entry.index > through else { return }
+        if entry.index > through + 1 { lastUnseen = entry.index - 1 }
         through = entry.index
         guard !entry.data.isEmpty else { return }
         if terms.last?.number == entry.term { return terms[terms.count - 1].last = entry.index }
@@ -79,6 +82,7 @@ package struct Lineage: Codable, Equatable, Sendable {
     package func at(_ index: UInt64) -> Lineage {
         var result = self
         if through < index && holdsNothing { result.origin = nil }
+        if through < index { result.lastUnseen = index }
         result.through = index
         result.terms.removeAll { $0.first > index }
         for place in result.terms.indices { result.terms[place].last = min(result.terms[place].last, index) }
@@ -103,6 +107,7 @@ package struct Lineage: Codable, Equatable, Sendable {
                 adopted.append(term)
             }
         }
+        adopted.lastUnseen = max(adopted.lastUnseen, lastUnseen)
         adopted.through = through
         self = adopted
     }
@@ -140,11 +145,16 @@ package struct Lineage: Codable, Equatable, Sendable {
         terms.contains { own in
             other.terms.contains { theirs in
                 guard own.number != theirs.number else {
-                    return own.first == theirs.first && own.fingerprint != theirs.fingerprint
+                    if own.first == theirs.first { return own.fingerprint != theirs.fingerprint }
+                    return own.first > theirs.first ? hasSeenBeginning(of: own) : other.hasSeenBeginning(of: theirs)
                 }
                 return own.number < theirs.number ? own.last >= theirs.first : theirs.last >= own.first
             }
         }
+    }
+
+    private func hasSeenBeginning(of term: Term) -> Bool {
+        lastUnseen == 0 || terms.contains { $0.number < term.number && $0.last > lastUnseen }
     }
 
     /// Whether it is as ``note(_:)`` makes them. What comes from a file or another member is not used otherwise.
@@ -165,6 +175,7 @@ extension Lineage {
                 writer.alwaysVarint(4, number)
             }
         }
+        writer.varint(5, lastUnseen)
         return writer.bytes
     }
 
@@ -179,6 +190,7 @@ extension Lineage {
                 case 2: isOriginChosen = try reader.bool(tag)
                 case 3: through = try reader.varint(tag)
                 case 4: try reader.appendVarints(tag, to: &numbers)
+                case 5: lastUnseen = try reader.varint(tag)
                 default: try reader.skip(tag)
                 }
             }
