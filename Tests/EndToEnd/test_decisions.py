@@ -270,3 +270,21 @@ def test_a_difference_in_users_is_found(cluster_with):
     member.launch()
     wait_until(lambda: REPAIRED in member.log(), "the repair")
     assert "leases, users or roles" in member.log()
+
+
+def test_backups_of_one_state_form_a_cluster_however_they_are_compacted(cluster_with):
+    (source,) = filled(cluster_with, OURS).members
+    revisions = [source.put("k20", value).header.revision for value in ("first", "second", "third")]
+    cluster = cluster_with(OURS, OURS, OURS)
+    cluster.kill_all()
+    for member, revision in zip(cluster.members, revisions, strict=True):
+        source.ask("KV.Compact", revision=revision, physical=True)
+        source.stop()
+        shutil.rmtree(member.data_dir)
+        restore(database(source), member)
+        source.start()
+        reconnect(source)
+    for member in cluster.members:
+        member.launch()
+    assert [serves(member) for member in cluster.members] == ["third"] * 3
+    assert [standing(member)["state"] for member in cluster.members] == ["serving"] * 3

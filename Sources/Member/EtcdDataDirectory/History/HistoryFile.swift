@@ -115,18 +115,23 @@ package struct HistoryFile: Sendable {
         if start.term == 1, log.entries.allSatisfy({ $0.term == 1 }), backend.consistentIndex <= start.index,
             isNewFile || record.lineage.origin == nil
         {
-            let revision = applier.store.currentRevision
-            let hash = try applier.store.view().hashByRevision(revision).hash
-            // Leases, users and roles make no revision, so two backups may differ in them alone.
-            let records = applier.lessor.digest ^ applier.auth.state.digest
-            let origin = (UInt64(truncatingIfNeeded: revision) << 32 | UInt64(hash)) ^ records
-            record = HistoryRecord(Lineage(origin: origin, through: start.index))
+            record = HistoryRecord(Lineage(origin: try Self.origin(of: applier), through: start.index))
             record.confirmedRevision = 0
             try? write(record)
         } else if isNewFile {
             record.confirmedRevision = backend.consistentIndex == 0 ? 0 : nil
         }
         return continuing(record, log)
+    }
+
+    /// The hash of what exists in a restored store. Its history is left out, since backups of one state may be compacted differently.
+    private static func origin(of applier: Applier) throws(StoreError) -> UInt64 {
+        let revision = applier.store.currentRevision
+        var hash: UInt32 = 0
+        _ = try applier.store.view().range(key: [0], end: [0]) { hash = CRC32C.update(hash, $0.encoded) }
+        // Leases, users and roles make no revision, so two backups may differ in them alone.
+        let records = applier.lessor.digest ^ applier.auth.state.digest
+        return (UInt64(truncatingIfNeeded: revision) << 32 | UInt64(hash)) ^ records
     }
 
     /// The entries up to the snapshot, if the log still shows that the store began empty. That tells the history of a directory
