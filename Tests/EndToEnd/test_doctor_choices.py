@@ -186,3 +186,38 @@ def test_a_member_with_another_log_is_replaced(cluster_with) -> None:
     replace_as_advised(first, choice(cluster, first, "member replace")[0])
     wait_value(cluster.members, VALUE)
     wait_well(cluster)
+
+
+def members_finding(cluster: Cluster, words: str) -> Report:
+    def printed() -> Report | None:
+        report = Report(cluster.endpoints(), "--skip=hashes", "--command-timeout=1s")
+        return report if words in repr(report) else None
+
+    return wait_until(printed, f"the doctor to say {words}", interval=0.25)
+
+
+def test_a_member_that_waits_for_its_cluster_is_shown_with_its_store(cluster_with) -> None:
+    cluster = cluster_with(*[OURS] * 4)
+    assert all(member.id for member in cluster.members)
+    cluster.wait_applied(cluster.members[0].put("key", VALUE.decode()).header.revision)
+    for member in cluster.members[1:]:
+        member.stop()
+    waiting = cluster.members[1]
+    waiting.launch()
+    report = members_finding(cluster, f"{waiting.name} (revision 2, 1 key, ")
+    assert "2 of 4 voters respond" in repr(report) and not report.commands("members"), report
+
+
+def test_a_store_of_another_cluster_at_a_members_address_is_shown(outvoted: Cluster, directory: Path) -> None:
+    first = outvoted.members[0]
+    first.launch()
+    typed([choice(outvoted, first, "--give-way")[0]])
+    wait_well(outvoted)
+    first.stop()
+    shutil.rmtree(first.data_dir)
+    succeeds("snapshot", "restore", directory / "backup", "--name", first.name, "--data-dir", first.data_dir,
+             "--initial-cluster", first.initial_cluster, "--initial-advertise-peer-urls", first.peer_url,
+             "--initial-cluster-token", "another")
+    first.launch()
+    report = members_finding(outvoted, f"At the peer URL of {first.name} runs ")
+    assert "(revision 2, 1 key, " in repr(report) and not report.commands("members"), report

@@ -6,6 +6,8 @@ package struct Standing: Codable, Equatable, Sendable {
 
     package enum State: String, Codable, Sendable {
         case serving
+        /// It has not applied an entry of this run yet, so only its peer port answers.
+        case starting
         /// It differs from its opponents, and no majority shows which is right.
         case disputed
         /// It waits for a store, or for the members that can give one.

@@ -29,9 +29,10 @@ extension Examination {
                     + "again later; it keeps its directory.",
                 [writer.line(["member", "remove", NumberText.hex(member.id)], at: donors.compactMap(\.endpoint?.url))])
         } else {
+            let absent = silent.filter { !$0.isUnderRepair }
             let first =
-                silent.isEmpty
-                ? "No quorum has one store. If" : "Bring back \(Self.names(silent)). If that cannot be done and"
+                absent.isEmpty
+                ? "No quorum has one store. If" : "Bring back \(Self.names(absent)). If that cannot be done and"
             offer(
                 member, "\(lead) \(first) the data of \(name) is the right one, save it. \(Self.forcing(name))",
                 saving(member))

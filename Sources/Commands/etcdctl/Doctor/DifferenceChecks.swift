@@ -61,14 +61,19 @@ extension Examination {
     /// The members with the newest revision, the keys and the last write that any of them is known to have.
     func described(_ side: [MemberView]) -> String {
         let extents = side.compactMap { $0.standing?.contents ?? facts.extents[$0.id] }
+        return Self.names(side) + Self.described(extents, writtenAt: side.compactMap(\.standing?.writtenAt).max())
+    }
+
+    /// In parentheses after a space; empty if nothing is known.
+    static func described(_ extents: [StoreExtent], writtenAt: Int64?) -> String {
         let newest = extents.map(\.revision).max()
         let revision = newest.map { "revision \($0)" }
         let keys = extents.filter { $0.revision == newest }.compactMap(\.keys).first.map {
             "\($0) \($0 == 1 ? "key" : "keys")"
         }
-        let written = side.compactMap(\.standing?.writtenAt).max().map { "file written \(Self.time(Double($0)))" }
+        let written = writtenAt.map { "file written \(Self.time(Double($0)))" }
         let parts = [revision, keys, written].compactMap(\.self)
-        return Self.names(side) + (parts.isEmpty ? "" : " (\(parts.joined(separator: ", ")))")
+        return parts.isEmpty ? "" : " (\(parts.joined(separator: ", ")))"
     }
 
     func saving(_ member: MemberView) -> [String] {

@@ -90,7 +90,19 @@ extension Examination {
         let name = member.label
         let urls = member.listed.clientURLs.joined(separator: ",")
         let reason = member.obstacle.map(Self.explained) ?? "another member responds there"
-        if member.obstacle?.kind == .access {
+        if let occupant = member.occupant {
+            add(
+                .critical, member,
+                "At the peer URL of \(name) runs \(occupant.member) of cluster \(occupant.cluster)"
+                    + Self.described([occupant.contents].compactMap(\.self), writtenAt: occupant.writtenAt)
+                    + ", from \(occupant.dataDirectory). Its store may be the only copy of its keys: look at it with "
+                    + "etcdutl export before you choose. The others: \(described(view.voters.filter(\.isServing))).")
+        } else if member.standing?.isStarting == true {
+            add(
+                .warning, member,
+                "\(described([member])) runs, and serves no clients until it has caught up with a leader. If that lasts, see "
+                    + "its log, and keep its directory.")
+        } else if member.obstacle?.kind == .access {
             // No user can log in at a learner, and its metrics say the same.
             guard !member.listed.isLearner || member.state == nil else { return }
             add(.unchecked, member, "No status from \(name): \(reason).")

@@ -6,6 +6,8 @@ struct ClusterFacts: Sendable {
     var metrics: [String: Observed<MemberMetrics>] = [:]
     /// What members of swift-etcd have told about their stores.
     var standings: [MemberStanding] = []
+    /// The same from the peer URLs of the members that are silent to clients, by the listed member's ID. Another may run there.
+    var standingsAtPeerURLs: [UInt64: MemberStanding] = [:]
     /// The attempts to compare hashes, each by member.
     var hashes: [[UInt64: Observed<StoreHash>]] = []
     /// The attempts to compare what hashes do not cover, each with the items that each member has.

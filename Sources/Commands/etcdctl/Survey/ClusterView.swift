@@ -25,10 +25,12 @@ struct ClusterView {
             list
             ?? Dictionary(grouping: responding, by: \.id).map { ListedMember(id: $0, isLearner: $1[0].isLearner) }
         members = known.sorted { ($0.name, $0.id) < ($1.name, $1.id) }.map { listed in
-            let standing = facts.standings.first {
-                $0.id == listed.id && [0, UInt64($0.cluster, radix: 16)].contains(clusterID)
+            let isItself = { (standing: MemberStanding) in
+                standing.id == listed.id && [0, UInt64(standing.cluster, radix: 16)].contains(clusterID)
             }
-            return MemberView(listed, endpoints, metrics, standing)
+            let atPeerURL = facts.standingsAtPeerURLs[listed.id]
+            let standing = (facts.standings + [atPeerURL].compactMap(\.self)).first(where: isItself)
+            return MemberView(listed, endpoints, metrics, standing, occupant: standing == nil ? atPeerURL : nil)
         }
         (self.clusterID, self.endpoints, self.strangers, isListed) = (clusterID, endpoints, strangers, list != nil)
     }
@@ -68,12 +70,16 @@ struct MemberView {
     let advertised: [EndpointFacts]
     let metrics: MemberMetrics?
     let standing: MemberStanding?
+    /// That of another member, or one of another cluster, that runs at its peer URL.
+    let occupant: MemberStanding?
     /// Whether other members hear from it; nil if that is not known.
     let isConnected: Bool?
 
     fileprivate init(
-        _ listed: ListedMember, _ endpoints: [EndpointFacts], _ all: [MemberMetrics], _ standing: MemberStanding?
+        _ listed: ListedMember, _ endpoints: [EndpointFacts], _ all: [MemberMetrics], _ standing: MemberStanding?,
+        occupant: MemberStanding?
     ) {
+        self.occupant = occupant
         self.listed = listed
         self.standing = standing
         advertised = endpoints.filter { endpoint in listed.clientURLs.contains { Self.isSame($0, endpoint.url) } }
@@ -110,7 +116,7 @@ struct MemberView {
     }
 
     /// Whether it said anything at all to this machine.
-    var responds: Bool { state != nil || isUnderRepair || (obstacle?.kind ?? .silence) != .silence }
+    var responds: Bool { state != nil || standing?.isStarting == true || isUnderRepair || (obstacle?.kind ?? .silence) != .silence }
 
     /// Whether it is seen to work: a voter by a linearizable read, a learner by following the leader. A learner cannot log
     /// anyone in, but even to refuse it must have caught up once.

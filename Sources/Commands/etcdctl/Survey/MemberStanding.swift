@@ -29,6 +29,8 @@ struct MemberStanding: Decodable, Equatable, Sendable {
     var opponentIDs: [UInt64] { (opponents ?? []).compactMap { UInt64($0, radix: 16) } }
     /// It differs from others, and no majority shows which is right.
     var isDisputed: Bool { state == "disputed" }
+    /// It runs, and waits for its cluster before it serves clients.
+    var isStarting: Bool { state == "starting" }
     /// It has withdrawn, and will not take the cluster's store by itself.
     var isUndecided: Bool { state == "undecided" }
 }

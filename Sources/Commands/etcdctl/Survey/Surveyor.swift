@@ -38,7 +38,11 @@ struct Surveyor: Sendable {
         await ask(advertised, areGiven: false, metricsURLs: [], into: &facts)
         let view = ClusterView(facts)
         let committed = view.members.compactMap(\.status?.committed).max() ?? 0
+        let silent = view.members.filter { $0.status == nil && !$0.isUnderRepair }.prefix(Self.mostAdvertised)
+        let peerURLs = silent.flatMap { member in member.listed.peerURLs.prefix(1).map { (id: member.id, url: $0) } }
+        async let atPeerURLs = each(peerURLs) { ($0.id, await calls.standing($0.url)) }
         facts.endpoints = await each(view.endpoints) { await examine($0, committed: committed) } + view.strangers
+        for (id, standing) in await atPeerURLs { facts.standingsAtPeerURLs[id] = standing }
         let ours = facts.metrics.filter { $0.value.value.map { $0.isSwiftEtcd || $0.isUnderRepair } ?? false }
         facts.standings = await each(ours.keys.sorted()) { await calls.standing($0) }.compactMap(\.self)
         return facts

@@ -89,6 +89,8 @@ package struct MemberOverview: Sendable {
     package var contents: StoreContents
     /// The members whose stores differ from this one's, while no majority shows which is right.
     package var opponents: Set<UInt64>
+    /// Whether it has applied an entry of this run, and so serves clients.
+    package var isReady: Bool
 }
 
 /// The store's file at a commit.
@@ -103,7 +105,7 @@ extension MemberLoop {
     /// Takes a request, as ``take(_:)`` takes an event.
     package func take(request: MemberRequest) {
         switch request {
-        case .overview(let reply): answer(reply, MemberOverview(core))
+        case .overview(let reply): answer(reply, MemberOverview(core, isReady: integrity.isReady))
         case .raftStatus(let reply): answer(reply, core.raft.status)
         case .database(let reply): afterNextCommit { [unowned self] in answer(reply, DatabaseCopy(core)) }
         case .defragment(let reply): perform(.defragment(then: LoopAction.replying(reply)))
@@ -157,13 +159,13 @@ extension MemberCore {
 }
 
 extension MemberOverview {
-    fileprivate init(_ core: MemberCore) {
+    fileprivate init(_ core: MemberCore, isReady: Bool) {
         let (applier, header) = (core.applier, core.header)
         self.init(
             header: header, cluster: applier.cluster, leader: core.leader, committedIndex: core.committedIndex,
             appliedIndex: core.appliedIndex, storageVersion: applier.toldStorageVersion,
             fileSize: applier.backend.fileSize, sizeInUse: applier.backend.sizeInUse, alarms: applier.raisedAlarms,
-            contents: core.contents, opponents: core.history.record.opponents)
+            contents: core.contents, opponents: core.history.record.opponents, isReady: isReady)
     }
 }
 

@@ -124,15 +124,7 @@ final class HTTPService: Sendable {
     }
 
     private func standing(_ call: HTTPCall) {
-        member.ask(
-            .overview { [paths] overview in
-                var standing = Standing(
-                    overview.opponents.isEmpty ? .serving : .disputed, memberID: overview.header.memberID,
-                    clusterID: overview.header.clusterID, paths)
-                standing.opponents = overview.opponents.sorted().map(Identity.text)
-                standing.contents = overview.contents
-                standing.answer(call, database: paths.database)
-            })
+        member.ask(.overview { [paths] in Standing($0, paths).answer(call, database: paths.database) })
     }
 
     private func version(_ call: HTTPCall) {

@@ -1,6 +1,8 @@
+import EtcdDataDirectory
 import EtcdMemberCore
 import EtcdMembership
 import EtcdPeerTransport
+import EtcdRepair
 import Logging
 
 /// Answers what other members ask on the peer port, apart from Raft's traffic.
@@ -12,9 +14,14 @@ final class PeerService: Sendable {
     private let batchers: RequestBatchers
     let status: MemberStatus
     let hashes: HashStore
+    private let paths: MemberPaths
     let logger: Logger
 
-    init(member: MemberThread, batchers: RequestBatchers, status: MemberStatus, hashes: HashStore, logger: Logger) {
+    init(
+        member: MemberThread, batchers: RequestBatchers, status: MemberStatus, hashes: HashStore, paths: MemberPaths,
+        logger: Logger
+    ) {
+        self.paths = paths
         self.logger = logger
         self.member = member
         self.batchers = batchers
@@ -30,6 +37,7 @@ final class PeerService: Sendable {
         case HashStore.path: hashKV(call)
         case RepairProtocol.historyPath: reportHistory(call)
         case RepairProtocol.storePath: offerStore(call)
+        case Standing.path: standing(call)
         case LeaseInternal.renewalPath: renewLease(call)
         case LeaseInternal.questionPath: leaseTimeToLive(call)
         case LeaseBatch.path: answerLeaseBatch(call)
@@ -59,6 +67,12 @@ final class PeerService: Sendable {
                         headers: [("content-type", "application/json"), ("server", PeerQueries.Versions.ownProduct)],
                         body: overview.versions))
             })
+    }
+
+    /// For `doctor`. As in etcd, the client port is silent until the member is ready, and its store may be the only good one.
+    private func standing(_ call: PeerCall) {
+        if refuseAllBut(["GET"], call) { return }
+        member.ask(.overview { [paths] in Standing($0, paths).answer(call, database: paths.database) })
     }
 
     /// Answers whether the cluster is being downgraded. New members ask this before they join.

@@ -210,7 +210,7 @@ final class RunningMember: @unchecked Sendable {
             hashers: hashers, readers: readers, publisher: publisher, logger: logger, metrics: metrics.store)
         self.hashes = hashes
         let peerService = PeerService(
-            member: member, batchers: batchers, status: status, hashes: hashes, logger: logger)
+            member: member, batchers: batchers, status: status, hashes: hashes, paths: opened.paths, logger: logger)
         peers = PeerTransport(
             group: peerGroup,
             settings: PeerTransport.Settings(
