@@ -46,7 +46,7 @@ CALL_BUDGETS = {
     ("put", 1_000_000): 75,
 }
 
-# Of these rounds the lowest counts: commits and timers go by the clock, so a busy machine has more of them for each call.
+# Of these rounds the lowest counts: some have a commit, or a look at the leases.
 ROUNDS, CALLS_IN_A_ROUND = 8, 10
 
 

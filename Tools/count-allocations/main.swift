@@ -35,6 +35,8 @@ guard arguments.count == 3 else {
 }
 var configuration = EtcdMember.Configuration(dataDirectory: arguments[1])
 configuration.clientURLs = [arguments[2]]
+// Commits and ticks go by the clock, so on a slow disk each call would have more of them. Commits still follow bytes and operations.
+configuration.flags = ["backend-batch-interval": "1h", "heartbeat-interval": "10000", "election-timeout": "50000"]
 configuration.logger.logLevel = .error
 let member = try EtcdMember(configuration)
 Task {
