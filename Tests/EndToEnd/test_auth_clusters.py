@@ -392,3 +392,17 @@ def test_a_follower_of_ours_shows_the_leader_who_promotes(cluster_with):
     set_up(UserCalls(leader))
     root = user(follower, "root", "root")
     wait_until(lambda: not isinstance(root.call("Cluster.MemberPromote", ID=identity), Failure), "the promotion", interval=0.1)
+
+
+@pytest.mark.parametrize("keys, grants", [(10, 120), (3, 120), (60, 200)])
+def test_permissions_of_one_key_are_kept_in_etcds_order(cluster_with, keys, grants):
+    """A grant replaces a permission only if that is the first of its key, and etcd's sort is not stable."""
+    ours, genuine = cluster_with(OURS, "3.5").members
+    draw = random.Random(SEED)
+    ours.ask("Auth.RoleAdd", name="app")
+    for number in range(grants):
+        key = b"/app/%02d" % draw.randrange(keys)
+        perm = {"permType": draw.randrange(3), "key": key, "range_end": draw.choice([b"", key + b"0", key + b"1"])}
+        ours.ask("Auth.RoleGrantPermission", name="app", perm=perm)
+        if number % 10 == 9:
+            assert ours.ask("Auth.RoleGet", role="app").perm == genuine.ask("Auth.RoleGet", role="app").perm

@@ -212,7 +212,7 @@ package final class AuthStore {
             role.permissions[first] = permission
         } else {
             role.permissions.append(permission)
-            role.permissions.sort { $0.key.lexicographicallyPrecedes($1.key) }
+            role.permissions = GoSort.sorted(role.permissions) { $0.key.lexicographicallyPrecedes($1.key) }
         }
         put(role)
         publisher.note(.permissionGranted(permission, to: Self.text(name)))
