@@ -288,3 +288,16 @@ def test_backups_of_one_state_form_a_cluster_however_they_are_compacted(cluster_
         member.launch()
     assert [serves(member) for member in cluster.members] == ["third"] * 3
     assert [standing(member)["state"] for member in cluster.members] == ["serving"] * 3
+
+
+def test_members_that_join_a_forced_cluster_get_its_store_and_not_its_log(cluster_with):
+    cluster = filled(cluster_with, OURS)
+    (member,) = cluster.members
+    member.stop()
+    other_value(database(member))
+    member.start("--force-new-cluster")
+    reconnect(member)
+    chosen = member.get("k20")
+    assert chosen.startswith(MARK.upper().decode())
+    cluster.add(OURS)
+    assert [serves(one) for one in cluster.members] == [chosen] * 2

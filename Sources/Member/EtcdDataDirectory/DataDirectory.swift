@@ -183,6 +183,8 @@ package struct DataDirectory {
             try stateMachine.open(backend, snapshot: restored.snapshot)
         }
         if let note = SavedState.note(onLeftovers: applier.store) { restored.notes.append(note) }
+        // The operator has chosen this database, which need not be what the log makes.
+        if !isNew && configuration.forcesNewCluster { applier.leaveLogBehind(through: restored.hardState.commit) }
         try restored.checkLog()
         try restored.commitApplied(backend)
         let history = try explaining("cannot read the database") { try historyFile.load(restored, applier) }
