@@ -301,3 +301,22 @@ def test_members_that_join_a_forced_cluster_get_its_store_and_not_its_log(cluste
     assert chosen.startswith(MARK.upper().decode())
     cluster.add(OURS)
     assert [serves(one) for one in cluster.members] == [chosen] * 2
+
+
+def test_a_backup_is_restored_on_one_member_after_the_other(cluster_with):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    first, *others = cluster.followers() + [cluster.leader()]
+    backup = first.directory / "backup.db"
+    first.stop()
+    shutil.copy(database(first), backup)
+    shutil.rmtree(first.data_dir)
+    restore(backup, first)
+    first.launch()
+    wait_until(lambda: "its former cluster still runs" in first.log() or WAITS in first.log(), "the old cluster to be met")
+    cluster.kill_all()
+    for member in others:
+        shutil.rmtree(member.data_dir)
+        restore(backup, member)
+    for member in cluster.members:
+        member.launch()
+    assert all(serves(member).startswith(MARK.decode()) for member in cluster.members)

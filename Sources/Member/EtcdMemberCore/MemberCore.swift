@@ -415,7 +415,7 @@ package final class MemberCore {
             tellStateMachine()
             applyCommitted(now: now, &budget)
         } while raft.hasReady
-        if let damage = raft.damage { output.refusal = StartError("\(LostLog(damage))") }
+        if let damage = raft.damage { output.refusal = StartError("\(LostLog(damage, in: log))") }
         _ = applier.lessor.plan(limit: max(0, budget))
         if applier.isOutOfSpace { quota.raised() }
         output.commits = applier.takeCommits()

@@ -13,11 +13,19 @@ package struct LostLog: Error, CustomStringConvertible {
         + "and run `etcdctl member replace`, which gives it a new id."
 
     package let description: String
+    /// A restore begins another history, in which the member has promised nothing yet.
+    private let isJustRestored: Bool
 
-    init(_ damage: LogDamage) { description = "\(damage) \(Self.remedy)" }
+    init(_ damage: LogDamage, in log: MemoryLogStorage) {
+        // Only a restore leaves a snapshot in term 1, which has no leader.
+        isJustRestored = log.firstIndex > 1 && (try? log.term(of: log.lastIndex)) == 1
+        let restored = "This member was restored, and its former cluster still runs: stop or restore the other members, too."
+        description = "\(damage) \(isJustRestored ? restored + " " : "")\(Self.remedy)"
+    }
 
     /// Keeps the member from starting again, if its disk allows that.
     package func mark(_ paths: MemberPaths, on disk: any Disk) {
+        guard !isJustRestored else { return }
         try? DirectoryMark.logLost.set(description, paths, on: disk)
     }
 }
@@ -59,7 +67,8 @@ package struct OpenedMember {
         // The next leader would not know what this member had acknowledged.
         if let reason = DirectoryMark.logLost.reason(paths, on: disk) {
             throw StartError(
-                "\(reason) If its own log is back, or to force a new cluster from it, remove \(DirectoryMark.logLost.path(paths))."
+                "\(reason) If its own log is back, if all members were rolled back, or to force a new cluster from it, remove "
+                    + "\(DirectoryMark.logLost.path(paths))."
             )
         }
         try RepairMark.refuseStart(configuration, on: disk, logOptions: surroundings.logOptions)
