@@ -118,6 +118,9 @@ final class SimulatedMachine {
                 world.observer.started(process)
             }
             process.checkStore(when: "start")
+            for other in world.machines where other !== self {
+                other.process?.send(.loop(.connected(process.opened.memberID)))
+            }
             process.begin()
         } catch let error as StartError where error.isDatabaseCorrupt && !powerIsLost {
             beginRepair(DatabaseDamage(error.description))

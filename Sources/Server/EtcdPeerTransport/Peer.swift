@@ -113,6 +113,7 @@ final class Peer {
     /// The peer, whose server has `version`, has opened one of its streams.
     func attach(_ connection: PeerServerConnection, _ kind: StreamKind, version: String) {
         status.serverVersion = version
+        if kind == .appends { core.events.connected(id) }
         (kind == .appends ? appends : messages).attach(connection)
         flush()
         activate()

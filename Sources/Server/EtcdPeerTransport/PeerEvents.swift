@@ -10,6 +10,8 @@ package struct PeerEvents: Sendable {
     /// Nothing listens at this peer's address any more: its process has exited. Called at each attempt to connect to
     /// it.
     package var gone: @Sendable (UInt64) -> Void
+    /// This peer has opened its stream for appends.
+    package var connected: @Sendable (UInt64) -> Void
     /// Whether a snapshot to a peer arrived.
     package var snapshotReported: @Sendable (_ to: UInt64, _ succeeded: Bool) -> Void
     /// A peer says that this member was removed from the cluster.
@@ -21,12 +23,14 @@ package struct PeerEvents: Sendable {
     package init(
         received: @escaping @Sendable (ReceivedMessages) -> Void, unreachable: @escaping @Sendable (UInt64) -> Void,
         gone: @escaping @Sendable (UInt64) -> Void = { _ in },
+        connected: @escaping @Sendable (UInt64) -> Void = { _ in },
         snapshotReported: @escaping @Sendable (UInt64, Bool) -> Void, removed: @escaping @Sendable () -> Void,
         request: @escaping @Sendable (PeerCall) -> Void
     ) {
         self.received = received
         self.unreachable = unreachable
         self.gone = gone
+        self.connected = connected
         self.snapshotReported = snapshotReported
         self.removed = removed
         self.request = request

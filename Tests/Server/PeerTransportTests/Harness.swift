@@ -18,6 +18,7 @@ final class Log: Sendable {
         var untaken: [ReceivedMessages] = []
         var batches = 0
         var unreachable: [UInt64] = []
+        var connected: [UInt64] = []
         var snapshots: [(to: UInt64, succeeded: Bool)] = []
         var removals = 0
         var requests: [PeerRequest] = []
@@ -101,6 +102,7 @@ final class Node: Sendable {
                     let replies = reply(received.messages)
                     holder.transport.withLock { $0 }?.send(replies)
                 }, unreachable: { id in log.change { $0.unreachable.append(id) } },
+                connected: { id in log.change { $0.connected.append(id) } },
                 snapshotReported: { id, succeeded in log.change { $0.snapshots.append((id, succeeded)) } },
                 removed: { log.change { $0.removals += 1 } },
                 request: { call in

@@ -28,6 +28,7 @@ import Testing
         #expect(atTwo.received.filter { $0.type == .heartbeat }.map(\.commit) == (0..<50).map { UInt64(10 * $0) })
         #expect(atOne.received.filter { $0.type == .appendResponse }.map(\.index) == (0..<50).map { UInt64(10 * $0) })
         #expect(one.log.now.unreachable.isEmpty)
+        #expect(one.log.now.connected.contains(2))
         try await one.stop()
         try await two.stop()
     }

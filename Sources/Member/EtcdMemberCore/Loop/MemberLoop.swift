@@ -47,6 +47,8 @@ package final class MemberLoop {
         case unreachable(UInt64)
         /// The process of this member has exited.
         case gone(UInt64)
+        /// This member has opened its stream for appends.
+        case connected(UInt64)
         case snapshotReported(to: UInt64, succeeded: Bool)
         /// The versions of the servers asked about by ``Orders/asksVersions``; nil for a member that did not answer.
         case versions([ClusterVersion?])
@@ -214,6 +216,8 @@ package final class MemberLoop {
             core.reportUnreachable(peer)
             if peer == core.leader { requests.forgetFlights() }
         case .gone(let peer): if core.processEnded(of: peer, now: now) { note(.leaderEnded(peer)) }
+        // It may be another process, with another log. Raft probes it then, and a probe tells the leader's history.
+        case .connected(let peer): core.reportUnreachable(peer)
         case .snapshotReported(let peer, let succeeded): core.reportSnapshot(to: peer, succeeded: succeeded)
         case .versions(let servers): versions.take(servers, core, now: now)
         case .removedByPeers: perform(.membership(.removed))

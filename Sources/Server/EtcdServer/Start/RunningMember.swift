@@ -223,6 +223,7 @@ final class RunningMember: @unchecked Sendable {
                 received: { member.visit(forRaft: .received($0)) },
                 unreachable: { member.send(.loop(.unreachable($0))) },
                 gone: { member.send(.loop(.gone($0))) },
+                connected: { member.send(.loop(.connected($0))) },
                 snapshotReported: { member.send(.loop(.snapshotReported(to: $0, succeeded: $1))) },
                 removed: { member.send(.loop(.removedByPeers)) }, request: { peerService.answer($0) }))
         let releases = PeerReleases(peers, logger: logger)
