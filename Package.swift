@@ -198,7 +198,8 @@ let memberTargets = group(
         library(
             "EtcdRepair",
             [
-                "EtcdChecksum", "EtcdConfiguration", "EtcdDataDirectory", "EtcdInvariants", "EtcdMembership",
+                "EtcdBackend", "EtcdChecksum", "EtcdConfiguration", "EtcdDataDirectory", "EtcdInvariants",
+                "EtcdMembership",
                 "EtcdMVCC",
                 "EtcdRaftMessages", "EtcdWireFormat",
             ]),

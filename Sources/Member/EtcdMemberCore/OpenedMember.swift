@@ -19,7 +19,8 @@ package struct LostLog: Error, CustomStringConvertible {
     init(_ damage: LogDamage, in log: MemoryLogStorage) {
         // Only a restore leaves a snapshot in term 1, which has no leader.
         isJustRestored = log.firstIndex > 1 && (try? log.term(of: log.lastIndex)) == 1
-        let restored = "This member was restored, and its former cluster still runs: stop or restore the other members, too."
+        let restored =
+            "This member was restored, and its former cluster still runs: stop or restore the other members, too."
         description = "\(damage) \(isJustRestored ? restored + " " : "")\(Self.remedy)"
     }
 

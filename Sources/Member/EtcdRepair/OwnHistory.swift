@@ -79,13 +79,15 @@ package struct OwnHistory {
         return nil
     }
 
-    /// The first revision that must be compared with the store that has come with `message`. Within one history, both have been
-    /// compared with a majority up to there.
-    package func firstUncomparedRevision(for message: Message) -> Int64 {
-        guard let label = SnapshotLabel(message), label.isConfirmed,
-            label.lineage.relation(to: record.lineage) == .continues
-        else { return 0 }
-        return record.confirmedRevision ?? 0
+    /// What the store that has come with `message` must be shown to have.
+    package func demand(on message: Message) -> SnapshotIntake.Demand {
+        // A leader of etcd, or a member that has just come from it, cannot tell its history.
+        guard let label = SnapshotLabel(message), label.lineage.origin != nil, record.lineage.origin != nil else {
+            return .puts(since: 0)
+        }
+        guard label.lineage.relation(to: record.lineage) == .continues else { return .putsAndKeys }
+        // Within one history, both have been compared with a majority up to there.
+        return .puts(since: label.isConfirmed ? record.confirmedRevision ?? 0 : 0)
     }
 
     /// A leader's snapshot at `index` has replaced the store, with a database that has the entries up to `applied`.

@@ -1,13 +1,24 @@
+import EtcdBackend
+import EtcdDataDirectory
 import EtcdInvariants
 import EtcdRaftMessages
 
 /// Keeps a leader's snapshot from Raft until its store has been compared with the one that it would replace. Once Raft has recorded
 /// it, the member's own store is lost.
 package struct SnapshotIntake {
+    /// What the leader's store must have of the member's.
+    package enum Demand: Equatable, Sendable {
+        /// Its puts from this revision on, unless the leader has compacted them.
+        case puts(since: Int64)
+        /// All those puts, and a trace of each key that exists. Outside one history, a key that is gone was not deleted.
+        case putsAndKeys
+    }
+
     /// What the comparison has found.
     package enum Finding: Equatable, Sendable {
         case continues
         case differs(revision: Int64)
+        case lacksKeys
         /// The leader will send it again.
         case unreadable
     }
@@ -41,5 +52,14 @@ package struct SnapshotIntake {
         guard case .comparing(let message) = state else { invariantFailure("no snapshot is being compared") }
         state = .idle
         return message
+    }
+}
+
+extension SnapshotIntake.Demand {
+    /// Reads both stores.
+    package func finding(in successor: borrowing Successor, own: BackendView) -> SnapshotIntake.Finding {
+        let first: Int64 = if case .puts(let since) = self { since } else { 0 }
+        if let revision = successor.firstDifference(from: own, since: first) { return .differs(revision: revision) }
+        return self != .putsAndKeys || successor.knowsAllKeys(of: own) ? .continues : .lacksKeys
     }
 }

@@ -146,4 +146,22 @@ extension Lineage {
         history.installed(at: 4, records: 0, applied: 4)
         #expect(history.record.lineage == leader ?? Lineage(".a").at(4) && !history.record.isConfirmed)
     }
+
+    @Test(
+        arguments: [
+            (Lineage(".abc"), Lineage(".a"), .puts(since: 2)),
+            (Lineage(".abc", chosen: 7), Lineage(".a"), .putsAndKeys),
+            (Lineage(".abc", origin: nil), Lineage(".a"), .puts(since: 0)),
+            (Lineage(".abc"), Lineage(".a", origin: nil), .puts(since: 0)),
+        ] as [(Lineage, Lineage, SnapshotIntake.Demand)])
+    func aSnapshotFromOutsideTheHistoryMustAccountForEveryKey(
+        leader: Lineage, own: Lineage, expected: SnapshotIntake.Demand
+    ) {
+        var record = HistoryRecord(own)
+        record.confirmedRevision = 2
+        var message = Message(
+            type: .snapshot, to: 2, context: SnapshotLabel(leader, isConfirmed: true, repair: nil).encoded)
+        message.snapshot = Snapshot(data: [], metadata: SnapshotMetadata(confState: ConfState(), index: 4, term: 2))
+        #expect(OwnHistory(record, records: 0, at: 2).demand(on: message) == expected)
+    }
 }

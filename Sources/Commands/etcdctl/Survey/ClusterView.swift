@@ -116,7 +116,9 @@ struct MemberView {
     }
 
     /// Whether it said anything at all to this machine.
-    var responds: Bool { state != nil || standing?.isStarting == true || isUnderRepair || (obstacle?.kind ?? .silence) != .silence }
+    var responds: Bool {
+        state != nil || standing?.isStarting == true || isUnderRepair || (obstacle?.kind ?? .silence) != .silence
+    }
 
     /// Whether it is seen to work: a voter by a linearizable read, a learner by following the leader. A learner cannot log
     /// anyone in, but even to refuse it must have caught up once.

@@ -19,8 +19,8 @@ package final class BackendWork {
         case commit(CommitJob, SnapshotPlan?)
         /// Preallocates the log's next segment, so that no write waits for it.
         case prepareSegment(WriteAheadLog)
-        /// Compares the database that came with a leader's snapshot with the member's own, from a revision on.
-        case compareSnapshot(index: UInt64, with: BackendView, since: Int64)
+        /// Compares the database that came with a leader's snapshot with the member's own.
+        case compareSnapshot(index: UInt64, with: BackendView, SnapshotIntake.Demand)
         /// Opens the state machine from a leader's snapshot.
         case restore(MemberLoop.Restoration)
         /// Removes the databases that came with leaders' snapshots older than this index.
@@ -108,11 +108,10 @@ package final class BackendWork {
                 reached(.savedSnapshot)
             }
             tell(.committed(job, snapshot))
-        case .compareSnapshot(let index, let own, let revision):
+        case .compareSnapshot(let index, let own, let demand):
             do {
-                let found = try Successor(at: snapshots.databasePath(index: index), on: disk)
-                    .firstDifference(from: own, since: revision)
-                tell(.snapshotCompared(found.map { .differs(revision: $0) } ?? .continues))
+                let successor = try Successor(at: snapshots.databasePath(index: index), on: disk)
+                tell(.snapshotCompared(demand.finding(in: successor, own: own)))
             } catch {
                 tell(.snapshotCompared(.unreadable))
             }

@@ -282,7 +282,9 @@ package final class MemberLoop {
     func takeOutgoing() -> Dispatch { exchange(&outgoing, with: Dispatch()) }
 
     private func reason(for refusal: StartError) -> EndReason {
-        if let lost = core.raft.damage { return EndReason("the member cannot follow its cluster", LostLog(lost, in: core.log)) }
+        if let lost = core.raft.damage {
+            return EndReason("the member cannot follow its cluster", LostLog(lost, in: core.log))
+        }
         return core.damage.map(EndReason.init) ?? EndReason("the member cannot follow its cluster", refusal)
     }
 

@@ -53,16 +53,18 @@ extension MemberCore {
             finishSnapshotComparison(.continues)
             return nil
         }
-        return .compareSnapshot(
-            index: index, with: applier.backend.view(), since: history.firstUncomparedRevision(for: message))
+        return .compareSnapshot(index: index, with: applier.backend.view(), history.demand(on: message))
     }
 
     func finishSnapshotComparison(_ finding: SnapshotIntake.Finding) {
         let message = snapshotIntake.finish()
-        if case .differs(let revision) = finding, indexToRestore(message) != nil {
+        switch finding {
+        case .unreadable: return
+        case .differs(let revision) where indexToRestore(message) != nil:
             refuseSnapshot(message, because: "its store differs from this member's at revision \(revision)")
-        } else if finding != .unreadable, !isDamaged {
-            step(message)
+        case .lacksKeys where indexToRestore(message) != nil:
+            refuseSnapshot(message, because: "its store lacks keys of this member's, and may have another history")
+        case .continues, .differs, .lacksKeys: if !isDamaged { step(message) }
         }
     }
 
