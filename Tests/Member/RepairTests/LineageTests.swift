@@ -105,6 +105,13 @@ extension Lineage {
         #expect(!late.contradicts(Lineage(".a .bc")) && !Lineage(".a .bc").contradicts(late))
     }
 
+    @Test func aTermEndsInOnePlaceForAllWhoHaveSeenThat() {
+        #expect(Lineage(".ab").contradicts(Lineage(".a .x")) && Lineage(".a .x").contradicts(Lineage(".ab")))
+        var late = Lineage(".a").at(4)
+        late.note(Entry(term: 3, index: 5, data: Array("c".utf8)))
+        #expect(!late.contradicts(Lineage(".ab")) && !Lineage(".ab").contradicts(late))
+    }
+
     @Test func aChangedEncodingIsRefusedOrWellFormed() {
         let lineage = Lineage(".abc .de .f", origin: .max)
         let bytes = lineage.encoded

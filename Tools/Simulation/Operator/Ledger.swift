@@ -78,7 +78,7 @@ final class Ledger {
     func checkServing() {
         let processes = world.machines.compactMap(\.process)
         for process in processes where process.loop.refusesClients && disputed[process.machine.number] == nil {
-            disputed[process.machine.number] = contestedKeys(of: process)
+            disputed[process.machine.number] = contestedKeys(of: process, by: process.core.history.record.opponents)
         }
         if !disputed.isEmpty, world.machines.contains(where: { $0.decision != nil }) { operated() }
         let serving = processes.filter { $0.isReady && !$0.loop.refusesClients && !$0.core.isDamaged }
@@ -108,12 +108,14 @@ final class Ledger {
     }
 
     /// The keys for which a voter has another value than `process`, and no majority the same.
-    private func contestedKeys(of process: MemberProcess) -> Set<String> {
+    /// - Parameter opponents: the only voters whose other values count; nil for all.
+    private func contestedKeys(of process: MemberProcess, by opponents: Set<UInt64>? = nil) -> Set<String> {
         guard process.machine.isAtHome else { return [] }
         let voters = world.machines.filter { process.core.confState.voters.contains($0.memberID) }
         let stores = voters.map(contents)
+        let against = zip(voters, stores).filter { opponents?.contains($0.0.memberID) ?? true }.map(\.1)
         let contested = contents(on: process.machine).filter { key, value in
-            stores.contains { $0[key] ?? value != value } && 2 * stores.count { $0[key] == value } <= voters.count
+            against.contains { $0[key] ?? value != value } && 2 * stores.count { $0[key] == value } <= voters.count
         }
         return Set(contested.keys)
     }

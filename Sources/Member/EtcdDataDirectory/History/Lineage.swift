@@ -145,6 +145,11 @@ package struct Lineage: Codable, Equatable, Sendable {
         terms.contains { own in
             other.terms.contains { theirs in
                 guard own.number != theirs.number else {
+                    if own.last < theirs.last
+                        ? hasSeenEnd(of: own) : theirs.last < own.last && other.hasSeenEnd(of: theirs)
+                    {
+                        return true
+                    }
                     if own.first == theirs.first { return own.fingerprint != theirs.fingerprint }
                     return own.first > theirs.first ? hasSeenBeginning(of: own) : other.hasSeenBeginning(of: theirs)
                 }
@@ -152,6 +157,8 @@ package struct Lineage: Codable, Equatable, Sendable {
             }
         }
     }
+
+    private func hasSeenEnd(of term: Term) -> Bool { term != terms.last && lastUnseen < term.last }
 
     private func hasSeenBeginning(of term: Term) -> Bool {
         lastUnseen == 0 || terms.contains { $0.number < term.number && $0.last > lastUnseen }
