@@ -13,7 +13,7 @@ extension MemberLoop.Event {
     /// Whether a stand-in takes it.
     package var concernsRaftAlone: Bool {
         switch self {
-        case .messages, .appended, .unreachable, .gone: true
+        case .messages, .appended, .unreachable, .gone, .connected: true
         case .proposals, .reads, .renewals, .committed, .restored, .snapshotSaved, .defragmented, .databaseRemoved,
             .snapshotReported, .versions, .removedByPeers, .decided, .snapshotCompared:
             false
