@@ -4,6 +4,7 @@ import json
 import os
 import random
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -406,3 +407,13 @@ def test_permissions_of_one_key_are_kept_in_etcds_order(cluster_with, keys, gran
         ours.ask("Auth.RoleGrantPermission", name="app", perm=perm)
         if number % 10 == 9:
             assert ours.ask("Auth.RoleGet", role="app").perm == genuine.ask("Auth.RoleGet", role="app").perm
+
+
+def test_a_login_outlasts_any_number_of_changes_to_roles(cluster_with):
+    (member,) = cluster_with(OURS, **{"bcrypt-cost": 4}).members
+    set_up(member)
+    root = user(member, "root", "root")
+    with ThreadPoolExecutor(8) as pool:
+        changes = [pool.submit(root.call, "Auth.RoleAdd", name=f"role{number}") for number in range(600)]
+        while not all(change.done() for change in changes):
+            assert not isinstance(token := log_in(member.endpoint, "root", "root"), Failure), token

@@ -13,9 +13,6 @@ import SwiftProtobuf
 /// Changes go through the log. Queries are served here, once this member has everything that was committed. That gives
 /// the same result as a log entry for each query, and needs none; members of 3.4 do not know some of those entries.
 final class AuthService: Sendable {
-    /// How often a login is checked, at most, when users or roles change during the check.
-    private static let attempts = 10
-
     private let batchers: RequestBatchers
     private let status: MemberStatus
     private let passwords: PasswordPool
@@ -211,7 +208,7 @@ final class AuthService: Sendable {
             let request = try Etcdserverpb_AuthenticateRequest(serializedBytes: message)
             batchers[call.eventLoop].readLinearizably { [self] view in
                 switch view {
-                case .success(let view): logIn(call, request, header(view), attempts: Self.attempts)
+                case .success(let view): logIn(call, request, header(view))
                 case .failure(let error): call.fail(Status(error))
                 }
             }
@@ -219,12 +216,9 @@ final class AuthService: Sendable {
     }
 
     /// Checks the password and issues a token for the auth revision at which it was right. Starts again if users or
-    /// roles have changed during the check.
-    private func logIn(
-        _ call: UnaryCall, _ request: Etcdserverpb_AuthenticateRequest, _ header: ResponseHeader, attempts: Int
-    ) {
+    /// roles have changed during the check, for as long as the caller waits.
+    private func logIn(_ call: UnaryCall, _ request: Etcdserverpb_AuthenticateRequest, _ header: ResponseHeader) {
         let state = authority.publisher.latest
-        guard attempts > 0 else { return call.fail(Status(.authOldRevision)) }
         @Sendable func refuse(_ error: EtcdError, hasPassword: Bool = false) {
             authority.log.refusedLogin(request.name, error, hasPassword: hasPassword)
             call.fail(Status(error))
@@ -238,7 +232,7 @@ final class AuthService: Sendable {
             case .success(false): refuse(.authFailed, hasPassword: true)
             case .success(true):
                 issueToken(call, Caller(user: request.name, revision: state.revision), header) { [self] in
-                    logIn(call, request, header, attempts: attempts - 1)
+                    if !call.isCancelled { logIn(call, request, header) }
                 }
             }
         }
