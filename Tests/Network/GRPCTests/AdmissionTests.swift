@@ -342,12 +342,15 @@ import Testing
     }
 
     /// Thousands of callers on one connection time out again and again while a disk is slow.
-    @Test func callsThatTimeOutAreNoFloodOfResets() throws {
-        let client = try RawClient(methods: ["/t.T/Later": .unary { _, _ in }]) { $0.resetBurst = 10 }
+    @Test(arguments: [(1_000, true), (1, false)] as [(Int64, Bool)])
+    func callsThatTimeOutAreNoFloodOfResets(milliseconds: Int64, isLimited: Bool) throws {
+        let client = try RawClient(methods: ["/t.T/Later": .unary { _, _ in }]) {
+            ($0.resetBurst, $0.limitsClientResets) = (10, isLimited)
+        }
         try client.open()
         let streams = stride(from: UInt32(1), to: 100, by: 2)
         for stream in streams { try client.write(Frame.call("/t.T/Later", stream: stream)) }
-        client.loop.advanceTime(by: .seconds(1))
+        client.loop.advanceTime(by: .milliseconds(milliseconds))
         for stream in streams { try client.write(Frame(.reset, stream: stream, Frame.word(8))) }
         #expect(client.channel.isActive)
     }

@@ -47,6 +47,7 @@ final class ProxyServer: Sendable {
             calls.methods(EtcdMethod.allCases),
         ]
         var configuration = Server.Configuration()
+        configuration.limitsClientResets = false
         configuration.maximumMessageSize = max(settings.limits.sent, configuration.maximumMessageSize)
         configuration.maximumConnections = DescriptorBudget.ofProcess.clients
         // The senders bound what a client leaves unread.

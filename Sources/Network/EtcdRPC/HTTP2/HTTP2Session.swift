@@ -350,10 +350,9 @@ extension HTTP2Session {
     private static let endStream = UInt8(NGHTTP2_FLAG_END_STREAM.rawValue)
     private static let acknowledgement = UInt8(NGHTTP2_FLAG_ACK.rawValue)
 
-    /// `ServerConnection` counts resets and sends its own error when there are too many; nghttp2's count is only a
-    /// backstop.
-    private static let resetBurst: UInt64 = 100_000
-    private static let resetRate: UInt64 = 10_000
+    /// Whether resets are limited is for `ServerConnection` to say, so nghttp2 allows more than an event loop can read.
+    private static let resetBurst: UInt64 = 100_000_000
+    private static let resetRate: UInt64 = 10_000_000
 
     nonisolated(unsafe) private static let clientOptions = makeOptions()
     nonisolated(unsafe) private static let serverOptions: OpaquePointer? = {

@@ -76,6 +76,8 @@ public final class Server: Sendable {
         public var resetBurst = 10_000
         /// How many streams a client may reset per second after that.
         public var resetsPerSecond = 1_000
+        /// Without it, only the streams that the server has to reset count. Callers with short deadlines reset many.
+        package var limitsClientResets = true
         /// The largest body of a request that is not gRPC.
         public var maximumHTTPBody = 1024 * 1024
         /// How long a new connection may take to reveal its protocol, and how long an HTTP/1.1 connection may stay

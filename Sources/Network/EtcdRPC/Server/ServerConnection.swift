@@ -130,7 +130,9 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     }
 
     override func receivedReset(of stream: HTTP2Stream?) {
-        guard let stream = stream as? ServerStream, lastRead - stream.started < Self.hastyReset else { return }
+        guard server.configuration.limitsClientResets, let stream = stream as? ServerStream,
+            lastRead - stream.started < Self.hastyReset
+        else { return }
         if !resets.take(at: now) {
             reject(NGHTTP2_ENHANCE_YOUR_CALM.rawValue, "too_many_resets", "client reset streams too often")
         }

@@ -26,6 +26,8 @@ extension Server.Configuration {
         self.init()
         maximumConnections = DescriptorBudget.ofProcess.clients
         overloadRefusal = Status(.tooManyRequests)
+        // A cancelled call costs no more than another, and its memory counts until the member has done with it.
+        limitsClientResets = false
         maximumMessageSize = configuration.maxRequestBytes + Self.grpcOverheadBytes
         // In JSON, bytes take a third more, and there is some text around them.
         maximumHTTPBody = 2 * maximumMessageSize
