@@ -44,8 +44,8 @@ package struct ByteBudget: Sendable {
         used < limit / 2 || used < limit && held(by: connection) <= share
     }
 
-    /// Whether a claim of another connection waits.
-    package func isWanted(byOthersThan connection: UInt64) -> Bool {
+    /// Whether a claim of another connection waits; for nil, of any.
+    package func isWanted(byOthersThan connection: UInt64?) -> Bool {
         lanes.values.contains { $0.contains { $0.connection != connection } }
     }
 

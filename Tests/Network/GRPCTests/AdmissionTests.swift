@@ -127,6 +127,35 @@ import Testing
         #expect(try silent.frames(.headers).isEmpty, "its call goes on")
     }
 
+    @Test(arguments: [true, false])
+    func silentSendersHoldUpOthersOnlyOnce(sharesConnection: Bool) throws {
+        let memory = RequestMemory(limit: 1 << 20)
+        let silent = try connectRaw(memory)
+        let live = sharesConnection ? silent : try connectRaw(memory)
+        for stream in stride(from: UInt32(1), to: 20, by: 2) { try Self.announce(1 << 20, stream: stream, on: silent) }
+        try Self.announce(500_000, stream: 21, on: live)
+        try live.write(Frame(.data, stream: 21, [UInt8](repeating: 1, count: 10_000)))
+        try live.write(Frame(.settings, flags: Frame.acknowledgement))
+        for _ in 0...IncomingMessage.stallSeconds {
+            for client in sharesConnection ? [live] : [silent, live] { client.loop.advanceTime(by: .seconds(1)) }
+            #expect(try live.frames(.windowUpdate).contains { $0.stream == 21 })
+            try live.write(Frame(.data, stream: 21, [1]))
+        }
+        #expect(memory.granted.used == 500_000)
+    }
+
+    @Test func aMessageThatHasLeftTheQueueAsksAgainWithItsNextByte() throws {
+        let memory = RequestMemory(limit: 1 << 20)
+        let client = try connectRaw(memory)
+        for stream in [1, 3] as [UInt32] { try Self.announce(1 << 20, stream: stream, on: client) }
+        client.loop.advanceTime(by: .seconds(60))
+        try client.write(Frame(.reset, stream: 1, Frame.word(8)))
+        client.loop.run()
+        #expect(memory.granted.used == 0)
+        try client.write(Frame(.data, stream: 3, [1]))
+        #expect(memory.granted.used == 1 << 20)
+    }
+
     @Test func aRequestLeavesTheQueueAtItsDeadline() throws {
         let memory = RequestMemory(limit: 1 << 20)
         let client = try connectRaw(memory)

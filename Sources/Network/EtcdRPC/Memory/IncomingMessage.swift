@@ -5,6 +5,8 @@ struct IncomingMessage {
         case none
         /// The client is held back until the claim is granted.
         case waiting
+        /// It waited, and its client has stopped sending. It asks again with its next byte.
+        case silent
         /// The client may send all of the message.
         case open
     }
@@ -18,6 +20,9 @@ struct IncomingMessage {
     var length = 0
     /// Kept after the message is whole, until its call is answered.
     var claim: SharedBudget.Claim?
+
+    /// Whether flow control holds the client back.
+    var isHeldBack: Bool { phase == .waiting || phase == .silent }
 
     /// How many of `count` bytes of the message the grant does not cover.
     func uncovered(_ count: Int) -> Int { phase == .waiting ? count : max(0, count - (claim?.bytes ?? 0)) }

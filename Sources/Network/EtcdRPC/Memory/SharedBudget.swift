@@ -37,7 +37,7 @@ package final class SharedBudget: Sendable {
 
     func held(by connection: UInt64) -> Int { state.withLock { $0.budget.held(by: connection) } }
 
-    func isWanted(byOthersThan connection: UInt64) -> Bool {
+    func isWanted(byOthersThan connection: UInt64?) -> Bool {
         state.withLock { $0.budget.isWanted(byOthersThan: connection) }
     }
 

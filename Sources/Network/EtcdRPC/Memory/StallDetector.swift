@@ -67,7 +67,8 @@ final class StallDetector: @unchecked Sendable {
             idleSeconds += 1
             let total = budget.arrived.load(ordering: .relaxed)
             if moved > 0, total &- arrived >= Self.jointProgress { (arrived, moved, idleSeconds) = (total, 0, 0) }
-            if idleSeconds > seconds, budget.isWanted(byOthersThan: connection) { onStall?() }
+            // A sender loses only its grants, and behind a proxy those who wait for them share its connection.
+            if idleSeconds > seconds, budget.isWanted(byOthersThan: isSending ? nil : connection) { onStall?() }
             schedule()
         }
     }
