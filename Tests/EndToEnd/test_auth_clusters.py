@@ -411,7 +411,7 @@ def test_permissions_of_one_key_are_kept_in_etcds_order(cluster_with, keys, gran
 
 def test_a_login_outlasts_any_number_of_changes_to_roles(cluster_with):
     (member,) = cluster_with(OURS, **{"bcrypt-cost": 4}).members
-    set_up(member)
+    set_up(UserCalls(member))
     root = user(member, "root", "root")
     with ThreadPoolExecutor(8) as pool:
         changes = [pool.submit(root.call, "Auth.RoleAdd", name=f"role{number}") for number in range(600)]

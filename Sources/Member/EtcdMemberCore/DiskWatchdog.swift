@@ -38,6 +38,8 @@ struct DiskWatchdog {
     private var lastWrite: (bytes: Int, milliseconds: Int64)?
     /// The last step of an election that was waited for, and until which tick.
     private var election = (term: UInt64(0), step: 0, until: 0)
+    /// Until which tick the target of a leadership transfer may be writing its vote.
+    private var transferUntil = -1
     private(set) var hasFailed = false
     /// Whether the disk is stalled, and has for as long not written what a quorum that is far quicker has committed.
     private(set) var isOutpaced = false
@@ -87,8 +89,17 @@ struct DiskWatchdog {
         let step = isCandidate ? 2 : 1
         // Once for each, or a member that cannot win would keep the others from trying.
         guard (term, step) > (election.term, election.step) else { return }
-        election = (term, step, ticks + min(lastWriteTicks, Self.maximumElectionDelay * electionTicks))
+        election = (term, step, ticks + writeTicks)
     }
+
+    /// How long a write is expected to take on any member.
+    var writeTicks: Int { min(lastWriteTicks, Self.maximumElectionDelay * electionTicks) }
+
+    /// This leader has told another member to campaign. If it gave the transfer up before that has written its vote, its next entry
+    /// would cost both the election.
+    mutating func awaitTransferee() { transferUntil = ticks + writeTicks }
+
+    var awaitsTransferee: Bool { ticks <= transferUntil }
 
     /// A heartbeat interval has passed. Returns whether it went into waiting for a disk, and so does not count toward an election:
     /// a member whose writes are not done could not write its vote either.

@@ -287,7 +287,7 @@ package final class MemberCore {
         let awaitsDisks = watchdog.tick(committed: committedIndex)
         if isLeader {
             // Followers of etcd answer no heartbeat while they sync, which takes them about as long as it takes here.
-            if watchdog.isInSlowWrite { raft.beat() } else { raft.tick() }
+            if watchdog.isInSlowWrite || watchdog.awaitsTransferee { raft.beat() } else { raft.tick() }
         } else if !awaitsDisks {
             raft.tick()
         }
@@ -564,6 +564,7 @@ package final class MemberCore {
         if message.type == .vote || message.type == .preVoteResponse && !message.reject {
             watchdog.awaitElection(term: message.term, isCandidate: message.type == .vote)
         }
+        if message.type == .timeoutNow { watchdog.awaitTransferee() }
         if message.type == .snapshot { hold(message) } else { output.messages.append(message) }
     }
 

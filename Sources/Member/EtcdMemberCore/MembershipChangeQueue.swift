@@ -81,12 +81,13 @@ struct MembershipChangeQueue {
         return true
     }
 
-    /// Takes out the changes that have waited for `timeout` milliseconds, with the times at which they came.
+    /// Takes out the changes that have waited for `timeout` milliseconds, with the times at which they came. A leader's
+    /// removal has that long for each of three steps: the transfer, the next leader's first commit, and the change.
     mutating func takeExpired(now: Int64, timeout: Int64) -> [(id: UInt64, start: Int64)] {
-        // They are in the order of arrival, so they also expire in that order.
-        let expired = entries.prefix { now >= $0.start + timeout }
-        defer { entries.removeFirst(expired.count) }
-        return expired.map { ($0.change.id, $0.start) }
+        func isExpired(_ entry: Entry) -> Bool { now >= entry.start + (entry.handoverStart == nil ? 1 : 3) * timeout }
+        guard entries.contains(where: isExpired) else { return [] }
+        defer { entries.removeAll(where: isExpired) }
+        return entries.filter(isExpired).map { ($0.change.id, $0.start) }
     }
 
     private func position(of id: UInt64) -> Int? { entries.firstIndex { $0.change.id == id } }
