@@ -84,6 +84,24 @@ import Testing
         #expect(first.core.isLeader == stillLeads)
     }
 
+    @Test func aTransferOutlastsItsTargetsWriteOfItsVote() throws {
+        let trio = try Trio(seed: 7)
+        let first = try trio.elect()
+        let (target, term) = (try #require(trio.follower), first.core.term)
+        for member in trio.members { member.diskStalls = true }
+        first.put("a", "1")
+        for _ in 0..<15 { try trio.tick() }
+        for member in trio.members { member.diskStalls = false }
+        try trio.tick()
+        target.diskStalls = true
+        try first.core.moveLeader(to: id(target), token: 1, now: first.now)
+        first.put("b", "1")
+        for _ in 0..<15 { try trio.tick() }
+        target.diskStalls = false
+        try trio.tick()
+        #expect(target.core.isLeader && target.core.term == term + 1)
+    }
+
     @Test func aLeaderThatNobodyReplacesStepsDown() throws {
         var trio = try Trio(seed: 7)
         let first = try trio.elect()
