@@ -320,3 +320,22 @@ def test_a_backup_is_restored_on_one_member_after_the_other(cluster_with):
     for member in cluster.members:
         member.launch()
     assert all(serves(member).startswith(MARK.decode()) for member in cluster.members)
+
+
+def test_a_database_from_a_drill_does_not_make_its_member_the_cluster(cluster_with):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    member, *others = cluster.members
+    cluster.kill_all()
+    original = member.directory / "original"
+    shutil.copytree(member.data_dir, original)
+    member.start("--force-new-cluster")
+    reconnect(member)
+    member.put("drill")
+    member.stop()
+    shutil.copy(database(member), original / "member/snap/db")
+    shutil.rmtree(member.data_dir)
+    original.rename(member.data_dir)
+    for one in cluster.members:
+        one.launch()
+    wait_until(lambda: WAITS in member.log(), "the member to wait for a decision")
+    assert all(serves(one).startswith(MARK.decode()) for one in others)

@@ -118,6 +118,8 @@ extension RestoredLog {
         let applied = backend.consistentIndex
         // An entry of an earlier term than the applied one was replaced in the part that is lost.
         if let logged = term(at: applied), applied <= hardState.commit || logged >= backend.term { return }
+        // Only the log says who votes. The database may be a copy from a drill, in which this member was alone.
+        guard isForced || members.voters == [memberID] else { return }
         let gap = "the write-ahead log \(log.path) lacks entries that the database has applied, up to index \(applied)"
         let stored = try explaining("cannot read \(backend.path)") {
             // `etcdctl backup` of 3.4 takes all members out of the database, and shortens the log.
@@ -126,7 +128,6 @@ extension RestoredLog {
                 : Cluster(id: clusterID, storedIn: backend, voter: memberID)
         }
         guard isForced || Array(stored.members.keys) == [memberID] else {
-            if members.voters != [memberID] { return }
             throw StartError(
                 "\(gap), and the database lists other members: if they are gone, start with --force-new-cluster; "
                     + "otherwise \(Self.replacement)")
