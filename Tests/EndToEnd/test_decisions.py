@@ -339,3 +339,26 @@ def test_a_database_from_a_drill_does_not_make_its_member_the_cluster(cluster_wi
         one.launch()
     wait_until(lambda: WAITS in member.log(), "the member to wait for a decision")
     assert all(serves(one).startswith(MARK.decode()) for one in others)
+
+
+@pytest.mark.parametrize("compacts", ["before", "while it waits"])
+def test_an_update_that_the_cluster_lacks_outlasts_its_compaction(cluster_with, compacts):
+    (other,) = filled(cluster_with, OURS).members
+    other.put("k20", "the only copy")
+    other.stop()
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    leader, member = cluster.leader(), cluster.followers()[0]
+    for _ in range(10):
+        revision = member.put("k21").header.revision
+    if compacts == "before":
+        member.ask("KV.Compact", revision=revision, physical=True)
+    member.stop()
+    shutil.copy(database(other), database(member))
+    member.launch()
+    assert_waits(member, state="undecided")
+    if compacts == "while it waits":
+        member.stop()
+        leader.ask("KV.Compact", revision=leader.put("k20", "later").header.revision, physical=True)
+        member.launch()
+        wait_until(lambda: WAITS in member.log(), "the member to wait again")
+    assert b"the only copy" in database(member).read_bytes()

@@ -23,7 +23,7 @@ package struct DamagedDirectory {
     package let peers: [[String]]
     /// The databases that earlier repairs have set aside.
     package let damagedFiles: Int
-    private let mark: RepairMark
+    private var mark: RepairMark
     private var restored: RestoredLog
     private let stateMachine: StateMachineFiles
     /// The bytes that stay free for the log: two segments.
@@ -32,6 +32,8 @@ package struct DamagedDirectory {
     package var memberID: UInt64 { restored.memberID }
     package var clusterID: UInt64 { restored.clusterID }
     package var damage: DatabaseDamage { mark.damage }
+    /// Whether the file is known to have writes that the cluster lacks.
+    package var hasOwnWrites: Bool { mark.hasOwnWrites || mark.damage.kind == .ahead }
     /// What an operator has decided by now.
     package var decision: Decision? { mark.decision }
 
@@ -124,7 +126,7 @@ package struct DamagedDirectory {
 
     /// Whether the database that came with the snapshot at `index` has every put that can be read in this member's. If not, it is
     /// removed.
-    package func isCovered(bySnapshotAt index: UInt64) throws(BackendError) -> Bool {
+    package mutating func isCovered(bySnapshotAt index: UInt64) throws(BackendError) -> Bool {
         let disk = snapshots.disk
         let options = BackendOptions(checksums: stateMachine.saved.checksums, readOnly: true)
         let own: Backend
@@ -142,8 +144,11 @@ package struct DamagedDirectory {
             damage.kind == .corrupt
             ? successor.firstDifference(from: view, since: 0) == nil
             : successor.firstForeignPut(in: view) == nil && (history.isConfirmed || successor.knowsAllKeys(of: view))
-        if !isCovered { _ = try? snapshots.removeDatabases(below: .max) }
-        return isCovered
+        if isCovered { return true }
+        // First the room that the mark needs.
+        _ = try? snapshots.removeDatabases(below: .max)
+        try? mark.noteOwnWrites()
+        return false
     }
 
     /// Makes the database that came with `snapshot` and `lineage` this member's, and returns where the old one is now, if there was one.

@@ -52,13 +52,13 @@ package struct StoreRepair {
     package init(_ directory: DamagedDirectory, number: UInt64) {
         self.directory = directory
         request = StoreRequest(member: directory.memberID, repair: number, room: 0, lineage: directory.lineage)
-        request.damage = directory.damage.kind
         // A disk that spoils every store costs the cluster less and less: a second after 100 repairs, 25 after 500.
         pause = Int64(directory.damagedFiles * directory.damagedFiles / 10)
     }
 
     package mutating func next() -> Step {
         request.room = directory.room
+        request.damage = directory.hasOwnWrites ? .ahead : directory.damage.kind
         request.isDecided = directory.decision == .giveWay
         asksLeader = !leader.isEmpty
         if !asksLeader { position += 1 }
@@ -109,10 +109,7 @@ package struct StoreRepair {
     /// cluster lacks may be their only copy, so the member waits for a decision from then on.
     package mutating func accepts(_ message: Message) -> Bool {
         guard awaits(message), let index = message.snapshot?.metadata.index else { return false }
-        if request.isDecided { return true }
-        guard let isCovered = try? directory.isCovered(bySnapshotAt: index) else { return false }
-        if !isCovered { request.damage = .ahead }
-        return isCovered
+        return request.isDecided || !directory.hasOwnWrites && (try? directory.isCovered(bySnapshotAt: index)) == true
     }
 
     /// Makes the store that came with `message` this member's, and returns where the old one is now, if there was one.

@@ -15,6 +15,8 @@ package struct RepairMark {
     /// The file's consistent index; nil if it could not be read.
     private var index: UInt64?
     private var isEmpty = false
+    /// Whether the file was seen to have writes that its cluster lacks. After the cluster's next compaction nothing would show that.
+    private(set) var hasOwnWrites = false
     private let paths: MemberPaths
     private let disk: any Disk
 
@@ -58,13 +60,23 @@ package struct RepairMark {
         }
         clusterID = UInt64(fields["cluster"] ?? "", radix: 16)
         index = UInt64(fields["index"] ?? "")
+        hasOwnWrites = fields["own-writes"] != nil
     }
 
     func write() throws(DiskError) {
-        guard !file.exists else { return try disk.synchronizeDirectory(paths.member) }
+        if file.exists { try disk.synchronizeDirectory(paths.member) } else { try rewrite() }
+    }
+
+    mutating func noteOwnWrites() throws(DiskError) {
+        hasOwnWrites = true
+        try rewrite()
+    }
+
+    private func rewrite() throws(DiskError) {
         var text = "kind: \(damage.kind.rawValue)\n"
         if let clusterID { text += "cluster: \(String(clusterID, radix: 16))\n" }
         if let index { text += "index: \(index)\n" }
+        if hasOwnWrites { text += "own-writes: yes\n" }
         if let contents = damage.contents { text += "keys: \(contents.keys)\nrevision: \(contents.revision)\n" }
         try file.write(Array(text.utf8) + [0x0a] + damage.description.utf8.prefix(Self.maximumReason))
     }

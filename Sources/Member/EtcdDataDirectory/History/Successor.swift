@@ -42,16 +42,21 @@ package struct Successor: ~Copyable {
         }
     }
 
-    /// Whether this has a put or a deletion of every key that exists in `own`. A compaction may have dropped that, but nothing shows it.
+    /// Whether this has, for every key that exists in `own`, its value or a change that is no older. A compaction may have dropped
+    /// that, but nothing shows it.
     package func knowsAllKeys(of own: BackendView) -> Bool {
-        var keys: Set<[UInt8]> = []
+        var keys: [[UInt8]: (revision: Int64, fingerprint: UInt64)] = [:]
         try? own.forEach(fromMain: 0) { revision, stored in
-            guard let key = try? [UInt8](KeyValueView(stored).key), !key.isEmpty else { return true }
-            if revision.isTombstone { keys.remove(key) } else { keys.insert(key) }
+            guard let change = try? KeyValueView(stored), !change.key.isEmpty else { return true }
+            keys[[UInt8](change.key)] = revision.isTombstone ? nil : (revision.main, change.fingerprint)
             return true
         }
-        try? backend.view().forEach(fromMain: 0) { _, stored in
-            if let change = try? KeyValueView(stored) { keys.remove([UInt8](change.key)) }
+        try? backend.view().forEach(fromMain: 0) { revision, stored in
+            guard let change = try? KeyValueView(stored), let place = keys.index(forKey: [UInt8](change.key)) else {
+                return true
+            }
+            let last = keys[place].value
+            if revision.main >= last.revision || change.fingerprint == last.fingerprint { keys.remove(at: place) }
             return !keys.isEmpty
         }
         return keys.isEmpty
