@@ -79,11 +79,16 @@ def test_empty_members_do_not_outvote_a_restored_one(cluster_with, choice):
         assert serves(member).startswith(MARK.decode())
 
 
-def test_a_backup_that_differs_only_in_roles_is_not_overwritten(cluster_with):
+@pytest.mark.parametrize("change", ["a role", "a password"])
+def test_a_backup_that_differs_only_in_auth_is_not_overwritten(cluster_with, change):
     (source,) = cluster_with(OURS).members
+    source.ask("Auth.UserAdd", name="user", password="first")
     backups = [source.directory / name for name in ("older.db", "newer.db")]
     for backup in backups:
-        source.ask("Auth.RoleAdd", name=backup.stem)
+        if change == "a role":
+            source.ask("Auth.RoleAdd", name=backup.stem)
+        else:
+            source.ask("Auth.UserChangePassword", name="user", password=backup.stem)
         source.stop()
         shutil.copy(database(source), backup)
         source.start()
@@ -100,7 +105,7 @@ def test_a_backup_that_differs_only_in_roles_is_not_overwritten(cluster_with):
         one.wait_healthy()
     member.launch()
     assert_waits(member, state="undecided", relation="otherOrigin")
-    assert b"newer" in database(member).read_bytes()
+    assert change != "a role" or b"newer" in database(member).read_bytes()
 
 
 def test_members_of_three_backups_say_so_without_a_leader(cluster_with):

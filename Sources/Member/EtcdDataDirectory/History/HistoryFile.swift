@@ -129,8 +129,8 @@ package struct HistoryFile: Sendable {
         let revision = applier.store.currentRevision
         var hash: UInt32 = 0
         _ = try applier.store.view().range(key: [0], end: [0]) { hash = CRC32C.update(hash, $0.encoded) }
-        // Leases, users and roles make no revision, so two backups may differ in them alone.
-        let records = applier.lessor.digest ^ applier.auth.state.digest
+        // Leases, users and roles make no revision, so two backups may differ in them alone. The auth revision covers passwords.
+        let records = applier.lessor.digest ^ applier.auth.state.digest &+ applier.auth.state.revision
         return (UInt64(truncatingIfNeeded: revision) << 32 | UInt64(hash)) ^ records
     }
 
