@@ -81,13 +81,15 @@ package struct OwnHistory {
 
     /// What the store that has come with `message` must be shown to have.
     package func demand(on message: Message) -> SnapshotIntake.Demand {
-        // A leader of etcd, or a member that has just come from it, cannot tell its history.
-        guard let label = SnapshotLabel(message), label.lineage.origin != nil, record.lineage.origin != nil else {
-            return .puts(since: 0)
+        guard let label = SnapshotLabel(message) else { return .puts(since: 0) }
+        let (own, theirs) = (record.lineage, label.lineage)
+        if theirs.relation(to: own) == .continues {
+            // Within one history, both have been compared with a majority up to there.
+            return .puts(since: label.isConfirmed ? record.confirmedRevision ?? 0 : 0)
         }
-        guard label.lineage.relation(to: record.lineage) == .continues else { return .putsAndKeys }
-        // Within one history, both have been compared with a majority up to there.
-        return .puts(since: label.isConfirmed ? record.confirmedRevision ?? 0 : 0)
+        // A time as a member of etcd explains why one of them cannot tell its history.
+        let isExplained = own.origin == nil || theirs.origin == nil || own.origin == theirs.origin && own.hasGap
+        return isExplained ? .puts(since: 0) : .putsAndKeys
     }
 
     /// A leader's snapshot at `index` has replaced the store, with a database that has the entries up to `applied`.

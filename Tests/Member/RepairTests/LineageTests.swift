@@ -160,6 +160,7 @@ extension Lineage {
             (Lineage(".abc", chosen: 7), Lineage(".a"), .putsAndKeys),
             (Lineage(".abc", origin: nil), Lineage(".a"), .puts(since: 0)),
             (Lineage(".abc"), Lineage(".a", origin: nil), .puts(since: 0)),
+            (Lineage(".a"), Lineage(".ab"), .putsAndKeys), (Lineage(".a"), Lineage(".ab").at(4), .puts(since: 0)),
         ] as [(Lineage, Lineage, SnapshotIntake.Demand)])
     func aSnapshotFromOutsideTheHistoryMustAccountForEveryKey(
         leader: Lineage, own: Lineage, expected: SnapshotIntake.Demand

@@ -56,6 +56,9 @@ package struct Lineage: Codable, Equatable, Sendable {
     /// The last entry that was not seen, since it came in a snapshot without a lineage; 0 for none.
     private var lastUnseen: UInt64 = 0
 
+    /// Whether entries were applied that it has not seen, as by another program.
+    package var hasGap: Bool { lastUnseen > 0 }
+
     package init(origin: UInt64?, through: UInt64 = 0) {
         self.origin = origin
         self.through = through
