@@ -15,7 +15,7 @@ struct Comparisons {
     private static let attempts = 4
     private static let day: Int64 = 24 * 3_600_000
     /// Comparisons of the whole store take at most this part of the time.
-    private static let wholeShare: Int64 = 20
+    static let wholeShare: Int64 = 20
 
     private enum State {
         case idle
@@ -132,7 +132,7 @@ struct Comparisons {
         let lacksLineage = teacher != nil || verdict == .agreed && facts.mustChooseOrigin
         if verdict == .agreed, poll.isIndependent {
             if !facts.isConfirmed {
-                if judges { wholeIsDue = .min }
+                wholeIsDue = .min
             } else if isWholeCompared(facts) {
                 out.add(.confirm(revision: comparison.span.through))
             }
@@ -140,7 +140,7 @@ struct Comparisons {
         // Members of etcd never answer, and the whole store is not read for them.
         let isDue = (facts.now >= wholeIsDue || lacksLineage) && !poll.reports.isEmpty || dispute.isOpen
         if whole == nil, isDue, facts.now >= wholeMayBegin {
-            if judges { wholeIsDue = facts.now + Self.day }
+            wholeIsDue = judges ? facts.now + Self.day : .max
             whole = Comparison(
                 at: earlier, after: nil, timeout: facts.wholeTimeout,
                 preferred: (teacher.map { [$0.member] } ?? []) + [facts.leader] + agreeing, asksEtcd: dispute.isOpen,

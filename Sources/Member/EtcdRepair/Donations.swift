@@ -88,7 +88,9 @@ struct Donations {
                     out.add(.sendStore(to: member, repair: donation.repair))
                 } else if isAgreed, !isEnough, poll.isComplete {
                     all[member]?.interim = .otherHistory(.unknown)
-                    all[member]?.stage = .pausing(until: facts.now + donation.backoff, .otherHistory(.unknown))
+                    // This may last until a person comes.
+                    let pause = max(donation.backoff, min(poll.work, facts.maximumRead) * Comparisons.wholeShare)
+                    all[member]?.stage = .pausing(until: facts.now + pause, .otherHistory(.unknown))
                 } else {
                     all[member]?.stage = poll.isComplete ? refused : .comparing(poll, generation: generation)
                 }

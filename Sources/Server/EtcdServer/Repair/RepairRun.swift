@@ -211,7 +211,8 @@ extension StoreRepair.Obstacle {
         case .noMajority:
             (
                 "no majority of the voters has confirmed the leader's store",
-                "bring back the members that are down, and compare them with `etcdctl endpoint hashkv --cluster`"
+                "bring back the members that are down, and compare them with `etcdctl endpoint hashkv --cluster`; stores that are "
+                    + "compacted differently can be compared after the next compaction"
             )
         case .noRoom(let needed, let free):
             (
