@@ -73,7 +73,7 @@ import Testing
     }
 
     @Test func largeRequestsWaitAndSmallOnesPassThem() throws {
-        let memory = RequestMemory(limit: 8 << 20)
+        let memory = RequestMemory(limit: 8 << 20, holdsBackFrom: 0)
         let wire = try connect(memory)
         try call("Later", bytes: 1 << 20, times: 24, on: wire)
         #expect(calls.value.count == 4, "one connection gets half")
@@ -85,7 +85,7 @@ import Testing
     }
 
     @Test func aFloodOnOneConnectionLeavesRoomForAnother() throws {
-        let memory = RequestMemory(limit: 8 << 20)
+        let memory = RequestMemory(limit: 8 << 20, holdsBackFrom: 0)
         let (flood, other) = (try connect(memory), try connect(memory))
         try call("Later", bytes: 1 << 20, times: 12, on: flood)
         try call("Now", bytes: 1 << 20, on: other)
@@ -96,13 +96,13 @@ import Testing
     /// The window of a granted message opens at its prefix, in one step. A message that fits the first window needs none.
     @Test(arguments: [(100_000, []), (2_000_000, [2_000_005])] as [(UInt32, [UInt32])])
     func aQuietServerAddsNoRoundTrips(length: UInt32, updates: [UInt32]) throws {
-        let client = try connectRaw(RequestMemory(limit: 8 << 20))
+        let client = try connectRaw(RequestMemory(limit: 8 << 20, holdsBackFrom: 0))
         try Self.announce(length, stream: 1, on: client)
         #expect(try client.readFrames() == updates.map { Frame(.windowUpdate, stream: 1, Frame.word($0)) })
     }
 
     @Test func windowsAreNarrowWhileRequestsWait() throws {
-        let client = try connectRaw(RequestMemory(limit: 1 << 20))
+        let client = try connectRaw(RequestMemory(limit: 1 << 20, holdsBackFrom: 0))
         func initialWindows() throws -> [[UInt8]] { try client.frames(.settings).map { Array($0.payload.suffix(4)) } }
         try Self.announce(1 << 20, stream: 1, on: client)
         try Self.announce(1 << 20, stream: 3, on: client)
@@ -113,7 +113,7 @@ import Testing
     }
 
     @Test func aClientThatSendsNothingLosesItsGrantToThoseWhoWait() throws {
-        let memory = RequestMemory(limit: 1 << 20)
+        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
         let silent = try connectRaw(memory)
         try Self.announce(2_000_000, stream: 1, on: silent)
         silent.loop.advanceTime(by: .seconds(60))
@@ -127,37 +127,35 @@ import Testing
         #expect(try silent.frames(.headers).isEmpty, "its call goes on")
     }
 
-    @Test(arguments: [true, false])
-    func silentSendersHoldUpOthersOnlyOnce(sharesConnection: Bool) throws {
+    @Test func grantsThatAreNotUsedHoldUpNobody() throws {
         let memory = RequestMemory(limit: 1 << 20)
         let silent = try connectRaw(memory)
-        let live = sharesConnection ? silent : try connectRaw(memory)
         for stream in stride(from: UInt32(1), to: 20, by: 2) { try Self.announce(1 << 20, stream: stream, on: silent) }
-        try Self.announce(500_000, stream: 21, on: live)
-        try live.write(Frame(.data, stream: 21, [UInt8](repeating: 1, count: 10_000)))
-        try live.write(Frame(.settings, flags: Frame.acknowledgement))
-        for _ in 0...IncomingMessage.stallSeconds {
-            for client in sharesConnection ? [live] : [silent, live] { client.loop.advanceTime(by: .seconds(1)) }
-            #expect(try live.frames(.windowUpdate).contains { $0.stream == 21 })
-            try live.write(Frame(.data, stream: 21, [1]))
-        }
+        try call("Now", bytes: 600_000, on: try connect(memory))
+        #expect(ended.value == [.ok])
+    }
+
+    @Test func requestsAreHeldBackOnceTheyHaveFilledHalfOfTheBacklog() throws {
+        let memory = RequestMemory(limit: 16 << 20)
+        let wire = try connect(memory)
+        try call("Later", bytes: 1 << 20, times: 40, on: wire)
+        #expect(memory.backlog.used >= memory.limit && calls.value.count < 30 && ended.value.isEmpty)
+        try answerAll(wire)
+        #expect(ended.value == Array(repeating: .ok, count: 40))
+        #expect(memory.used == 0)
+    }
+
+    @Test func aSilentStreamLosesItsGrantToOneOnItsOwnConnection() throws {
+        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
+        let client = try connectRaw(memory)
+        try Self.announce(1 << 20, stream: 1, on: client)
+        try Self.announce(500_000, stream: 3, on: client)
+        client.loop.advanceTime(by: .seconds(Int64(IncomingMessage.stallSeconds + 1)))
         #expect(memory.granted.used == 500_000)
     }
 
-    @Test func aMessageThatHasLeftTheQueueAsksAgainWithItsNextByte() throws {
-        let memory = RequestMemory(limit: 1 << 20)
-        let client = try connectRaw(memory)
-        for stream in [1, 3] as [UInt32] { try Self.announce(1 << 20, stream: stream, on: client) }
-        client.loop.advanceTime(by: .seconds(60))
-        try client.write(Frame(.reset, stream: 1, Frame.word(8)))
-        client.loop.run()
-        #expect(memory.granted.used == 0)
-        try client.write(Frame(.data, stream: 3, [1]))
-        #expect(memory.granted.used == 1 << 20)
-    }
-
     @Test func aRequestLeavesTheQueueAtItsDeadline() throws {
-        let memory = RequestMemory(limit: 1 << 20)
+        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
         let client = try connectRaw(memory)
         try Self.announce(1 << 20, stream: 1, on: client)
         try client.write(Frame.call("/t.T/Later", stream: 3, [("grpc-timeout", "1S")]))
@@ -170,7 +168,7 @@ import Testing
 
     /// A write stays in the member's queue when its client gives up, so cancelling must not make room for more.
     @Test func aCancelledCallCountsUntilItsHandlerLetsGo() throws {
-        let memory = RequestMemory(limit: 8 << 20)
+        let memory = RequestMemory(limit: 8 << 20, holdsBackFrom: 0)
         let wire = try connect(memory)
         let cancelled = wire.client.unary("/t.T/Later", [UInt8](repeating: 1, count: 1 << 20)) { _ in }
         try wire.run()
@@ -194,7 +192,7 @@ import Testing
     }
 
     @Test func aBodyOverHTTP1WaitsInTheSocket() throws {
-        let memory = RequestMemory(limit: 40_000)
+        let memory = RequestMemory(limit: 40_000, holdsBackFrom: 0)
         let clients = try (0..<3).map { _ in
             try RawClient({ $0.requestMemory = memory }, http: { $0.respond(HTTPResponse(status: 200)) })
         }
@@ -295,7 +293,7 @@ import Testing
 
     @Test(arguments: [true, false])
     func slowSendersKeepTheirGrantsWhileTheLinkIsBusy(sendsAnything: Bool) throws {
-        let memory = RequestMemory(limit: 1 << 20)
+        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
         let (slow, waiting) = (try connectRaw(memory), try connectRaw(memory))
         try Self.announce(2_000_000, stream: 1, on: slow)
         try Self.announce(500_000, stream: 1, on: waiting)
@@ -310,7 +308,7 @@ import Testing
     }
 
     @Test func compressedRequestsWaitForWhatTheyInflateTo() throws {
-        let memory = RequestMemory(limit: 1 << 20)
+        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
         let client = try connectRaw(memory)
         let packed = Gzip.compress([UInt8](repeating: 1, count: 600_000))
         for stream in stride(from: UInt32(1), to: 20, by: 2) {
@@ -328,7 +326,7 @@ import Testing
     }
 
     @Test func aBodyOverHTTP2WaitsInFlowControl() throws {
-        let memory = RequestMemory(limit: 1 << 20)
+        let memory = RequestMemory(limit: 1 << 20, holdsBackFrom: 0)
         let client = try RawClient({ $0.requestMemory = memory }, http: { $0.respond(HTTPResponse(status: 200)) })
         try client.open()
         let head = [(":method", "POST"), (":scheme", "http"), (":path", "/a"), (":authority", "a")]
@@ -346,7 +344,7 @@ import Testing
     }
 
     @Test func aBodyOfUnknownLengthKeepsOnlyWhatItTakes() throws {
-        let (memory, requests) = (RequestMemory(limit: 8 << 20), Box<[HTTPCall]>([]))
+        let (memory, requests) = (RequestMemory(limit: 8 << 20, holdsBackFrom: 0), Box<[HTTPCall]>([]))
         let client = try RawClient({ $0.requestMemory = memory }, http: { requests.value.append($0) })
         let head = "POST /a HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n2710\r\n"
         try client.write(Array((head + String(repeating: "a", count: 10_000) + "\r\n0\r\n\r\n").utf8))

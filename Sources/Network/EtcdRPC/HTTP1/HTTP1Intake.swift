@@ -1,7 +1,7 @@
 import NIOCore
 
 /// Admits the requests of an HTTP/1.1 connection or WebSocket: it counts what later handlers keep of them, and stops
-/// reading the socket while a large one waits for its memory. On their way it escapes what the decoder would refuse in a
+/// reading the socket while a large one is held back. On their way it escapes what the decoder would refuse in a
 /// target.
 final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
     typealias InboundIn = ByteBuffer
@@ -110,15 +110,17 @@ final class HTTP1Intake: ChannelDuplexHandler, @unchecked Sendable {
             incoming = IncomingMessage(phase: claim.isGranted ? .open : .waiting, claim: claim)
         }
         stall?.isHolding = incoming.phase == .open && incoming.claim != nil
-        if incoming.phase != .waiting, owesRead {
+        if owesRead, !isHeldBack {
             owesRead = false
             context?.read()
         }
         return backlog.change(by: incoming.uncovered(count) - backlog.count)
     }
 
+    private var isHeldBack: Bool { incoming.phase == .waiting && server.configuration.requestMemory.holdsBack }
+
     func read(context: ChannelHandlerContext) {
-        if incoming.phase == .waiting { owesRead = true } else { context.read() }
+        if isHeldBack { owesRead = true } else { context.read() }
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

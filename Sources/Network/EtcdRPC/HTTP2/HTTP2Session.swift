@@ -283,22 +283,12 @@ final class HTTP2Session: @unchecked Sendable {
     func openWindow(of stream: HTTP2Stream, ahead: Int, window: Int) {
         guard let raw, stream.session != nil, !stream.remoteEnded else { return }
         let initial = Int(nghttp2_session_get_local_settings(raw, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE))
-        let increment = min(initial + ahead, Self.largestWindow) - unusedWindow(of: stream)
+        let open =
+            Int(nghttp2_session_get_stream_effective_local_window_size(raw, stream.id))
+            - Int(nghttp2_session_get_stream_effective_recv_data_length(raw, stream.id))
+        let increment = min(initial + ahead, Self.largestWindow) - open
         guard increment >= max(1, min(window, initial) / 2) else { return }
         nghttp2_submit_window_update(raw, Self.noFlags, stream.id, Int32(increment))
-    }
-
-    /// Returns false, and does nothing, if the peer may send on `stream` already.
-    func openWindowForOneByte(of stream: HTTP2Stream) -> Bool {
-        guard let raw, case let unused = unusedWindow(of: stream), unused <= 0 else { return false }
-        nghttp2_submit_window_update(raw, Self.noFlags, stream.id, Int32(1 - unused))
-        return true
-    }
-
-    /// Negative if the initial window has shrunk below what has arrived.
-    private func unusedWindow(of stream: HTTP2Stream) -> Int {
-        Int(nghttp2_session_get_stream_effective_local_window_size(raw, stream.id))
-            - Int(nghttp2_session_get_stream_effective_recv_data_length(raw, stream.id))
     }
 
     /// Whether the peer's window for `stream` has room.

@@ -3,10 +3,8 @@ struct IncomingMessage {
     enum Phase {
         /// No large message is arriving.
         case none
-        /// The client is held back until the claim is granted.
+        /// The claim is not granted yet. What arrives is backlog.
         case waiting
-        /// It waited, and its client has stopped sending. It asks again with its next byte.
-        case silent
         /// The client may send all of the message.
         case open
     }
@@ -21,9 +19,6 @@ struct IncomingMessage {
     /// Kept after the message is whole, until its call is answered.
     var claim: SharedBudget.Claim?
 
-    /// Whether flow control holds the client back.
-    var isHeldBack: Bool { phase == .waiting || phase == .silent }
-
     /// How many of `count` bytes of the message the grant does not cover.
     func uncovered(_ count: Int) -> Int { phase == .waiting ? count : max(0, count - (claim?.bytes ?? 0)) }
 
@@ -33,7 +28,7 @@ struct IncomingMessage {
         return claim.take()
     }
 
-    /// The message is whole. If it fitted into the first window, it has nothing to wait for any more.
+    /// The message is whole. If it has arrived as backlog, it has nothing to wait for any more.
     mutating func complete() {
         if phase == .waiting { claim = nil }
         (phase, length) = (.none, 0)

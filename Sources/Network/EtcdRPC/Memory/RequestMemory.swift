@@ -1,8 +1,8 @@
 /// The memory that the requests of all connections take, from their first bytes until their responses.
 ///
-/// A large request is received only when the memory for all of it is granted. Until then flow control holds it back.
-/// What clients send without being asked is the *backlog*: small requests, the first window of those that wait, and
-/// unusually large headers. Only when that is full, too, are requests refused.
+/// A large request asks for the memory of all of it, so that it can finish whatever others do. What arrives without such a
+/// grant is the *backlog*: small requests, unusually large headers, and large requests that wait. Those go on arriving until the
+/// backlog is half full, and only then does flow control hold them back. Only when it is full are requests refused.
 public final class RequestMemory: Sendable {
     /// A request or response up to this length does not ask for memory, and so never waits behind large ones.
     package static let smallMessage = 8 << 10
@@ -16,16 +16,25 @@ public final class RequestMemory: Sendable {
     let granted: SharedBudget
     /// Nobody waits for this one: its bytes have arrived.
     let backlog: SharedBudget
+    /// The backlog from which requests that wait are held back.
+    private let holdsBackFrom: Int
 
     /// A budget of `limit` bytes.
-    public init(limit: Int) {
+    public convenience init(limit: Int) { self.init(limit: limit, holdsBackFrom: limit) }
+
+    init(limit: Int, holdsBackFrom: Int) {
         self.limit = limit
+        self.holdsBackFrom = holdsBackFrom
         granted = SharedBudget(limit: limit)
         backlog = SharedBudget(limit: min(limit, .max / 2) * 2)
     }
 
     /// The bytes in use, without the connections' allowances.
     public var used: Int { granted.used + backlog.used }
+
+    /// Whether bytes that have really arrived leave no room for requests without a grant. Grants alone must not stop them: their
+    /// senders may have fallen silent, or stand behind a waiting request in a proxy that reads its client in order.
+    var holdsBack: Bool { backlog.used >= holdsBackFrom }
 
     /// Counts a whole request of `count` bytes that came on no HTTP/2 stream of its own. Nil if the backlog is full and
     /// the request is not small.
@@ -57,7 +66,7 @@ final class Backlog {
     deinit { if taken > 0 { budget.note(-taken, for: connection) } }
 
     /// Counts `growth` more bytes, or fewer. Returns false if there is no room; the caller then drops them, and says so.
-    /// - Parameter isWhole: whether they are a whole request. Such may use the upper half of the backlog on any
+    /// - Parameter isWhole: whether they are a whole request. Such may use the last quarter of the backlog on any
     ///   connection, so that they find room beside the unfinished ones of their own.
     @discardableResult
     func change(by growth: Int, isWhole: Bool = false) -> Bool {
@@ -66,7 +75,10 @@ final class Backlog {
         if needed > taken {
             guard growth > 0 else { return true }
             let more = needed - taken + block
-            let fits = budget.add(more, for: connection) { isWhole ? $0.used < $0.limit : $0.hasRoom(for: connection) }
+            let fits = budget.add(more, for: connection) {
+                // The third quarter is for the last windows of those that are held back.
+                $0.used < (isWhole ? $0.limit : $0.limit / 4 * 3) || $0.hasRoom(for: connection)
+            }
             if fits { taken += more }
             return fits
         }

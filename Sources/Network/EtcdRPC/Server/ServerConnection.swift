@@ -38,14 +38,11 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     var grantedMessages = 0 { didSet { sending.isHolding = grantedMessages > 0 } }
     /// The window with which streams begin.
     private(set) var streamWindow: Int
-    private var probeTimer: Scheduled<Void>?
     private var deadlineTimer: Scheduled<Void>?
     private var timerDeadline = NIODeadline.distantFuture
 
     /// Expired calls are looked for at most this often, so that many short deadlines do not mean many searches.
     private static let deadlineGrain = TimeAmount.milliseconds(5)
-    /// Between two probes of the messages that wait. Silent ones have left the queue before the first grant is forfeited.
-    private static let probeInterval = TimeAmount.milliseconds(Int64(IncomingMessage.stallSeconds) * 500)
     /// How many oversized heads a client may send at once. Each costs as much as hundreds of requests.
     private static let oversizedHeads = 16
     /// A client that resets a stream later than this has waited for its response.
@@ -88,14 +85,18 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         if let channel = context?.channel { server.register(self, on: channel) }
         unread.onStall { [self] in rejectUnread() }
         sending.start { [self] in
-            for case let stream as ServerStream in sessionIfOpen?.streams ?? [] { stream.forfeitGrant() }
+            for case let stream as ServerStream in sessionIfOpen?.streams ?? [] {
+                stream.forfeitGrant()
+                // It may be what holds up the others, and the backlog may have room again.
+                stream.openWindow()
+            }
+            setDirty()
         }
     }
 
     override func closed() {
         deadlineTimer?.cancel()
         deadlineTimer = nil
-        probeTimer.take()?.cancel()
         unread.stall.stop()
         sending.stop()
         unread.note(0)
@@ -174,18 +175,6 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         streamWindow = window
         session.submitInitialWindow(window)
         if isCrowded { for case let stream as ServerStream in session.streams { stream.openWindow() } }
-    }
-
-    /// A message has to wait for its memory.
-    func probeWaitingSoon() {
-        guard probeTimer == nil else { return }
-        probeTimer = loop.eventLoop.scheduleTask(in: Self.probeInterval) { [self] in
-            probeTimer = nil
-            for case let stream as ServerStream in sessionIfOpen?.streams ?? [] where stream.probeIfWaiting() {
-                probeWaitingSoon()
-            }
-            setDirty()
-        }
     }
 
     /// Whether the connection is being closed because of what its client did. Nothing more is queued for it then.

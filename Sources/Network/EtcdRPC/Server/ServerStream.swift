@@ -151,7 +151,6 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         // Some clients send everything before they read the response, so the window must open for the rest too.
         guard !isFinished else { return openWindow() }
         if incoming.phase == .open { connection.sending.note(moved: bytes.count) }
-        if incoming.phase == .silent { incoming.phase = .none }
         switch kind {
         case .http: receivedBody(bytes)
         case .undecided: return
@@ -230,7 +229,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
             connection.setDirty()
         }
         (incoming.phase, incoming.claim) = (.waiting, claim)
-        if claim.isGranted { beginGranted() } else { connection.probeWaitingSoon() }
+        if claim.isGranted { beginGranted() }
         connection.setCrowded(!claim.isGranted)
     }
 
@@ -256,19 +255,12 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
         if kind != .http { refuseCall(refusal) }
     }
 
-    /// Only a client that still sends keeps its place in the queue, or each silent one would hold up the rest in its turn. So a
-    /// message that is held back may send one more byte between two probes. Returns whether this one is.
-    func probeIfWaiting() -> Bool {
-        guard incoming.isHeldBack, let session else { return false }
-        if !session.openWindowForOneByte(of: self) { (incoming.phase, incoming.claim) = (.silent, nil) }
-        return true
-    }
-
     /// Lets the client send all of an admitted message, and a window beyond what has been read.
     func openWindow() {
-        guard !incoming.isHeldBack else { return }
+        let isWaiting = incoming.phase == .waiting
+        if isWaiting, configuration.requestMemory.holdsBack { return }
         // Streams of small messages, such as renewals, keep their wide window on a crowded connection.
-        let mayBeNarrow = kind == .unary || kind == .http && incoming.phase != .open
+        let mayBeNarrow = isWaiting || kind == .unary || kind == .http && incoming.phase != .open
         let window = mayBeNarrow ? connection.streamWindow : Int(configuration.streamWindow)
         let rest = incoming.phase == .open && kind != .http ? incoming.length - reader.bufferedBytes : 0
         session?.openWindow(
@@ -277,7 +269,7 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
 
     /// Updates how many bytes the connection counts for this request. Returns the refusal if that is too much.
     private func noteHeld() -> Status? {
-        let waiting = incoming.isHeldBack ? RequestMemory.callOverhead : 0
+        let waiting = incoming.phase == .waiting ? RequestMemory.callOverhead : 0
         let growth =
             headBytes + incoming.uncovered(reader.bufferedBytes + bodyBytes) + waiting + held.count - reservedBytes
         guard growth != 0, session != nil else { return nil }
