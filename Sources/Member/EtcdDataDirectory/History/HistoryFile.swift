@@ -33,16 +33,26 @@ package struct HistoryFile: Sendable {
     private let disk: any Disk
     private let member: String
     private let file: SmallFile
+    /// Its name when the confirmation was withdrawn on a full disk, which has room for a new name and not for a new file.
+    private let unconfirmed: SmallFile
 
     /// The file that belongs to the database in the folder `snapshots`.
     package init(beside snapshots: String, on disk: any Disk) {
         self.disk = disk
         member = parentDirectory(of: snapshots)
         file = SmallFile("history", in: member, on: disk)
+        unconfirmed = SmallFile("history.unconfirmed", in: member, on: disk)
     }
 
     /// Nil if there is no file, or it is not intact.
     package func read() -> HistoryRecord? {
+        guard !file.exists else { return Self.read(file) }
+        var record = Self.read(unconfirmed)
+        record?.confirmedRevision = nil
+        return record
+    }
+
+    private static func read(_ file: SmallFile) -> HistoryRecord? {
         guard let bytes = file.read(), bytes.count > 4, case let body = Array(bytes.dropLast(4)),
             Self.sealed(body) == bytes
         else { return nil }
@@ -72,6 +82,7 @@ package struct HistoryFile: Sendable {
         for opponent in record.opponents.sorted() { writer.alwaysVarint(2, opponent) }
         if let revision = record.confirmedRevision { writer.alwaysVarint(3, UInt64(clamping: revision)) }
         try file.write(Self.sealed(writer.bytes))
+        try unconfirmed.remove()
     }
 
     package var decision: DecisionFile { DecisionFile(in: member, on: disk) }
@@ -80,7 +91,10 @@ package struct HistoryFile: Sendable {
         body + withUnsafeBytes(of: CRC32C.update(0, body).littleEndian, Array.init)
     }
 
-    func remove() throws(DiskError) { try file.remove() }
+    func remove() throws(DiskError) {
+        try unconfirmed.remove()
+        try file.remove()
+    }
 
     /// A member has no file before its first snapshot, unless something has happened to its store.
     private var stored: HistoryRecord {
@@ -99,7 +113,9 @@ package struct HistoryFile: Sendable {
         } catch {
             // A member with a full disk must start, to get its space back.
             guard error.isOutOfSpace else { throw error }
-            try remove()
+            guard file.exists else { return }
+            try disk.rename(file.path, to: unconfirmed.path)
+            try disk.synchronizeDirectory(member)
         }
     }
 
