@@ -130,8 +130,9 @@ package struct Autopilot {
         obstacle = nil
         var actions: [Action] = []
         // Nothing is touched while the members' data is in doubt.
-        if let corrupt = situation.alarms.first(where: { $0.kind == .corrupt }) {
-            obstacle = AutopilotObstacle(kind: .unhealthy, member: corrupt.memberID)
+        let disputed = conditions(situation).first { $0.isDisputed == true }?.memberID
+        if let member = situation.alarms.first(where: { $0.kind == .corrupt })?.memberID ?? disputed {
+            obstacle = AutopilotObstacle(kind: .unhealthy, member: member)
         } else {
             actions += compaction(situation, pace)
             actions += defragmentation(situation, pace)

@@ -33,6 +33,7 @@ package struct MemberAutopilot {
         /// Whether the autopilot may count on it: it is neither damaged, stalled nor far behind.
         package var isFit = true
         package var isDonating = false
+        package var isDisputed = false
         /// Whoever asked for it.
         package var isDefragmenting = false
         package var isStopping = false
@@ -194,6 +195,7 @@ package struct MemberAutopilot {
         condition.ticket = ticket.number
         condition.isEnabled = settings.isEnabled
         condition.isHealthy = facts.isFit && !facts.isDonating
+        condition.isDisputed = facts.isDisputed
         condition.wantsPromotion = settings.wantsPromotion
         condition.retention = settings.retention
         condition.appliedIndex = facts.cluster.appliedIndex

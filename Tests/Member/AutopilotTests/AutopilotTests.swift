@@ -50,7 +50,7 @@ import Testing
         let troubles: [(inout Scene) -> Void] = [
             { $0.responses[3] = .failed }, { $0.conditions[3]?.isHealthy = false }, { $0.conditions[3]?.term = 6 },
             { $0.situation.members[2].match = nil }, { $0.situation.members[2].match = 49 },
-            { $0.situation.alarms = [Alarm(memberID: 3, kind: .corrupt)] },
+            { $0.situation.alarms = [Alarm(memberID: 3, kind: .corrupt)] }, { $0.conditions[3]?.isDisputed = true },
         ]
         for trouble in troubles {
             var scene = Scene()
@@ -92,6 +92,17 @@ import Testing
             change(&scene)
             #expect(scene.run(seconds: 10) == expected)
         }
+    }
+
+    /// The learner's vote could decide the dispute, and a compaction would drop what shows who is right.
+    @Test func nothingIsDoneInADispute() {
+        var scene = Scene()
+        scene.situation.members[2].isLearner = true
+        scene.situation.expiredRevision = 100
+        scene.conditions[3]?.wantsPromotion = true
+        scene.conditions[2]?.compaction = .all
+        scene.conditions[2]?.isDisputed = true
+        #expect(scene.run(seconds: 10) == [.report(AutopilotObstacle(kind: .unhealthy, member: 2))])
     }
 
     @Test func aLearnerIsPromotedIfItAsksAndHasKeptUp() {

@@ -126,6 +126,7 @@ struct AutopilotDuties {
         facts.isCurrent = core.leader != 0 && core.hasAppliedInTerm
         facts.isTransferringLeadership = core.raft.basicStatus.leadTransferee != 0
         facts.isFit = core.isFitForAutopilot
+        facts.isDisputed = !core.history.record.opponents.isEmpty
         facts.isDonating = activity.isDonating
         facts.isDefragmenting = activity.isDefragmenting
         facts.isStopping = context.isStopping
