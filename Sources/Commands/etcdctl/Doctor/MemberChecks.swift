@@ -65,7 +65,7 @@ extension Examination {
             let harm = member.listed.isLearner ? "" : " It counts for the quorum already."
             return add(
                 .warning, member, "\(id) (\(urls)) was added and has not started.\(harm) Start it, or remove it.",
-                [command("member", "remove", id)])
+                view.hasQuorum ? [command("member", "remove", id)] : [])
         }
         if member.listed.isLearner, member.isServing {
             add(

@@ -6,8 +6,8 @@ struct ClusterFacts: Sendable {
     var metrics: [String: Observed<MemberMetrics>] = [:]
     /// What members of swift-etcd have told about their stores.
     var standings: [MemberStanding] = []
-    /// The same from the peer URLs of the members that are silent to clients, by the listed member's ID. Another may run there.
-    var standingsAtPeerURLs: [UInt64: MemberStanding] = [:]
+    /// What runs at the peer URLs of the members that are silent to clients, by the listed member's ID. It may be another member.
+    var peerPorts: [UInt64: PeerPort] = [:]
     /// The attempts to compare hashes, each by member.
     var hashes: [[UInt64: Observed<StoreHash>]] = []
     /// The attempts to compare what hashes do not cover, each with the items that each member has.
@@ -18,6 +18,12 @@ struct ClusterFacts: Sendable {
     var certificates: [String: Observed<CertificatePeriod>] = [:]
     /// The time on this machine, in seconds since 1970.
     var now = 0.0
+}
+
+/// A peer URL at which something has answered.
+struct PeerPort: Sendable {
+    /// Nil if it only showed its certificate.
+    var standing: MemberStanding?
 }
 
 typealias Observed<Value> = Result<Value, Obstacle>

@@ -28,9 +28,9 @@ struct ClusterView {
             let isItself = { (standing: MemberStanding) in
                 standing.id == listed.id && [0, UInt64(standing.cluster, radix: 16)].contains(clusterID)
             }
-            let atPeerURL = facts.standingsAtPeerURLs[listed.id]
-            let standing = (facts.standings + [atPeerURL].compactMap(\.self)).first(where: isItself)
-            return MemberView(listed, endpoints, metrics, standing, occupant: standing == nil ? atPeerURL : nil)
+            let port = facts.peerPorts[listed.id]
+            let standing = (facts.standings + [port?.standing].compactMap(\.self)).first(where: isItself)
+            return MemberView(listed, endpoints, metrics, standing, port)
         }
         (self.clusterID, self.endpoints, self.strangers, isListed) = (clusterID, endpoints, strangers, list != nil)
     }
@@ -77,9 +77,9 @@ struct MemberView {
 
     fileprivate init(
         _ listed: ListedMember, _ endpoints: [EndpointFacts], _ all: [MemberMetrics], _ standing: MemberStanding?,
-        occupant: MemberStanding?
+        _ port: PeerPort?
     ) {
-        self.occupant = occupant
+        occupant = standing == nil ? port?.standing : nil
         self.listed = listed
         self.standing = standing
         advertised = endpoints.filter { endpoint in listed.clientURLs.contains { Self.isSame($0, endpoint.url) } }
@@ -89,6 +89,9 @@ struct MemberView {
         let leaders = endpoints.filter { $0.read?.value != nil }.compactMap(\.status.value?.leader)
         if leaders.contains(listed.id) || others.contains(where: { $0.connectedPeers.contains(listed.id) }) {
             isConnected = true
+        } else if port != nil {
+            // A member that waits for a store or a decision keeps no streams.
+            isConnected = nil
         } else {
             // A member serves as long as the leader reaches it, whichever followers do not.
             isConnected = others.contains { leaders.isEmpty || leaders.contains($0.state.id) } ? false : nil
@@ -105,7 +108,7 @@ struct MemberView {
     var status: MemberState? { endpoint?.status.value }
     /// Metrics need no login, which is impossible on a learner or without a quorum. Under repair they only name the member.
     var state: MemberState? { status ?? (isUnderRepair ? nil : metrics?.state) }
-    var isUnderRepair: Bool { metrics?.isUnderRepair == true }
+    var isUnderRepair: Bool { metrics?.isUnderRepair == true || standing?.hasWithdrawn == true }
     var awaitsDecision: Bool { standing.map { $0.isDisputed || $0.isUndecided } ?? false }
     fileprivate var term: UInt64 { state?.term ?? 0 }
 

@@ -33,6 +33,8 @@ struct MemberStanding: Decodable, Equatable, Sendable {
     var isStarting: Bool { state == "starting" }
     /// It has withdrawn, and will not take the cluster's store by itself.
     var isUndecided: Bool { state == "undecided" }
+    /// It takes no part in Raft until it has a store.
+    var hasWithdrawn: Bool { isUndecided || state == "repairing" }
 }
 
 extension MemberStanding {

@@ -40,9 +40,9 @@ struct Surveyor: Sendable {
         let committed = view.members.compactMap(\.status?.committed).max() ?? 0
         let silent = view.members.filter { $0.status == nil && !$0.isUnderRepair }.prefix(Self.mostAdvertised)
         let peerURLs = silent.flatMap { member in member.listed.peerURLs.prefix(1).map { (id: member.id, url: $0) } }
-        async let atPeerURLs = each(peerURLs) { ($0.id, await calls.standing($0.url)) }
+        async let atPeerURLs = each(peerURLs) { ($0.id, await peerPort(at: $0.url)) }
         facts.endpoints = await each(view.endpoints) { await examine($0, committed: committed) } + view.strangers
-        for (id, standing) in await atPeerURLs { facts.standingsAtPeerURLs[id] = standing }
+        for (id, port) in await atPeerURLs { facts.peerPorts[id] = port }
         let ours = facts.metrics.filter { $0.value.value.map { $0.isSwiftEtcd || $0.isUnderRepair } ?? false }
         facts.standings = await each(ours.keys.sorted()) { await calls.standing($0) }.compactMap(\.self)
         return facts
@@ -57,6 +57,14 @@ struct Surveyor: Sendable {
             return endpoint
         }
         for (url, found) in await metrics { facts.metrics[url] = found }
+    }
+
+    private func peerPort(at url: String) async -> PeerPort? {
+        async let standing = calls.standing(url)
+        let hasShown =
+            url.hasPrefix("https:") ? await CertificateProbe.shown(at: url, timeout: calls.timeout).value != nil : false
+        let port = PeerPort(standing: await standing)
+        return hasShown || port.standing != nil ? port : nil
     }
 
     /// Tries a linearizable read, and waits for the member to apply what was `committed` before. Comparing indexes of one

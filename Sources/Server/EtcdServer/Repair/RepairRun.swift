@@ -118,12 +118,16 @@ struct RepairRun {
             logger: logger, dialler: tls.dialler
         ).following(configuration, compression: compression)
         settings.takesOnlySnapshots = true
+        let (standing, database) = (self.standing(of: directory, arrival), directory.paths.database)
         let events = PeerEvents(
             received: { received in
                 arrival.message.withLock { $0 = received.messages.last }
                 received.taken()
             }, unreachable: { _ in }, snapshotReported: { _, _ in }, removed: {},
-            request: { $0.respond(RepairProtocol.underRepair) })
+            request: { call in
+                guard call.request.path == Standing.path else { return call.respond(RepairProtocol.underRepair) }
+                standing().answer(call, database: database)
+            })
         return PeerTransport(group: group, settings: settings, events: events)
     }
 
@@ -167,26 +171,31 @@ struct RepairRun {
         }
     }
 
+    private func standing(of directory: DamagedDirectory, _ arrival: Arrival) -> @Sendable () -> Standing {
+        var known = Standing(.repairing, memberID: directory.memberID, clusterID: directory.clusterID, directory.paths)
+        known.damage = directory.damage.kind
+        known.contents = directory.damage.contents
+        return { [known] in
+            var standing = known
+            standing.relation = arrival.relation.withLock { $0 }
+            if standing.relation != nil { standing.state = .undecided }
+            return standing
+        }
+    }
+
     /// The member is alive, so that no liveness probe ends the repair, and neither ready nor healthy.
     private func probeHandlers(_ directory: DamagedDirectory, _ arrival: Arrival) -> HTTPHandlers {
         let registry = Registry()
         metrics.show(in: registry)
         registry.showServerID(directory.memberID)
-        let (damage, database) = (directory.damage, directory.paths.database)
-        let known = Standing(.repairing, memberID: directory.memberID, clusterID: directory.clusterID, directory.paths)
+        let (standing, database) = (self.standing(of: directory, arrival), directory.paths.database)
         return HTTPHandlers { call in
             let isLiveness = HTTPQuery(call.request.query).first("serializable") == "true"
             switch call.request.path {
             case "/metrics":
                 let headers = [("Content-Type", Registry.contentType)]
                 call.respond(HTTPResponse(status: 200, headers: headers, body: Array(registry.text().utf8)))
-            case Standing.path:
-                var standing = known
-                standing.relation = arrival.relation.withLock { $0 }
-                standing.state = standing.relation == nil ? .repairing : .undecided
-                standing.damage = damage.kind
-                standing.contents = damage.contents
-                standing.answer(call, database: database)
+            case Standing.path: standing().answer(call, database: database)
             case "/livez", "/livez/serializable_read": call.respond(.plain(status: 200, "ok\n"))
             // What kubeadm probed before there was `/livez`.
             case "/health" where isLiveness:
