@@ -52,7 +52,14 @@ import Testing
     func aNewMemberGetsWhatTheLogLacks(situation: Situation) throws {
         var trio = try situation == .alone ? Trio(of: [SimulatedMember()]) : Trio(seed: 1, arguments: Self.lenient)
         let image = try withShortLog(&trio) { if situation == .othersWereRemoved { try $0.shrinkToLeader() } }
-        try image.startLosingPower(situation == .forced ? Self.force : []) { try checkHandsOn(contents, $0) }
+        try image.startLosingPower(situation == .alone ? [] : Self.force) { try checkHandsOn(contents, $0) }
+    }
+
+    /// It may come from a copy of this member that was forced, while the others still run.
+    @Test func aDatabaseWithoutOtherMembersDoesNotOverruleTheLog() throws {
+        var trio = try Trio(seed: 1, arguments: Self.lenient)
+        let image = try withShortLog(&trio) { try $0.shrinkToLeader() }
+        #expect(try image.start().core.confState.voters.count == 3)
     }
 
     /// Its removal may be in its database, or only in its log.
