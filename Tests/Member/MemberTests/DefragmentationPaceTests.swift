@@ -16,8 +16,22 @@ import Testing
     func theNextStep(sinceCommit: Int64, step: Int64, next: Int64) {
         let start: Int64 = 7_000_000
         var pace = DefragmentationPace(startingAt: start * 1_000)
-        pace.committed(at: (start - sinceCommit) * 1_000)
+        pace.committed(from: (start - sinceCommit) * 1_000, to: (start - sinceCommit) * 1_000)
         pace.stepped(from: start * 1_000, to: (start + step) * 1_000)
         #expect(pace.nextStep == (start + next) * 1_000)
+    }
+
+    /// A step takes a millisecond.
+    @Test(arguments: [(commit: 500, steps: 1), (300_000, 300), (60_000_000, 1_000)] as [(commit: Int64, steps: Int)])
+    func theCopyGetsAsLongAsACommitTook(commit: Int64, steps: Int) {
+        var pace = DefragmentationPace(startingAt: 0)
+        var (now, taken) = (commit * 1_000, 0)
+        pace.committed(from: 0, to: now)
+        repeat {
+            #expect(pace.nextStep <= now)
+            pace.stepped(from: now, to: now + 1_000_000)
+            (now, taken) = (now + 1_000_000, taken + 1)
+        } while pace.keepsTurn
+        #expect(taken == steps)
     }
 }

@@ -112,7 +112,7 @@ final class BackendThread: Sendable {
                         case .stop: return work.cancelDefragmentation()
                         }
                     }
-                    try defragmentIfDue()
+                    while try defragmentIfDue(), pace?.keepsTurn == true {}
                     orders.removeAll()
                     for index in retired.indices.reversed() where retired[index].isUnused() {
                         thread.removal.take(retired.remove(at: index).file)
@@ -150,8 +150,8 @@ final class BackendThread: Sendable {
             var isCommit = false
             if case .commit = order { isCommit = true }
             if case .defragment = order { pace = DefragmentationPace(startingAt: Clock.nanoseconds) }
-            var last = Clock.nanoseconds
-            var snapshotBegan = last
+            let start = Clock.nanoseconds
+            var (last, snapshotBegan) = (start, start)
             try work.carryOut(order) { [thread] stage in
                 let now = Clock.nanoseconds
                 let disk = thread.metrics.disk
@@ -170,26 +170,30 @@ final class BackendThread: Sendable {
             } tell: { [thread] event in
                 thread.tell(event)
             }
-            if isCommit { pace?.committed(at: Clock.nanoseconds) }
+            if isCommit { pace?.committed(from: start, to: Clock.nanoseconds) }
             if work.defragmentation == nil { pace = nil }
         }
 
-        private mutating func defragmentIfDue() throws {
+        /// Returns whether it took a step.
+        private mutating func defragmentIfDue() throws -> Bool {
             thread.mailbox.assertHeld()
             let start = Clock.nanoseconds
-            guard let due = pace?.nextStep, due <= start, let defragmentation = work.defragmentation else { return }
+            guard let due = pace?.nextStep, due <= start, let defragmentation = work.defragmentation else {
+                return false
+            }
             let result = try work.stepDefragmentation()
             let end = Clock.nanoseconds
             switch result {
             case nil: pace?.stepped(from: start, to: end)
             case .success?:
-                guard let report = pace?.report(lastStepFrom: start, to: end) else { return }
+                guard let report = pace?.report(lastStepFrom: start, to: end) else { return false }
                 pace = nil
                 thread.tell(.defragmented(defragmentation, .done(report)))
             case .failure(let error)?:
                 pace = nil
                 thread.tell(.defragmented(defragmentation, .failed(error)))
             }
+            return true
         }
     }
 
