@@ -13,7 +13,7 @@ import Testing
 
     /// These clients never learn that their windows have narrowed.
     @Test func requestsThatWaitAreBoundedToo() throws {
-        let memory = RequestMemory(limit: 40_000)
+        let memory = RequestMemory(limit: 27_000)
         let clients = try (0..<4).map { _ in try RawClient(methods: Self.methods) { $0.requestMemory = memory } }
         for client in clients {
             try client.open()
@@ -64,7 +64,7 @@ import Testing
     }
 
     @Test func headsOverHTTP1ThatNeverEndAreBounded() throws {
-        let memory = RequestMemory(limit: 2_000)
+        let memory = RequestMemory(limit: 1_350)
         let clients = try (0..<4).map { _ in
             try RawClient(
                 { $0.requestMemory = memory }, http: { $0.respond(HTTPResponse(status: 200, text: "")) })
