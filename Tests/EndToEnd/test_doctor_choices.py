@@ -149,6 +149,15 @@ def test_a_restored_member_gives_way_to_an_empty_cluster(outvoted: Cluster) -> N
     assert any(VALUE in file.read_bytes() for file in (first.data_dir / "member/snap").glob("db.damaged.*"))
 
 
+def test_a_member_that_has_never_told_its_client_url_is_seen_from_one_endpoint(outvoted: Cluster) -> None:
+    first, other, _ = outvoted.members
+    first.launch()
+    choice(outvoted, first, "--give-way")
+    report = Report([other.endpoint], "--skip=hashes")
+    assert f"{first.name} (revision 2, 1 key, " in repr(report), report
+    assert not any("replace" in command for command in report.commands("members")), report
+
+
 def test_a_cluster_goes_on_from_its_restored_member(outvoted: Cluster, directory: Path) -> None:
     first = outvoted.members[0]
     first.launch()

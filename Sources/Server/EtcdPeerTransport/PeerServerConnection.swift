@@ -109,7 +109,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
 
     /// Decides by the head whether the body is wanted.
     private func begin() {
-        if core.settings.takesOnlySnapshots, path != "/raft/snapshot", path != SnapshotBody.chunksPath {
+        if core.settings.takesOnlySnapshots, path.hasPrefix("/raft"), path != "/raft/snapshot" {
             return refuse(PeerResponse(status: 503, text: "this member is being repaired\n"))
         }
         switch path {

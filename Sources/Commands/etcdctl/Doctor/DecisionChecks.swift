@@ -59,6 +59,13 @@ extension Examination {
                     ? "Give the others as --endpoints to see theirs." : "The others: \(described(serving))."))
         // Nobody should choose between stores of which they have seen one.
         guard let other = serving.first else { return }
+        if standing.damage == "corrupt" {
+            offer(
+                member, "If the file of \(name) may hold what the cluster lacks, save what is intact in it first.",
+                offline(["salvage"], standing, [savedFile(of: member)]).map {
+                    CommandWriter.line($0, on: member, "while it is stopped")
+                })
+        }
         if standing.relation == "otherLog" {
             offer(
                 member,
@@ -69,13 +76,7 @@ extension Examination {
                 member, "If the cluster's data is the right one, let \(name) give way; it keeps its file.",
                 deciding("--give-way", member, standing))
         }
-        if standing.damage == "corrupt" {
-            offer(
-                member, "If the file of \(name) may hold what the cluster lacks, save what is intact in it first.",
-                offline(["salvage"], standing, [savedFile(of: member)]).map {
-                    CommandWriter.line($0, on: member, "while it is stopped")
-                })
-        } else {
+        if standing.damage != "corrupt" {
             offer(
                 member,
                 "If the data of \(name) is the right one, save the cluster's. \(Self.forcing(name))", saving(other))
