@@ -3,7 +3,7 @@ import EtcdInvariants
 
 /// The leader's side of repairs. It gives its store only if that continues the damaged member's history, a quorum without that member
 /// has confirmed that it is current, and a majority of the voters has the same store. A member whose file is whole is
-/// overruled only by an independent majority. The store travels as any snapshot does.
+/// overruled only by an independent majority of two or more. The store travels as any snapshot does.
 struct Donations {
     private enum Stage {
         case catchingUp(Ticket)
@@ -80,7 +80,7 @@ struct Donations {
                 guard poll.take(ticket, result, now: facts.now, &out) else { continue }
                 poll.askSilentAsEtcd(facts, &out)
                 let isAgreed = poll.verdict == .agreed
-                let isEnough = donation.needsIndependence ? poll.isIndependent : isAgreed
+                let isEnough = donation.needsIndependence ? poll.isIndependent && !poll.agreeing.isEmpty : isAgreed
                 if isEnough, facts.isLeader, !facts.isDamaged, generation == facts.generation {
                     invariant(!poll.asked.contains(member), "a damaged member has voted on its own repair")
                     all[member]?.stage = .sending

@@ -220,6 +220,14 @@ private struct Scene {
         #expect(scene.pass(seconds: 1) == ["30: send store to 2"])
     }
 
+    @Test(arguments: [(.corrupt, ["0: send store to 2"]), (.differs, [])] as [(DatabaseDamage.Kind, [String])])
+    func theOnlyVoterOverrulesNoWholeFileOfALearner(damage: DatabaseDamage.Kind, expected: [String]) {
+        var scene = Scene(leader: 1)
+        scene.facts.otherMembers = [2]
+        #expect(scene.offer(to: Lineage(".a"), damage: damage) == .comparing)
+        #expect(scene.pass(seconds: 1) == expected)
+    }
+
     @Test func aBaseNeedsAMajorityAndWaitsForAMemberThatLags() {
         var (wrong, late) = (Scene(.etcd(hash: 8), .etcd(hash: 8)), Scene(.down, .down))
         wrong.confirmBase()
