@@ -172,15 +172,9 @@ def test_more_snapshots_than_may_run_at_once(member_with, client_of):
         good(client.call("KV.Put", key=b"%d" % number, value=b"v" * 500_000))
     open_snapshot = client.method("Maintenance.Snapshot")
     streams = [iter(open_snapshot(api().messages.SnapshotRequest(), timeout=60)) for _ in range(9)]
-    refused = 0
+    # The ninth waits for one of the others.
     for stream in streams:
-        try:
-            next(stream)
-        except grpc.RpcError as error:
-            assert (error.code().name, error.details()) == ("RESOURCE_EXHAUSTED", "etcdserver: too many requests")
-            refused += 1
-    assert refused == 1
-    for stream in streams[:8]:
+        assert next(stream).blob
         stream.cancel()
 
 

@@ -389,11 +389,6 @@ final class KeyValueService: Sendable {
     }
 }
 
-/// A number that several threads change.
-final class SharedCount: Sendable {
-    let value = Atomic<Int>(0)
-}
-
 extension TxnRequest {
     /// The revisions that its own ranges ask for, in either branch. Those of nested transactions do not matter, because
     /// no member drops their ranges.

@@ -18,7 +18,7 @@ final class MaintenanceService: Sendable {
     private let quota: Int64
     private let requestLimit: Int
     private let notice: ServingNotice
-    private let runningSnapshots = SharedCount()
+    private let runningSnapshots = SharedBudget(limit: SnapshotHandler.runningLimit)
     private let metrics: MemberMetrics
 
     init(

@@ -16,8 +16,8 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     /// Bytes of the file in one message, as etcd sends them.
     private static let chunkBytes = 32 * 1024
 
-    /// Snapshots that may be sent at once; each pins the file's pages of its moment and has a thread.
-    private static let runningLimit = 8
+    /// Snapshots that may be sent at once, half of them on one connection; each pins the file's pages of its moment and has a thread.
+    static let runningLimit = 16
 
     /// The timeout for a client to read the chunks already sent. Meanwhile none of the file's pages can be reused, so
     /// the file grows with each write. Even a client that writes to a very slow disk reads a few chunks a second.
@@ -28,7 +28,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     private let authority: Authority
     /// The caller that gets the snapshot, and the auth state that last allowed it. On the event loop.
     private var claim: (holder: Authority.Holder?, state: AuthState)?
-    private let running: SharedCount
+    private let running: SharedBudget
     private let durations: Histogram
     private var hasBegun = false
     private var isOver = false
@@ -37,7 +37,7 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
     private var waiting: ResponseTimeout?
 
     init(
-        call: StreamCall, member: MemberThread, authority: Authority, running: SharedCount, durations: Histogram
+        call: StreamCall, member: MemberThread, authority: Authority, running: SharedBudget, durations: Histogram
     ) {
         self.authority = authority
         self.durations = durations
@@ -58,11 +58,10 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
         } catch {
             return end(Status(error))
         }
-        let slot = Slot(running)
-        guard running.value.load(ordering: .relaxed) <= Self.runningLimit else {
-            end(Status(.resourceExhausted, EtcdError.tooManyRequests.message))
-            return
-        }
+        call.wait(for: 1, of: running) { [self] in begin($0) }
+    }
+
+    private func begin(_ slot: SharedBudget.Claim) {
         member.ask(
             .database { [self] copy in
                 let (snapshot, version) = (copy.snapshot, copy.storageVersion?.description ?? "")
@@ -85,19 +84,8 @@ final class SnapshotHandler: StreamHandler, @unchecked Sendable {
 
     func writable() { permits.open() }
 
-    /// Counts as one running snapshot until it is released.
-    private final class Slot: Sendable {
-        private let running: SharedCount
-
-        init(_ running: SharedCount) {
-            self.running = running
-            running.value.add(1, ordering: .relaxed)
-        }
-
-        deinit { running.value.subtract(1, ordering: .relaxed) }
-    }
-
-    private func run(_ snapshot: Result<BackendSnapshot, any Error>, _ version: String, _ slot: Slot) {
+    private func run(_ snapshot: Result<BackendSnapshot, any Error>, _ version: String, _ slot: SharedBudget.Claim) {
+        defer { withExtendedLifetime(slot) {} }
         do {
             let start = Clock.nanoseconds
             let snapshot = try snapshot.get()
