@@ -84,10 +84,17 @@ final class KeyValueService: Sendable {
             answer(call, request, publisher.latest(), arrival: arrival)
             return
         }
+        read(call, request, arrival: arrival)
+    }
+
+    /// The member gives up reads while it applies nothing, as during a leader's snapshot, so that those of departed callers do not
+    /// gather. One whose caller still waits is made again.
+    private func read(_ call: UnaryCall, _ request: RangeRequest, arrival: Int64) {
         batcher(call).readLinearizably { [self] view in
             call.span?.noteReadIndex()
             switch view {
             case .success(let view): answer(call, request, view, arrival: arrival)
+            case .failure(.timeoutWaitAppliedIndex) where !call.isCancelled: read(call, request, arrival: arrival)
             case .failure(let error):
                 reads.noteRefusedRange(arrival: arrival)
                 call.fail(Status(error))
@@ -251,10 +258,15 @@ final class KeyValueService: Sendable {
             answer(call, request, publisher.latest(), arrival: arrival)
             return
         }
+        read(call, request, arrival: arrival)
+    }
+
+    private func read(_ call: UnaryCall, _ request: TxnRequest, arrival: Int64) {
         batcher(call).readLinearizably { [self] view in
             call.span?.noteReadIndex()
             switch view {
             case .success(let view): answer(call, request, view, arrival: arrival)
+            case .failure(.timeoutWaitAppliedIndex) where !call.isCancelled: read(call, request, arrival: arrival)
             case .failure(let error):
                 reads.noteRefusedTransaction(arrival: arrival)
                 call.fail(Status(error))

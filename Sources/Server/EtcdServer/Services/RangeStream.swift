@@ -41,21 +41,22 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
             let request = try message.withUnsafeBytes { try RangeRequest(decoding: $0) }
             try RequestCheck.check(request)
             call.span?.begin(.range(request))
-            if request.serializable {
-                admit(request)
-            } else {
-                service.readLinearizably(call.eventLoop) { [self] view in
-                    call.span?.noteReadIndex()
-                    switch view {
-                    case .success: admit(request)
-                    case .failure(let error): finish(Status(error))
-                    }
-                }
-            }
+            if request.serializable { admit(request) } else { read(request) }
         } catch let error as EtcdError {
             finish(Status(error))
         } catch {
             finish(Status(.internal, "grpc: failed to unmarshal the received message: \(error)"))
+        }
+    }
+
+    private func read(_ request: RangeRequest) {
+        service.readLinearizably(call.eventLoop) { [self] view in
+            call.span?.noteReadIndex()
+            switch view {
+            case .success: admit(request)
+            case .failure(.timeoutWaitAppliedIndex) where !call.isCancelled: read(request)
+            case .failure(let error): finish(Status(error))
+            }
         }
     }
 

@@ -164,6 +164,7 @@ final class RequestBatcher: @unchecked Sendable {
     func deliver(_ reads: MemberLoop.Reads, _ view: Result<StoreView, EtcdError>) {
         eventLoop.execute { [self] in
             for read in readers.take(reads.ticket) { read(view) }
+            if case .failure = view { flush() }
         }
     }
 
