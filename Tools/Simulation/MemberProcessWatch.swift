@@ -34,6 +34,7 @@ struct WatchWork {
         var options = WatchOptions(clusterID: clusterID, memberID: memberID)
         // Small, so that streams are set aside, responses split and scans shared in a short run.
         options.streamByteLimit = 2_048
+        options.sharedByteLimit = 6_000
         options.responseByteLimit = 512
         options.fragmentBytes = 300
         options.maximumScans = 2

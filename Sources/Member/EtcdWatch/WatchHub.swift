@@ -15,6 +15,8 @@ package final class WatchHub {
     var headers: HeaderEncoder
     var table = WatcherTable()
     var streams: [WatchStream] = []
+    /// Of all streams.
+    var pendingBytes = 0
     var freeStreams: [Int32] = []
     var streamSlots: [WatchStreamID: Int32] = [:]
     /// The synced watchers' index, those of the scans, and spare ones.
@@ -203,6 +205,8 @@ package final class WatchHub {
         output.append(delivery)
         eventsSent += UInt64(delivery.eventCount)
         streams[Int(stream)].pendingBytes += delivery.byteCount
-        if streams[Int(stream)].pendingBytes > options.streamByteLimit { streams[Int(stream)].isBlocked = true }
+        pendingBytes += delivery.byteCount
+        let limit = max(options.streamByteLimit, options.sharedByteLimit - pendingBytes)
+        if streams[Int(stream)].pendingBytes > limit { streams[Int(stream)].isBlocked = true }
     }
 }

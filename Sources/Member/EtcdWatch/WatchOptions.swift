@@ -10,6 +10,9 @@ package struct WatchOptions: Sendable {
     /// When more bytes than this wait to be written on a stream, its watchers are set aside until only half as many
     /// wait. This bounds the cost of a client that does not read.
     package var streamByteLimit = 1 << 20
+    /// What all streams together may have unwritten beyond that, each at most half of what the others leave. A compaction cancels a
+    /// watcher that is set aside, so that is for clients that are far behind, not for a burst on a long link.
+    package var sharedByteLimit = 0
     /// When a revision brings a batch over this many bytes of events, the next revision begins a new response, so that
     /// a busy applier does not make one giant response.
     package var responseByteLimit = 1 << 20

@@ -10,6 +10,9 @@ import Synchronization
 
 /// `etcdserverpb.Watch`.
 final class WatchService: Sendable {
+    /// ``WatchOptions/sharedByteLimit``. Half of it is a burst of 300 values of 100 KB, or some seconds of a long link.
+    static let unwrittenLimit = 64 << 20
+
     private let watch: WatchThread
     private let publisher: StorePublisher
     private let authority: Authority

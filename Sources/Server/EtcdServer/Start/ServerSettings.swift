@@ -18,6 +18,7 @@ extension Server.Configuration {
         responseMemory = memory
         // Above what the budget grants one connection, so that only responses that did not ask can reach it.
         connectionPendingLimit = memory.limit
+        pendingLimit = WatchService.unwrittenLimit
         user = { authority.number(ofUserOf: $0) }
     }
 

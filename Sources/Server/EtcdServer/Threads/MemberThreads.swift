@@ -58,6 +58,7 @@ final class MemberThreads {
             unixMilliseconds: Clock.unixMilliseconds)
         var options = WatchOptions(clusterID: opened.clusterID, memberID: opened.memberID)
         options.fragmentBytes = fragmentBytes
+        options.sharedByteLimit = WatchService.unwrittenLimit
         others = [
             log.start(opened.log), backend.start(work),
             watch.start(options, progressEvery: configuration.watchProgressMilliseconds),
