@@ -365,13 +365,13 @@ def test_slow_watcher_loses_nothing_and_holds_up_nobody(pair):
         assert next(call).created
         quick = calls.watch()
         quick.created(key=b"s/", range_end=b"s0")
-        for number in range(300):
+        for number in range(500):
             calls.quiet("KV.Put", key=b"s/%d" % number, value=b"v" * 100_000)
-        quick.events(300)
+        quick.events(500)
         keys: list[bytes] = []
-        while len(keys) < 300:
+        while len(keys) < 500:
             keys += [event.kv.key for event in next(call).events]
-        assert keys == [b"s/%d" % number for number in range(300)]
+        assert keys == [b"s/%d" % number for number in range(500)]
         call.cancel()
         pending.append(None)
         assert isinstance(call.code(), grpc.StatusCode)
