@@ -87,9 +87,9 @@ package struct OwnHistory {
             // Within one history, both have been compared with a majority up to there.
             return .puts(since: label.isConfirmed ? record.confirmedRevision ?? 0 : 0)
         }
-        // A time as a member of etcd explains why one of them cannot tell its history.
-        let isExplained = own.origin == nil || theirs.origin == nil || own.origin == theirs.origin && own.hasGap
-        return isExplained ? .puts(since: 0) : .putsAndKeys
+        // A made-up origin contradicts none, so only the keys can show that two origins are one history.
+        let haveTwoOrigins = own.origin != nil && theirs.origin != nil && own.origin != theirs.origin
+        return haveTwoOrigins ? .putsAndKeys : .puts(since: 0)
     }
 
     /// A leader's snapshot at `index` has replaced the store, with a database that has the entries up to `applied`.

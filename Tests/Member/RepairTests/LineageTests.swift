@@ -46,8 +46,9 @@ extension Lineage {
 
     @Test func aMemberThatHasMissedTooManyElectionsIsNotContinued() {
         let log = { (terms: Int) in Lineage(Array(repeating: ".a", count: terms).joined(separator: " ")) }
-        #expect(log(Lineage.maximumTerms + 1).relation(to: log(2)) == .continues)
-        #expect(log(Lineage.maximumTerms + 2).relation(to: log(2)) == .unknown)
+        #expect(log(Lineage.maximumTerms + 1).relation(to: log(4)) == .continues)
+        #expect(log(Lineage.maximumTerms + 2).relation(to: log(4)) == .unknown)
+        #expect(log(3 * Lineage.maximumTerms).relation(to: Lineage(".x")) == .otherLog, "it has begun again")
     }
 
     @Test func anAdoptedHistoryIsTheTeachersAtAnyDistance() {
@@ -160,7 +161,7 @@ extension Lineage {
             (Lineage(".abc", chosen: 7), Lineage(".a"), .putsAndKeys),
             (Lineage(".abc", origin: nil), Lineage(".a"), .puts(since: 0)),
             (Lineage(".abc"), Lineage(".a", origin: nil), .puts(since: 0)),
-            (Lineage(".a"), Lineage(".ab"), .putsAndKeys), (Lineage(".a"), Lineage(".ab").at(4), .puts(since: 0)),
+            (Lineage(".a").at(4), Lineage(".ab"), .puts(since: 0)),
         ] as [(Lineage, Lineage, SnapshotIntake.Demand)])
     func aSnapshotFromOutsideTheHistoryMustAccountForEveryKey(
         leader: Lineage, own: Lineage, expected: SnapshotIntake.Demand

@@ -42,22 +42,21 @@ package struct Lineage: Codable, Equatable, Sendable {
 
     /// The origin of a store that began without keys.
     package static let empty: UInt64 = 1
-    /// A member that has missed more elections than this waits for a person. It keeps a report at a few kilobytes.
+    /// A damaged member that has missed about this many elections waits for a person. It keeps a report at a few kilobytes.
     package static let maximumTerms = 128
+    /// The founders' term and the first leader's are never forgotten. They tell members that have begun again from the others.
+    private static let firstTerms = 2
 
     /// ``empty``, or the hash of a restored backup. Nil if that is not known, as after a move from etcd.
     package private(set) var origin: UInt64?
     /// Whether a leader has made up the origin. Members share such a one only after their stores were found equal.
     package private(set) var isOriginChosen = false
-    /// The newest, in order.
+    /// The first and the newest, in order.
     package private(set) var terms: [Term] = []
     /// The last entry that is accounted for.
     package private(set) var through: UInt64
     /// The last entry that was not seen, since it came in a snapshot without a lineage; 0 for none.
     private var lastUnseen: UInt64 = 0
-
-    /// Whether entries were applied that it has not seen, as by another program.
-    package var hasGap: Bool { lastUnseen > 0 }
 
     package init(origin: UInt64?, through: UInt64 = 0) {
         self.origin = origin
@@ -78,7 +77,7 @@ package struct Lineage: Codable, Equatable, Sendable {
 
     private mutating func append(_ term: Term) {
         terms.append(term)
-        terms.removeFirst(max(0, terms.count - Self.maximumTerms))
+        if terms.count > Self.maximumTerms { terms.remove(at: Self.firstTerms) }
     }
 
     /// The history of a store that is at `index`. A member that had nothing has got that store from elsewhere.
@@ -122,8 +121,8 @@ package struct Lineage: Codable, Equatable, Sendable {
         if forks(from: earlier) { return .otherLog }
         if earlier.holdsNothing { return .continues }
         guard origin != nil, origin == earlier.origin else { return contradicts(earlier) ? .otherOrigin : .unknown }
-        // Terms before the oldest here are forgotten. The newest must be here in any case.
-        let oldest = terms.first?.number ?? .max
+        // Terms between the first ones and the next here may be forgotten. The newest must be here in any case.
+        let oldest = terms.dropFirst(Self.firstTerms).first?.number ?? .max
         let needed = earlier.terms.filter { $0.number >= oldest || $0 == earlier.terms.last }
         let hasAll = needed.allSatisfy { term in
             terms.contains {
