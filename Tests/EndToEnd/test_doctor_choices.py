@@ -12,7 +12,6 @@ from harness.ports import free_port
 from harness.waiting import wait_until
 from test_backup import succeeds
 from test_corruption import VALUE, damage
-from test_decisions import restore
 from test_doctor import ENVIRONMENT, Report, etcdctl, replace_as_advised, typed
 
 pytestmark = pytest.mark.ours_only
@@ -234,14 +233,8 @@ def test_a_store_of_another_cluster_at_a_members_address_is_shown(outvoted: Clus
     assert "(revision 2, 1 key, " in repr(report) and not report.commands("members"), report
 
 
-def test_a_waiting_member_whose_client_url_is_out_of_reach_is_not_replaced(outvoted: Cluster, directory: Path) -> None:
+def test_a_waiting_member_whose_client_url_is_out_of_reach_is_not_replaced(outvoted: Cluster) -> None:
     first, *others = outvoted.members
-    first.launch()
-    typed([choice(outvoted, first, "--give-way")[0]])
-    wait_well(outvoted)
-    first.stop()
-    shutil.rmtree(first.data_dir)
-    restore(directory / "backup", first)
     first.launch(f"--listen-client-urls=http://127.0.0.1:{free_port()}")
     endpoints = [member.endpoint for member in others]
     wait_until(lambda: "waits for a decision" in repr(Report(endpoints, "--skip=hashes")), "the doctor to see it", interval=0.25)

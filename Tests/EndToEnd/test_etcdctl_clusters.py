@@ -78,6 +78,8 @@ def test_members_move_leave_and_join(cluster):
     follower.start()
     assert ask(follower, "get", "key", "--print-value-only") == "value\n"
 
+    # A member of 3.4 has no pre-vote, so it may have caused an election before the leader found its new address.
+    cluster.move_leader(leader)
     # The leadership moves when it is asked for, through whichever endpoint leads.
     endpoints = ",".join(cluster.endpoints())
     printed = ask(leader, f"--endpoints={endpoints}", "move-leader", f"{follower.id:x}")
