@@ -45,7 +45,11 @@ struct Donations {
         if facts.removed.contains(member) { return .removed }
         guard facts.isLeader, let lineage = facts.position.lineage else { return .notLeader(leader: leaderURLs) }
         guard facts.otherMembers.contains(member) else { return .notAMember }
-        if let relation = request.refusal(of: lineage) { return .otherHistory(relation) }
+        if let relation = request.refusal(of: lineage) {
+            // The member may have applied entries that this leader has yet to.
+            let mayFollow = lineage.through < request.lineage.through && request.lineage.through <= facts.lastIndex
+            return relation == .unknown && mayFollow ? .noMajority : .otherHistory(relation)
+        }
         guard facts.fileSize <= request.room else { return .noRoom(bytes: facts.fileSize) }
         all = all.filter { facts.otherMembers.contains($0.key) }
         var donation =

@@ -228,6 +228,13 @@ private struct Scene {
         #expect(scene.pass(seconds: 1) == expected)
     }
 
+    @Test(arguments: [(2, .otherHistory(.unknown)), (3, .noMajority)] as [(UInt64, StoreOffer)])
+    func aLeaderAsksForNoDecisionOverEntriesThatItHasYetToApply(lastIndex: UInt64, expected: StoreOffer) {
+        var scene = Scene(.down, .ours(hash: 7), leader: 1)
+        scene.facts.lastIndex = lastIndex
+        #expect(scene.offer(to: Lineage(".ab")) == expected)
+    }
+
     @Test func aBaseNeedsAMajorityAndWaitsForAMemberThatLags() {
         var (wrong, late) = (Scene(.etcd(hash: 8), .etcd(hash: 8)), Scene(.down, .down))
         wrong.confirmBase()

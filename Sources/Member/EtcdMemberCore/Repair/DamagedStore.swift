@@ -101,6 +101,7 @@ extension MemberCore {
         facts.generation = history.generation
         facts.isDamaged = isDamaged
         facts.firstIndex = log.firstIndex
+        facts.lastIndex = raft.basicStatus.lastIndex
         facts.receivers = Set(transfers.underWay.keys)
         facts.fileSize = applier.backend.fileSize
         facts.requestTimeout = settings.requestTimeout
