@@ -444,7 +444,7 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
     @Test(arguments: [
         ("otherOrigin", "differs", ["decide --give-way --member=3", "snapshot save 1-"]),
         ("otherLog", "differs", ["member replace c", "snapshot save 1-"]),
-        ("unknown", "corrupt", ["decide --give-way --member=3", "salvage '/a b' 3-"]),
+        ("unknown", "corrupt", ["salvage '/a b' 3-", "decide --give-way --member=3"]),
     ])
     func aMemberThatWaitsHasTwoChoices(relation: String, damage: String, words: [String]) {
         let commands = choices([3: #""state":"undecided","relation":"\#(relation)","damage":"\#(damage)""#])

@@ -59,7 +59,12 @@ import Testing
     @Test func aDatabaseWithoutOtherMembersDoesNotOverruleTheLog() throws {
         var trio = try Trio(seed: 1, arguments: Self.lenient)
         let image = try withShortLog(&trio) { try $0.shrinkToLeader() }
-        #expect(try image.start().core.confState.voters.count == 3)
+        let member = try image.start()
+        for _ in 0..<30 {
+            member.tick()
+            try member.settle()
+        }
+        #expect(!member.core.isLeader && member.core.confState.voters.count == 3)
     }
 
     /// Its removal may be in its database, or only in its log.

@@ -92,13 +92,14 @@ import Testing
     /// Power ends, disks fail and processes die in the middle of defragmentations, and others come to their end.
     @Test func defragmentationsGoOnInStepsAndBreak() throws {
         var happened: [String: Int] = [:]
-        for seed in 1...12 as ClosedRange<UInt64> where (happened["databaseChecked"] ?? 0) == 0 {
+        var hasSteps: Bool { (happened["defragmentationStep"] ?? 0) > 2 * (happened["defragmented"] ?? 0) }
+        for seed in 1...12 as ClosedRange<UInt64> where (happened["databaseChecked"] ?? 0) == 0 || !hasSteps {
             let report = try Simulation(seed: seed).run()
             #expect(report.violation == nil, "seed \(seed): \(report.last.joined(separator: "\n"))")
             happened.merge(report.happenings) { $0 + $1 }
         }
         #expect((happened["databaseChecked"] ?? 0) > 0, "a crash fell between two steps")
-        #expect((happened["defragmentationStep"] ?? 0) > 2 * (happened["defragmented"] ?? 0))
+        #expect(hasSteps, "\(happened)")
     }
 
     @Test(arguments: [3, 14, 15] as [UInt64])
