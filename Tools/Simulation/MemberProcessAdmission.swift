@@ -15,7 +15,9 @@ struct RequestBudget {
     init(_ settings: SimulationSettings, random: SimulationRandom) {
         var random = random
         let isSmall = !settings.hasLastingConditions && random.one(in: 3)
-        budget = ByteBudget(limit: isSmall ? random.pick([200, 2_000, 20_000]) : 256 << 20)
+        budget =
+            isSmall
+            ? ByteBudget(limit: random.pick([200, 2_000, 20_000]), modestPart: 8) : ByteBudget(limit: 256 << 20)
     }
 }
 

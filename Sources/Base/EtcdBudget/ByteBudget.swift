@@ -2,20 +2,22 @@ import EtcdInvariants
 
 /// A budget of bytes, and a fair queue of those who wait for it.
 ///
-/// A claim is granted whole or not at all, so that nobody holds a part and waits for the rest. Whether there is room
-/// does not depend on the claim's size: a large claim is never starved by smaller ones and never blocks them, and the
-/// limit is exceeded by one claim at most.
+/// A claim is granted whole or not at all, so that nobody holds a part and waits for the rest. It need not fit into what is
+/// left: so a large claim is never starved by smaller ones, and the limit is exceeded by one claim at most.
 ///
 /// The upper half of the budget is only for connections that hold no more than their ``share``. So a few connections
-/// cannot keep others out, however much they ask for and however long they keep it.
+/// cannot keep others out, however much they ask for and however long they keep it. The third quarter is also for
+/// all *modest* claims, so that those pass the large ones of their own connection.
 ///
-/// Users take turns, and so do the connections of a user. The claims of one connection and user are granted in order.
+/// Users take turns, and so do the connections of a user. The modest claims of one connection and user are granted in order,
+/// and so are the others.
 package struct ByteBudget: Sendable {
     /// Names a claim that waits.
     package typealias Ticket = UInt64
 
     private struct Lane {
         let connection: UInt64
+        let isModest: Bool
         var claims: [(ticket: Ticket, bytes: Int)]
     }
 
@@ -23,6 +25,7 @@ package struct ByteBudget: Sendable {
     private static let shares = 128
 
     package let limit: Int
+    private let largestModest: Int
     package private(set) var used = 0
     /// How many claims wait.
     package private(set) var waiting = 0
@@ -32,7 +35,12 @@ package struct ByteBudget: Sendable {
     private var lanes: [UInt64: [Lane]] = [:]
     private var lastTicket: Ticket = 0
 
-    package init(limit: Int) { self.limit = limit }
+    /// - Parameter modestPart: a modest claim is at most this part of the budget. Of the server's responses the default is 128 KiB:
+    ///   most single keys, and no long list.
+    package init(limit: Int, modestPart: Int = 4096) {
+        self.limit = limit
+        largestModest = limit / modestPart
+    }
 
     /// What a connection may hold and still use the upper half.
     package var share: Int { limit / Self.shares }
@@ -40,9 +48,11 @@ package struct ByteBudget: Sendable {
     package func held(by connection: UInt64) -> Int { held[connection] ?? 0 }
 
     /// Whether a claim of `connection` would be granted now. If so, nobody who waits could have it instead.
-    package func hasRoom(for connection: UInt64) -> Bool {
-        used < limit / 2 || used < limit && held(by: connection) <= share
+    package func hasRoom(for connection: UInt64, bytes: Int = .max) -> Bool {
+        used < (isModest(bytes) ? limit / 4 * 3 : limit / 2) || used < limit && held(by: connection) <= share
     }
+
+    private func isModest(_ bytes: Int) -> Bool { bytes <= largestModest }
 
     /// Whether a claim of another connection waits; for nil, of any.
     package func isWanted(byOthersThan connection: UInt64?) -> Bool {
@@ -51,7 +61,7 @@ package struct ByteBudget: Sendable {
 
     /// Grants `bytes` if there is room.
     package mutating func take(_ bytes: Int, for connection: UInt64) -> Bool {
-        guard hasRoom(for: connection) else { return false }
+        guard hasRoom(for: connection, bytes: bytes) else { return false }
         add(bytes, for: connection)
         return true
     }
@@ -65,21 +75,26 @@ package struct ByteBudget: Sendable {
 
     /// Queues a claim that ``take(_:for:)`` has just declined.
     package mutating func enqueue(_ bytes: Int, for connection: UInt64, user: UInt64) -> Ticket {
-        invariant(!hasRoom(for: connection), "a claim waits only if there is no room for it")
+        invariant(!hasRoom(for: connection, bytes: bytes), "a claim waits only if there is no room for it")
         lastTicket += 1
         waiting += 1
         if lanes[user] == nil { users.append(user) }
-        if let index = lanes[user]?.lastIndex(where: { $0.connection == connection }) {
+        let isModest = isModest(bytes)
+        if let index = lanes[user]?.lastIndex(where: { $0.connection == connection && $0.isModest == isModest }) {
             lanes[user]?[index].claims.append((lastTicket, bytes))
         } else {
-            lanes[user, default: []].append(Lane(connection: connection, claims: [(lastTicket, bytes)]))
+            lanes[user, default: []].append(
+                Lane(connection: connection, isModest: isModest, claims: [(lastTicket, bytes)]))
         }
         return lastTicket
     }
 
     /// Takes a claim out of the queue. False if it has been granted.
     package mutating func cancel(_ ticket: Ticket, of connection: UInt64, user: UInt64) -> Bool {
-        guard let lane = lanes[user]?.firstIndex(where: { $0.connection == connection }),
+        guard
+            let lane = lanes[user]?.firstIndex(where: {
+                $0.connection == connection && $0.claims.contains { $0.ticket == ticket }
+            }),
             let index = lanes[user]?[lane].claims.firstIndex(where: { $0.ticket == ticket })
         else { return false }
         waiting -= 1
@@ -107,7 +122,8 @@ package struct ByteBudget: Sendable {
     private mutating func grantNext() -> Ticket? {
         for turn in users.indices {
             let user = users[turn]
-            guard let index = lanes[user]?.firstIndex(where: { hasRoom(for: $0.connection) }),
+            guard
+                let index = lanes[user]?.firstIndex(where: { hasRoom(for: $0.connection, bytes: $0.claims[0].bytes) }),
                 var lane = lanes[user]?.remove(at: index)
             else { continue }
             let claim = lane.claims.removeFirst()

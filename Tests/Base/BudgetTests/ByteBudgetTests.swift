@@ -53,6 +53,19 @@ import Testing
         #expect(budget.release(100, of: 1) == [first])
     }
 
+    @Test func modestClaimsPassTheLargeOnesOfTheirConnection() {
+        var budget = ByteBudget(limit: 40_960)
+        while budget.take(1_024, for: 1) {}
+        let large = budget.enqueue(11, for: 1, user: 0)
+        while budget.take(10, for: 1) {}
+        #expect(budget.used == 30_720, "the last quarter stays for other connections")
+        let (cancelled, modest) = (budget.enqueue(10, for: 1, user: 0), budget.enqueue(10, for: 1, user: 0))
+        let wasWaiting = budget.cancel(cancelled, of: 1, user: 0)
+        #expect(wasWaiting)
+        #expect(budget.release(10, of: 1) == [modest])
+        #expect(budget.release(10_241, of: 1) == [large])
+    }
+
     @Test func onlyAClaimThatWaitsCanBeCancelled() {
         var budget = ByteBudget(limit: Self.limit)
         budget.add(Self.limit, for: 1)
