@@ -5,8 +5,8 @@ import Synchronization
 
 /// Carries out calls that may wait for a long time, each in a task of its own, and limits how many there are at a time.
 package final class WaitingCalls: Sendable {
-    /// Each waiting call has a task, a stream and a watch, some kilobytes together.
-    private static let usualLimit = 16_384
+    /// Each waiting call has a task, a stream and a watch, some kilobytes together. This is one for each node of the largest clusters.
+    private static let usualLimit = 131_072
 
     private let limit: Int
     private let count = Atomic<Int>(0)
