@@ -398,13 +398,20 @@ final class TransportCore: @unchecked Sendable {
         return Self.roundTripsPerRequest * min(.nanoseconds(roundTrip), .milliseconds(settings.electionMilliseconds))
     }
 
+    /// The one of several URLs that a peer's streams have found to work. Another may cost each request its whole timeout.
+    private func inUse(among urls: ArraySlice<String>) -> String? {
+        guard urls.count > 1 else { return nil }
+        let picked = peers.values.compactMap { $0.picker.pick() }
+        return urls.first { (try? ServiceURL(parsing: $0)).map(picked.contains) ?? false }
+    }
+
     func request(
         _ request: PeerRequest, urls: ArraySlice<String>, timeout: TimeAmount,
         completion: @escaping @Sendable (Result<PeerResponse, any Error>) -> Void
     ) {
         guard !isStopped else { return completion(.failure(TransportError.stopped)) }
-        guard let text = urls.first else { return completion(.failure(TransportError.noURL)) }
-        let rest = urls.dropFirst()
+        guard let text = inUse(among: urls) ?? urls.first else { return completion(.failure(TransportError.noURL)) }
+        let rest = urls.filter { $0 != text }[...]
         let failed: @Sendable (any Error) -> Void = { error in
             if rest.isEmpty { return completion(.failure(error)) }
             self.request(request, urls: rest, timeout: timeout, completion: completion)
