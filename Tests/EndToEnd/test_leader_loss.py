@@ -1,12 +1,16 @@
 """What clients are told by a member that has lost its leader."""
 
+import time
 import urllib.request
+from contextlib import closing
 
 import grpc
 import pytest
 
 from harness.api import Failure, Stream, WatchStream, api
 from harness.cluster import OURS
+from harness.neighbours import sidecars
+from harness.ports import free_port
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.ours_only
@@ -100,6 +104,24 @@ def test_calls_that_require_a_leader_are_taken_during_a_fast_failover(cluster_wi
     assert watch.created(key=b"a").created
     assert not isinstance(get(follower, serializable=True, metadata=WITH_LEADER), Failure)
     watch.close()
+
+
+def test_proxies_that_restart_are_not_taken_for_the_end_of_the_leader(cluster_with, tmp_path):
+    cluster = cluster_with(OURS, OURS, OURS, election_timeout=5000)
+    cluster.kill_all()
+    ports = {member.peer_port: free_port() for member in cluster.members}
+    with closing(sidecars(ports, tmp_path)):
+        for member in cluster.members:
+            member.options["listen-peer-urls"] = f"http://127.0.0.1:{ports[member.peer_port]}"
+            member.launch()
+        cluster.wait_healthy()
+        leader = cluster.leader()
+        term = leader.put("a", "1").header.raft_term
+    # The outage: several attempts to connect, and far less than an election timeout.
+    time.sleep(1)
+    assert {member.ask("Maintenance.Status").leader for member in cluster.members} == {leader.id}
+    with closing(sidecars(ports, tmp_path)):
+        assert [get(member).header.raft_term for member in cluster.members] == [term] * 3
 
 
 def test_a_write_whose_leader_dies_says_so_or_succeeds(cluster_with):

@@ -290,10 +290,11 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
 
     private func beginStream() {
         state = .streaming(nil)
-        let headers: HTTPHeaders = [
+        var headers: HTTPHeaders = [
             PeerHeader.serverVersion: core.settings.serverVersion,
             PeerHeader.clusterID: core.identity.clusterText, "Transfer-Encoding": "chunked",
         ]
+        if let port = channel?.remoteAddress?.port { headers.add(name: PeerHeader.remotePort, value: String(port)) }
         write(.head(HTTPResponseHead(version: .http1_1, status: .ok, headers: headers)))
         channel?.flush()
         streamContext = try? channel?.pipeline.syncOperations.context(handlerType: HTTPResponseEncoder.self)

@@ -26,6 +26,8 @@ final class StreamReader: @unchecked Sendable {
     private var attempts: [StreamReaderConnection] = []
     private var next: Scheduled<Void>?
     private var isStopped = false
+    /// Whether the last stream has reached the peer without a proxy, whose own restart would look like the peer's end.
+    private var isDirect = false
     /// Counts what the owner has not taken. It outlives a connection, so that reconnecting makes no extra room.
     private let backlog: PeerBacklog
 
@@ -81,7 +83,7 @@ final class StreamReader: @unchecked Sendable {
             case .success(let channel): ask(connection, channel)
             case .failure(let error):
                 // With several URLs another one may still work.
-                if Dialer.isRefusal(error), peer.picker.urls.count == 1 { core.events.gone(id) }
+                if Dialer.isRefusal(error), isDirect, peer.picker.urls.count == 1 { core.events.gone(id) }
                 failed(connection, TransportError(dialling: url, error))
             }
         }
@@ -125,8 +127,9 @@ final class StreamReader: @unchecked Sendable {
     }
 
     /// The peer has accepted the stream.
-    func opened(_ connection: StreamReaderConnection) {
+    func opened(_ connection: StreamReaderConnection, isDirect: Bool) {
         guard attempts.contains(where: { $0 === connection }) else { return }
+        self.isDirect = isDirect
         next?.cancel()
         next = nil
         var former = open
@@ -258,7 +261,8 @@ final class StreamReaderConnection: ChannelInboundHandler, @unchecked Sendable {
         switch unwrapInboundIn(data) {
         case .head(let head):
             if head.status == .ok {
-                reader.opened(self)
+                let port = head.headers.first(name: PeerHeader.remotePort).flatMap { Int($0) }
+                reader.opened(self, isDirect: port != nil && port == context.localAddress?.port)
             } else if head.status.code >= 200 {
                 refusal = (head.status.code, "")
             }

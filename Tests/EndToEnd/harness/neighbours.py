@@ -73,6 +73,14 @@ def haproxy(endpoints: list[str], directory: Path) -> Neighbour:
     return Neighbour(["/usr/sbin/haproxy", "-db", "-f", str(file)], [port], directory / "haproxy.log")
 
 
+def sidecars(ports: dict[int, int], directory: Path) -> Neighbour:
+    """Passes the bytes for each port on to another, as the proxies of a service mesh do."""
+    file = directory / "sidecars.cfg"
+    file.write_text("defaults\n  timeout connect 5s\n  timeout client 1h\n  timeout server 1h\n" + "".join(
+        f"listen to{port}\n  bind 127.0.0.1:{port}\n  server member 127.0.0.1:{behind}\n" for port, behind in ports.items()))
+    return Neighbour(["/usr/sbin/haproxy", "-db", "-f", str(file)], list(ports), directory / "sidecars.log")
+
+
 def haproxy_of_http2(endpoints: list[str], directory: Path) -> Neighbour:
     """One port for each member. It answers pings and opens windows by itself, also for a member that is frozen."""
     ports = [free_port() for _ in endpoints]

@@ -6,6 +6,8 @@ package enum PeerHeader {
     package static let minimumClusterVersion = "X-Min-Cluster-Version"
     package static let raftTo = "X-Raft-To"
     package static let peerURLs = "X-PeerURLs"
+    /// Of the response that opens a stream: the port from which the request has come. It shows the reader whether a proxy is between.
+    package static let remotePort = "X-Remote-Port"
     /// A trailer of a posted snapshot: the SHA-256 of the database in hexadecimal digits. etcd's members do not send
     /// it, and ignore it.
     package static let databaseSHA256 = "X-Database-SHA256"
