@@ -92,6 +92,8 @@ package struct SnapshotRestoration {
         let place = SnapshotMetadata(confState: confState, index: UInt64(members.count), term: 1)
         try explaining("cannot change the database \(paths.database)") {
             try rewrite(paths.database, members, place, disk)
+            // Only a start with the log below confirms the store. With an old `--wal-dir` it is a copy in a foreign history.
+            try HistoryFile(beside: paths.snapshots, on: disk).write(HistoryRecord(Lineage(origin: nil)))
         }
         let restored = try RestoredLog.create(configuration, paths, disk: disk, options: logOptions)
         try explaining("cannot write \(paths.snapshots)") {
