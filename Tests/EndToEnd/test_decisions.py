@@ -3,6 +3,7 @@
 import json
 import shutil
 import urllib.request
+from pathlib import Path
 
 import pytest
 
@@ -44,6 +45,20 @@ def restore(backup, member) -> None:
         "--initial-cluster", member.initial_cluster, "--initial-advertise-peer-urls", member.peer_url,
         "--initial-cluster-token", member.options["initial-cluster-token"])
     assert result.returncode == 0, result.stderr
+
+
+def backup_of(member) -> Path:
+    """The file of a running member, which starts again."""
+    member.stop()
+    backup = Path(shutil.copy(database(member), member.directory / f"backup-{len(list(member.directory.glob('backup-*')))}.db"))
+    member.start()
+    reconnect(member)
+    return backup
+
+
+def restore_anew(backup, member) -> None:
+    shutil.rmtree(member.data_dir)
+    restore(backup, member)
 
 
 def serves(member) -> str | None:
@@ -114,11 +129,7 @@ def test_members_of_three_backups_say_so_without_a_leader(cluster_with):
     cluster.kill_all()
     for member in cluster.members:
         source.put(member.name)
-        source.stop()
-        shutil.rmtree(member.data_dir)
-        restore(database(source), member)
-        source.start()
-        reconnect(source)
+        restore_anew(backup_of(source), member)
     for member in cluster.members:
         member.launch()
     for keys, member in enumerate(cluster.members, 1):
@@ -284,15 +295,47 @@ def test_backups_of_one_state_form_a_cluster_however_they_are_compacted(cluster_
     cluster.kill_all()
     for member, revision in zip(cluster.members, revisions, strict=True):
         source.ask("KV.Compact", revision=revision, physical=True)
-        source.stop()
-        shutil.rmtree(member.data_dir)
-        restore(database(source), member)
-        source.start()
-        reconnect(source)
+        restore_anew(backup_of(source), member)
     for member in cluster.members:
         member.launch()
     assert [serves(member) for member in cluster.members] == ["third"] * 3
     assert [standing(member)["state"] for member in cluster.members] == ["serving"] * 3
+
+
+def test_another_compaction_does_not_hide_another_value(cluster_with):
+    (source,) = filled(cluster_with, OURS).members
+    revision = source.put("k00", "again").header.revision
+    cluster = cluster_with(OURS, OURS, OURS)
+    cluster.kill_all()
+    for member, compacted in zip(cluster.members, (revision - 2, None, revision - 1), strict=True):
+        if compacted:
+            source.ask("KV.Compact", revision=compacted, physical=True)
+        restore_anew(backup_of(source), member)
+    for member in cluster.members:
+        member.launch()
+    assert all(serves(member).startswith(MARK.decode()) for member in cluster.members)
+    member.stop()
+    other_value(database(member))
+    member.launch()
+    wait_until(lambda: "differ from those of a majority" in member.log(), "the difference to be found")
+
+
+def test_members_that_are_restored_beside_their_old_logs_do_not_outvote_the_right_one(cluster_with):
+    """The restore was not told of `--wal-dir`, so they apply the old log to the backup."""
+    cluster = cluster_with(OURS, OURS, OURS)
+    right, *others = cluster.members
+    right.put("k20", "in the backup")
+    cluster.wait_applied(cluster.revision())
+    backup = backup_of(right)
+    cluster.wait_applied(cluster.leader().put("k20", "later").header.revision)
+    for member in others:
+        member.stop()
+        member.options["wal-dir"] = str((member.data_dir / "member/wal").rename(member.directory / "wal"))
+        restore_anew(backup, member)
+    for member in others:
+        member.launch()
+    wait_until(lambda: WAITS in right.log() or REPAIRED in right.log(), "a verdict")
+    assert set_aside(right) == []
 
 
 def test_members_that_join_a_forced_cluster_get_its_store_and_not_its_log(cluster_with):

@@ -13,12 +13,16 @@ struct Comparison {
     /// - Parameters:
     ///   - earlier: the facts at the place that is compared.
     ///   - after: see ``HistorySpan/after``.
+    ///   - keysAlone: see ``HistorySpan/isKeysAlone``.
     ///   - preferred: voters to ask first.
     init(
-        at earlier: Integrity.Facts, after: Int64?, timeout: Int64, preferred: [UInt64], asksEtcd: Bool,
+        at earlier: Integrity.Facts, after: Int64?, keysAlone: Bool = false, timeout: Int64, preferred: [UInt64],
+        asksEtcd: Bool,
         _ facts: Integrity.Facts, _ out: inout Outbox
     ) {
-        span = HistorySpan(after: after, through: earlier.position.revision, index: earlier.position.index)
+        var span = HistorySpan(after: after, through: earlier.position.revision, index: earlier.position.index)
+        if keysAlone { span.isKeysAlone = true }
+        self.span = span
         generation = earlier.generation
         self.timeout = timeout
         self.asksEtcd = asksEtcd

@@ -41,6 +41,8 @@ struct Comparisons {
     private var wholeIsDue = Int64.min
     private var wholeMayBegin = Int64.min
     private var wholeFailures: Int64 = 0
+    /// Whether the last comparison of the whole store met voters that have compacted elsewhere. The next is of the keys alone.
+    private var comparesKeysAlone = false
     /// The voters that agreed last. They are asked early, so that one which is down delays a single comparison.
     private var agreeing: [UInt64] = []
     /// The voters against which members of etcd have confirmed this store. Those can hash only all of it, and are not asked again for
@@ -142,7 +144,7 @@ struct Comparisons {
         if whole == nil, isDue, facts.now >= wholeMayBegin {
             wholeIsDue = judges ? facts.now + Self.day : .max
             whole = Comparison(
-                at: earlier, after: nil, timeout: facts.wholeTimeout,
+                at: earlier, after: nil, keysAlone: comparesKeysAlone, timeout: facts.wholeTimeout,
                 preferred: (teacher.map { [$0.member] } ?? []) + [facts.leader] + agreeing, asksEtcd: dispute.isOpen,
                 facts, &out)
         }
@@ -151,7 +153,11 @@ struct Comparisons {
 
     private mutating func finish(whole comparison: Comparison, _ facts: Integrity.Facts, _ out: inout Outbox) {
         invariant(comparison.span.after == nil, "a part of the store is taken for the whole")
-        let (poll, verdict) = (comparison.poll, conclude(comparison, facts, &out))
+        let (poll, isKeysAlone) = (comparison.poll, comparison.span.isKeysAlone == true)
+        // Equal keys say nothing about the history behind them.
+        let showsNothing = isKeysAlone && (poll.verdict == .agreed || poll.differing.isEmpty)
+        let verdict = showsNothing ? .undecided : conclude(comparison, facts, &out)
+        comparesKeysAlone = !isKeysAlone && verdict == .undecided && poll.hasOtherBases
         wholeFailures = verdict == .agreed ? 0 : min(wholeFailures + 1, 10)
         if judges, verdict != .agreed { wholeIsDue = .min }
         if !poll.agreeing.isEmpty || !poll.differing.isEmpty || wholeFailures >= Self.attempts { isUnverified = false }
@@ -160,7 +166,7 @@ struct Comparisons {
         // What took longer than reading the file was a stall, not work.
         let work = min(poll.work, facts.maximumRead)
         wholeMayBegin = facts.now + max((facts.pause << doublings) / 2, work * Self.wholeShare)
-        guard comparison.generation == facts.generation, verdict != .outvoted else { return }
+        guard comparison.generation == facts.generation, verdict != .outvoted, !isKeysAlone else { return }
         if poll.isIndependent { out.add(.confirm(revision: comparison.span.through)) }
         if let teacher = lineageSource(among: poll.agreeing, in: poll, facts) {
             out.add(.adopt(teacher.lineage))

@@ -108,6 +108,11 @@ struct HashPoll {
 
     var differing: [UInt64] { voters.filter { ![nil, .same].contains(vote(of: $0)) } }
 
+    /// Whether a voter's hash says nothing, because it covers other revisions than this member's.
+    var hasOtherBases: Bool {
+        own.digest.map { own in reports.values.contains { ($0.digest?.base ?? own.base) != own.base } } ?? false
+    }
+
     /// Whether the agreement cannot come from copies of one wrong store: all voters agree, or a majority whose stores are confirmed.
     var isIndependent: Bool {
         let ownVote = own.isConfirmed == true ? majority - needed : 0

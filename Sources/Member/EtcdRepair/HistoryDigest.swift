@@ -8,6 +8,8 @@ package struct HistorySpan: Codable, Equatable, Sendable {
     package var through: Int64
     /// The entry after which leases, users and roles are compared, if they are.
     package var index: UInt64?
+    /// Whether only the keys that exist at `through` count, however the store is compacted. Nil from an earlier release.
+    package var isKeysAlone: Bool?
 
     package init(after: Int64?, through: Int64, index: UInt64? = nil) {
         self.after = after
@@ -18,15 +20,23 @@ package struct HistorySpan: Codable, Equatable, Sendable {
 
 /// The hash of a ``HistorySpan`` as it is stored. Two of them can be compared if they have the same base.
 package struct HistoryDigest: Codable, Hashable, Sendable {
-    /// The revision after which every change counts.
+    /// The revision after which every change counts; the highest number if none does.
     package var base: Int64
     package var hash: UInt32
 }
 
 extension HistoryDigest {
+    /// The bytes that are read between two calls of `goesOn`, which may throttle.
+    private static let chunkBytes = 256 << 10
+
     /// Nil if `view` does not have all of `span`, if it is damaged, or if `goesOn` returns false.
     package init?(of span: HistorySpan, in view: StoreView, while goesOn: () -> Bool = { true }) {
         guard (1...view.currentRevision).contains(span.through) else { return nil }
+        if span.isKeysAlone == true {
+            guard let keys = Self.hash(ofKeysAt: span.through, in: view, while: goesOn) else { return nil }
+            (base, hash) = (.max, keys)
+            return
+        }
         guard let after = span.after else {
             guard let whole = try? view.hashByRevision(span.through, while: goesOn) else { return nil }
             (base, hash) = (whole.compactRevision, whole.hash)
@@ -40,5 +50,16 @@ extension HistoryDigest {
         }
         guard end != nil else { return nil }
         (base, hash) = (after, crc)
+    }
+
+    private static func hash(ofKeysAt revision: Int64, in view: StoreView, while goesOn: () -> Bool) -> UInt32? {
+        var (crc, unasked, isWanted) = (UInt32(0), 0, true)
+        let scanned: Void? = try? view.scan(from: [0], to: [0], revision: revision) {
+            crc = CRC32C.update(crc, $0.encoded)
+            unasked += $0.encoded.count
+            if unasked >= chunkBytes { (unasked, isWanted) = (0, goesOn()) }
+            return isWanted
+        }
+        return scanned != nil && isWanted ? crc : nil
     }
 }
