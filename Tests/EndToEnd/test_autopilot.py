@@ -155,7 +155,7 @@ def test_the_peer_route_refuses_what_is_not_from_its_cluster(cluster_with):
 def test_a_failover_ends_the_wait_of_every_kind_of_request(cluster_with):
     cluster = cluster_with(OURS, OURS, OURS)
     leader, follower = cluster.leader(), cluster.followers()[0]
-    assert metric(follower, "swift_etcd_failure_tolerance") == 1
+    wait_until(lambda: metric(follower, "swift_etcd_failure_tolerance") == 1, "the follower to reach both others")
     requests = {
         "KV.Put": {"key": b"key"}, "Lease.LeaseGrant": {"TTL": 60}, "Auth.RoleAdd": {"name": "role"},
         "Cluster.MemberUpdate": {"ID": follower.id, "peerURLs": [follower.peer_url]}, "Cluster.MemberPromote": {"ID": 1},
