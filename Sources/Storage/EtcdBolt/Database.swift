@@ -157,11 +157,11 @@ public final class Database: @unchecked Sendable {
         return bytes.withUnsafeBytes { Meta(page: $0) }
     }
 
-    /// The number of the transaction that changes the state of `meta`. Its parity decides which meta page it is written
-    /// to. That page must not be the only one that describes the newest state, so a number may be skipped.
+    /// The number of the transaction that changes the state of `meta`, once its pages are written. Its parity decides which meta
+    /// page it is written to. That page must not be the only one that describes the newest state, so a number may be skipped.
     func nextTransaction(after meta: Meta) -> UInt64 {
         let first = file.checksums == nil ? 0 : Meta.firstTransactionWithChecksums
-        let next = max(meta.transaction &+ 1, leastTransaction, first)
+        let next = max(meta.transaction &+ 1, leastTransaction, first) &+ (file.checksums?.skippedTransactions ?? 0)
         return next & 1 == currentSlot && !otherSlotIsSame ? next &+ 1 : next
     }
 

@@ -75,6 +75,13 @@ final class DatabaseChecksums {
     /// Notes pages on their way into the database.
     func note(_ pages: UnsafeRawBufferPointer, at offset: Int) { changed.append(table.note(pages, at: offset)) }
 
+    /// An even number below 2²⁰ that follows from the pages written since the last commit. Checksums name their state by its meta
+    /// page, so files of one shape with other contents must not have the same: each would be taken for the other, damaged.
+    var skippedTransactions: UInt64 {
+        let sum = changed.reduce(UInt32(0)) { CRC32C.update($0, UnsafeRawBufferPointer(table.bytes(of: $1))) }
+        return UInt64(sum & 0xf_fffe)
+    }
+
     /// Stores the checksums of `state`, whose meta page is written next.
     func store(_ state: Meta, after before: Meta, synchronizes: Bool) throws(DiskError) {
         defer { changed.removeAll(keepingCapacity: true) }

@@ -55,11 +55,11 @@ public final class WriteTransaction {
             }
             // What was copied from these pages gets a new checksum, so they must still be intact now that it is copied.
             for run in database.freePages.freed { try scope.space.verify(run) }
-            next.transaction = database.nextTransaction(after: meta)
             try settleFreeList(&next, storing: leavingFreeList || database.options.synchronizesFreelist)
             next.pageCount = database.freePages.pageCount
             let end = Int(next.pageCount) * next.pageSize
             try database.writer.flush(to: database.file)
+            next.transaction = database.nextTransaction(after: meta)
             database.writer.entering?(.write)
             try database.file.grow(to: end)
             try database.file.map(atLeast: end)

@@ -118,6 +118,22 @@ struct BackendChecksumTests {
         #expect(try reopened() == .stored)
     }
 
+    @Test("takes no other file of the same shape for damage, however long ago they parted", arguments: 0...3)
+    func lookAlike(equalCommits: UInt64) throws {
+        for (path, letter) in [("db", "a"), ("other", "b")] {
+            let checksums = ChecksumFile(disk: disk, path: path == "db" ? "sums" : "other sums")
+            let backend = try Backend(disk: disk, path: path, options: BackendOptions(checksums: checksums))
+            backend.appendKeyValue(RevisionKey(main: 2, sub: 0), Array(String(repeating: letter, count: 3_000).utf8))
+            for index in 1...1 + equalCommits {
+                backend.setConsistentIndex(index, term: 1)
+                try backend.commitNow()
+            }
+        }
+        disk.endProcess()
+        try disk.rename("other", to: "db")
+        #expect(try open().database.checksumOrigin == .outdated)
+    }
+
     @Test("takes no defragmentation by another program for damage, however few commits came before", arguments: 0...3)
     func foreignDefragmentation(commits: Int) throws {
         var index: UInt64 = 0
