@@ -190,18 +190,26 @@ def test_a_database_of_another_cluster_is_not_replaced(cluster_with, missed):
     assert serves(member) is None
 
 
-def test_a_compaction_does_not_hide_the_keys_of_another_cluster(cluster_with):
+@pytest.mark.parametrize("situation", ["in its log", "before its snapshot", "needs a snapshot"])
+def test_a_compaction_does_not_hide_the_keys_of_another_cluster(cluster_with, situation):
     (other,) = filled(cluster_with, OURS).members
     other.stop()
-    cluster = cluster_with(OURS, OURS, OURS)
-    member = cluster.followers()[0]
-    for _ in range(80):
+    options = {} if situation == "in its log" else {"snapshot_count": 100, "snapshot_catchup_entries": 5}
+    cluster = cluster_with(OURS, OURS, OURS, **options)
+    leader, member = cluster.leader(), cluster.followers()[0]
+    for _ in range(120 if situation == "before its snapshot" else 80):
         revision = member.put("own").header.revision
-    member.ask("KV.Compact", revision=revision, physical=True)
-    member.stop()
+    if situation == "needs a snapshot":
+        member.stop()
+        for _ in range(150):
+            revision = leader.put("own").header.revision
+    leader.ask("KV.Compact", revision=revision, physical=True)
+    if member.process is not None:
+        member.stop()
     shutil.copy(database(other), database(member))
     member.launch()
     assert_waits(member, state="undecided", relation="unknown")
+    assert MARK in database(member).read_bytes()
 
 
 def test_a_wrong_store_and_its_copy_do_not_outvote_the_right_one(cluster_with):

@@ -240,3 +240,27 @@ def test_a_waiting_member_whose_client_url_is_out_of_reach_is_not_replaced(outvo
     wait_until(lambda: "waits for a decision" in repr(Report(endpoints, "--skip=hashes")), "the doctor to see it", interval=0.25)
     done = etcdctl(endpoints, "member", "replace", first.name, f"--peer-urls={first.peer_url}", "--no-wait")
     assert done.returncode != 0 and "still runs" in done.stderr, done
+
+
+@pytest.mark.parametrize("command", ["member replace", "--keep"])
+def test_a_first_member_that_starts_empty_with_its_first_flags(cluster_with, command: str) -> None:
+    """As kubeadm leaves them: they name nobody else, so it begins a cluster with the old ID."""
+    cluster = cluster_with(OURS, strict_reconfig_check=False)
+    (first,), others = list(cluster.members), [cluster.add(OURS), cluster.add(OURS)]
+    assert first.id
+    cluster.move_leader(first)
+    first.put("key", "old")
+    first.kill()
+    shutil.rmtree(first.data_dir)
+    first.launch()
+    advised, report = choice(cluster, first, command)
+    assert "Stop it" not in repr(report) and "1 key" in repr(report), report
+    wait_until(lambda: isinstance(first.call("KV.Range", key=b"key"), Failure), "it to refuse clients")
+    if command == "--keep":
+        for member in others:
+            member.kill()
+        typed([advised])
+        wait_value([first], None)
+    else:
+        replace_as_advised(first, advised)
+        wait_value(cluster.members, b"old")

@@ -140,10 +140,11 @@ package struct DamagedDirectory {
         let successor = try Successor(at: snapshots.databasePath(index: index), on: disk)
         let view = own.view()
         // What still reads in a corrupt file may be right. A whole one is known to differ, and unless confirmed may be anybody's.
-        let isCovered =
-            damage.kind == .corrupt
-            ? successor.firstDifference(from: view, since: 0) == nil
-            : successor.firstForeignPut(in: view) == nil && (history.isConfirmed || successor.knowsAllKeys(of: view))
+        let isCorrupt = damage.kind == .corrupt
+        let foreignPut =
+            isCorrupt ? successor.firstDifference(from: view, since: 0) : successor.firstForeignPut(in: view)
+        let isOwn = isCorrupt ? !history.isExchanged : history.isConfirmed
+        let isCovered = foreignPut == nil && (isOwn || successor.knowsAllKeys(of: view))
         if isCovered { return true }
         // First the room that the mark needs.
         _ = try? snapshots.removeDatabases(below: .max)

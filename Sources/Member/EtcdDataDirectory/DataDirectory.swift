@@ -131,7 +131,9 @@ package struct DataDirectory {
         let saved = SavedState(beside: paths.snapshots, on: disk, surroundings.thresholds)
         let historyFile = HistoryFile(beside: paths.snapshots, on: disk)
         var checksums = saved.checksums
-        if !isNew { checksums.beforeRenewal = { () throws(DiskError) in try historyFile.withdrawConfirmation() } }
+        if !isNew {
+            checksums.beforeRenewal = { origin throws(DiskError) in try historyFile.withdrawConfirmation(origin) }
+        }
         var backend = try explaining("cannot open the database \(paths.database)") {
             try Backend(
                 disk: disk, path: paths.database, options: BackendOptions(checksums: checksums),

@@ -91,6 +91,8 @@ extension ChecksumFile {
         guard let found = (places + [path + ".checksums"]).first(where: disk.exists) else { return nil }
         self.init(disk: disk, path: found)
         guard places.contains(found) else { return }
-        beforeRenewal = { () throws(DiskError) in try HistoryFile(beside: folder, on: disk).withdrawConfirmation() }
+        beforeRenewal = { origin throws(DiskError) in
+            try HistoryFile(beside: folder, on: disk).withdrawConfirmation(origin)
+        }
     }
 }

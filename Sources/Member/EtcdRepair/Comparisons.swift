@@ -99,10 +99,14 @@ struct Comparisons {
         state = .pausing(out.order(.pause(facts.pause)))
     }
 
-    /// The only voter is its own majority.
+    /// The only voter is its own majority, unless a leader of another history counts it as a member. That happens to the first member
+    /// of a cluster when it starts empty with its first flags.
     private mutating func standAlone(_ facts: Integrity.Facts, _ out: inout Outbox) {
         revision = facts.position.revision
         isUnverified = false
+        if let claimant = facts.claimant, !facts.removed.contains(claimant) {
+            dispute.add([claimant], inWholeStore: true, now: facts.now, &out)
+        }
         if facts.mustChooseOrigin { out.add(.chooseOrigin) }
         if facts.isLeader { out.add(.confirm(revision: revision)) }
         rest(facts, &out)

@@ -23,6 +23,8 @@ package struct Integrity {
         package var otherVoters: [UInt64] = []
         package var otherMembers: [UInt64] = []
         package var removed: Set<UInt64> = []
+        /// ``OwnHistory/claimant``.
+        package var claimant: UInt64?
         /// Without a digest.
         package var position: HistoryReport
         package var compactedRevision: Int64 = 0

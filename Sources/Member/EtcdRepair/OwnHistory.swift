@@ -19,6 +19,8 @@ package struct OwnHistory {
     private var labels: [Lineage] = []
     /// The leader that has shown another history.
     private var stranger: (id: UInt64, term: UInt64)?
+    /// That leader, if it was heard since the last change of the dispute.
+    package private(set) var claimant: UInt64?
 
     /// - Parameter records: the hash of leases, users and roles in the store, which has the entries up to `index`.
     package init(_ record: HistoryRecord, records: UInt64, at index: UInt64) {
@@ -60,8 +62,12 @@ package struct OwnHistory {
         case .append, .heartbeat: break
         default: return true
         }
-        return stranger?.id != message.from || stranger?.term != message.term
+        guard stranger?.id == message.from, stranger?.term == message.term else { return true }
+        claimant = message.from
+        return false
     }
+
+    package mutating func dispute(with opponents: Set<UInt64>) { (record.opponents, claimant) = (opponents, nil) }
 
     private func isContradicted(by message: Message) -> Bool {
         message.context.withUnsafeBytes { Lineage(decoding: $0) }.map(record.lineage.contradicts) ?? false
@@ -81,6 +87,7 @@ package struct OwnHistory {
 
     /// What the store that has come with `message` must be shown to have.
     package func demand(on message: Message) -> SnapshotIntake.Demand {
+        if record.isExchanged { return .putsAndKeys }
         guard let label = SnapshotLabel(message) else { return .puts(since: 0) }
         let (own, theirs) = (record.lineage, label.lineage)
         if theirs.relation(to: own) == .continues {

@@ -26,7 +26,7 @@ package struct Standing: Codable, Equatable, Sendable {
     package var opponents: [String] = []
     /// Why it does not use its store.
     package var damage: DatabaseDamage.Kind?
-    /// How the leader's store relates to its own, if it is undecided.
+    /// How the leader's store relates to its own, if it is undecided, or disputed by a leader that it does not know.
     package var relation: Lineage.Relation?
     /// Nil if the store could not be opened.
     package var contents: StoreContents?

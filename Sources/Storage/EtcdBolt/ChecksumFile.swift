@@ -52,7 +52,7 @@ package struct ChecksumFile: Sendable {
     /// The name under which a rewritten file is made.
     let unfinished: String
     /// Called before checksums are made from a database as it was found.
-    package var beforeRenewal: (@Sendable () throws(DiskError) -> Void)?
+    package var beforeRenewal: (@Sendable (ChecksumOrigin) throws(DiskError) -> Void)?
 
     /// The file at `path`, which need not exist.
     package init(disk: any Disk, path: String, sizes: Sizes = Sizes()) {

@@ -63,7 +63,7 @@ final class DatabaseChecksums {
             }
             return
         }
-        try place.beforeRenewal?()
+        try place.beforeRenewal?(origin)
         table = try ChecksumTable(of: database, meta)
         try store(meta, after: meta, synchronizes: true)
     }

@@ -147,6 +147,15 @@ private struct Scene {
         #expect(scene.pass(seconds: 600) == ["2: dispute [2]", "2: dispute []"])
     }
 
+    @Test func theOnlyVoterWaitsIfALeaderOfAnotherHistoryClaimsIt() {
+        var scene = Scene(leader: 1)
+        #expect(scene.pass(seconds: 60) == [])
+        scene.facts.claimant = 2
+        #expect(scene.pass(seconds: 10) == ["62: dispute [2]", "66: refuse clients"])
+        scene.facts.claimant = nil
+        #expect(scene.pass(seconds: 600) == [])
+    }
+
     @Test func aDisputeHasTwoSides() {
         var scene = Scene(.ours(hash: 7), .down)
         #expect(scene.pass(seconds: 60) == [])

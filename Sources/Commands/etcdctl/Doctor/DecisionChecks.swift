@@ -3,7 +3,27 @@ import EtcdCommandLine
 /// Members that wait for a person to choose between stores: both sides, and a finding for each choice. No choice deletes a file.
 extension Examination {
     mutating func choices(for member: MemberView, _ standing: MemberStanding) {
-        if standing.isDisputed { dispute(of: member, standing) } else { withdrawal(of: member, standing) }
+        guard standing.isDisputed else { return withdrawal(of: member, standing) }
+        if standing.relation == "otherLog" { claim(on: member, standing) } else { dispute(of: member, standing) }
+    }
+
+    /// The member is a cluster of its own, and the leader of another one with the same ID has it on its list.
+    private mutating func claim(on member: MemberView, _ standing: MemberStanding) {
+        let (name, serving) = (member.label, view.voters.filter { $0.isServing && $0.id != member.id })
+        add(
+            .critical, member,
+            "\(described([member])) refuses clients: it has begun a cluster of its own, as after a start with an empty or a restored "
+                + "directory, and was claimed by a leader that has the old one. "
+                + (serving.isEmpty
+                    ? "Give the others as --endpoints to see theirs." : "The others: \(described(serving))."))
+        if !serving.isEmpty {
+            offer(
+                member, "If their data is the right one, stop \(name), move its data directory aside, and replace it.",
+                replacement(of: member))
+        }
+        offer(
+            member, "If the data of \(name) is the right one, stop the others for good, and let it go on.",
+            deciding("--keep", member, standing))
     }
 
     /// Each member of a dispute has the choice against itself, so those of all make up the whole.

@@ -28,7 +28,7 @@ extension Examination {
         }
         let others = sides.filter { $0.first?.id != majority.first?.id }.joined()
         // The leader's store is the one that a new member gets.
-        let leader = others.first { $0.state?.isLeader == true }?.endpoint?.url
+        let leader = others.first { other in majority.contains { $0.status?.leader == other.id } }?.endpoint?.url
         var handover = leader.flatMap { url in
             majority.first { !$0.listed.isLearner }.map {
                 writer.line(["move-leader", NumberText.hex($0.id)], at: [url])

@@ -37,6 +37,12 @@ extension Examination {
         let advertised = view.members.flatMap(\.advertised).map(\.url)
         for endpoint in view.endpoints where endpoint.isGiven {
             switch endpoint.status {
+            case .success(let state) where !view.members.contains { $0.id == state.id } && endpoint.read?.value != nil:
+                add(
+                    .critical,
+                    "\(endpoint.url) is \(NumberText.hex(state.id)), which has a quorum although \(Self.names(view.members)) "
+                        + "\(view.members.count == 1 ? "does" : "do") not list it: there are two clusters with one ID, and nothing shows which is right. Examine each alone.",
+                    [writer.line(["doctor"], at: [endpoint.url])])
             case .success(let state) where !view.members.contains { $0.id == state.id }:
                 add(
                     .critical,

@@ -17,7 +17,11 @@ package struct HistoryRecord: Equatable, Sendable {
     package var opponents: Set<UInt64> = []
     /// The last revision at which a majority had the same store. Nil for a store that has come from another member or through another
     /// program, until enough others have confirmed it: a copy is no second opinion on its original.
-    package var confirmedRevision: Int64?
+    package var confirmedRevision: Int64? {
+        didSet { if confirmedRevision != nil { isExchanged = false } }
+    }
+    /// Whether another file has taken the place of `db` since the last confirmation. It may be anybody's, whatever the lineage says.
+    package var isExchanged = false
 
     /// The record of a store that is not confirmed.
     package init(_ lineage: Lineage) { self.lineage = lineage }
@@ -27,8 +31,8 @@ package struct HistoryRecord: Equatable, Sendable {
 
 /// The file `member/history`: a ``HistoryRecord`` as of the last snapshot or later. The WAL has the rest.
 ///
-/// It is a protobuf message with the lineage in field 1, the opponents in 2 and the confirmed revision in 3, and then its
-/// CRC-32C in four bytes, little-endian.
+/// It is a protobuf message with the lineage in field 1, the opponents in 2, the confirmed revision in 3 and whether `db` was
+/// exchanged in 4, and then its CRC-32C in four bytes, little-endian.
 package struct HistoryFile: Sendable {
     private let disk: any Disk
     private let member: String
@@ -60,17 +64,20 @@ package struct HistoryFile: Sendable {
             var lineage: Lineage?
             var opponents: [UInt64] = []
             var confirmed: Int64?
+            var isExchanged = false
             var reader = WireReader(body)
             while let tag = try reader.next() {
                 switch tag.field {
                 case 1: lineage = Lineage(decoding: try reader.bytes(tag))
                 case 2: try reader.appendVarints(tag, to: &opponents)
                 case 3: confirmed = Int64(exactly: try reader.varint(tag))
+                case 4: isExchanged = try reader.bool(tag)
                 default: try reader.skip(tag)
                 }
             }
             var record = lineage.map(HistoryRecord.init)
             record?.opponents = Set(opponents)
+            record?.isExchanged = isExchanged
             record?.confirmedRevision = confirmed
             return record
         }
@@ -81,6 +88,7 @@ package struct HistoryFile: Sendable {
         writer.alwaysBytes(1, record.lineage.encoded)
         for opponent in record.opponents.sorted() { writer.alwaysVarint(2, opponent) }
         if let revision = record.confirmedRevision { writer.alwaysVarint(3, UInt64(clamping: revision)) }
+        writer.bool(4, record.isExchanged)
         try file.write(Self.sealed(writer.bytes))
         try unconfirmed.remove()
     }
@@ -105,9 +113,10 @@ package struct HistoryFile: Sendable {
     }
 
     /// The database is about to get new checksums, after which nothing would show that it may be another file.
-    func withdrawConfirmation() throws(DiskError) {
+    func withdrawConfirmation(_ origin: ChecksumOrigin) throws(DiskError) {
         var record = stored
         record.confirmedRevision = nil
+        if origin == .outdated { record.isExchanged = true }
         do throws(DiskError) {
             try write(record)
         } catch {
@@ -136,6 +145,13 @@ package struct HistoryFile: Sendable {
             try? write(record)
         } else if isNewFile {
             record.confirmedRevision = backend.consistentIndex == 0 ? 0 : nil
+            // etcd or its tools have worked on this member's own file, which ends where its log does.
+            if record.isExchanged, backend.consistentIndex >= log.hardState.commit,
+                log.term(at: backend.consistentIndex) != nil
+            {
+                record.isExchanged = false
+                try? write(record)
+            }
         }
         return continuing(record, log)
     }

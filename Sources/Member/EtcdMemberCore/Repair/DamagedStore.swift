@@ -97,6 +97,7 @@ extension MemberCore {
         facts.otherVoters = others.filter { !$0.isLearner }.map(\.id)
         facts.otherMembers = others.map(\.id)
         facts.removed = Set(applier.cluster.removed)
+        facts.claimant = history.claimant
         facts.compactedRevision = applier.store.compactedRevision
         facts.generation = history.generation
         facts.isDamaged = isDamaged

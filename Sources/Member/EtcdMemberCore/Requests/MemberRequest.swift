@@ -89,6 +89,8 @@ package struct MemberOverview: Sendable {
     package var contents: StoreContents
     /// The members whose stores differ from this one's, while no majority shows which is right.
     package var opponents: Set<UInt64>
+    /// Whether one of them is no member by this member's log.
+    package var hasUnknownOpponent: Bool
     /// Whether it has applied an entry of this run, and so serves clients.
     package var isReady: Bool
 }
@@ -165,7 +167,9 @@ extension MemberOverview {
             header: header, cluster: applier.cluster, leader: core.leader, committedIndex: core.committedIndex,
             appliedIndex: core.appliedIndex, storageVersion: applier.toldStorageVersion,
             fileSize: applier.backend.fileSize, sizeInUse: applier.backend.sizeInUse, alarms: applier.raisedAlarms,
-            contents: core.contents, opponents: core.history.record.opponents, isReady: isReady)
+            contents: core.contents, opponents: core.history.record.opponents,
+            hasUnknownOpponent: core.history.record.opponents.contains { core.applier.cluster.members[$0] == nil },
+            isReady: isReady)
     }
 }
 

@@ -113,7 +113,7 @@ final class HealthChecks: Sendable {
 
     private var corruption: String? {
         if status.isCorrupt.load(ordering: .relaxed) { return "alarm activated: CORRUPT" }
-        if status.isDamaged.load(ordering: .relaxed) { return "the database is damaged" }
+        if status.isDamaged.load(ordering: .relaxed) { return "the database is damaged, or differs from the cluster's" }
         return status.isDisputed.load(ordering: .relaxed) ? "the store differs from another member's" : nil
     }
 

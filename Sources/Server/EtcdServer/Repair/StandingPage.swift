@@ -22,6 +22,7 @@ extension Standing {
         let state: State = !overview.opponents.isEmpty ? .disputed : overview.isReady ? .serving : .starting
         self.init(state, memberID: overview.header.memberID, clusterID: overview.header.clusterID, paths)
         opponents = overview.opponents.sorted().map(Identity.text)
+        if overview.hasUnknownOpponent { relation = .otherLog }
         contents = overview.contents
     }
 
