@@ -214,8 +214,8 @@ let memberTargets = group(
             "EtcdBackup",
             [
                 "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdConfiguration",
-                "EtcdDataDirectory", "EtcdDisk", "EtcdGoText", "EtcdLease", "EtcdMembership", "EtcdMVCC",
-                "EtcdObjectStore", "EtcdRaftMessages", "EtcdWireFormat", crypto,
+                "EtcdDataDirectory", "EtcdDisk", "EtcdGoText", "EtcdInvariants", "EtcdLease", "EtcdMembership",
+                "EtcdAPI", "EtcdMVCC", "EtcdObjectStore", "EtcdRaftMessages", "EtcdWireFormat", crypto,
             ]),
         library(
             "EtcdMemberCore",
@@ -231,7 +231,7 @@ let memberTargets = group(
         tests(
             "AutopilotTests",
             ["EtcdApplier", "EtcdAutopilot", "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdRaftMessages"]),
-        tests("BackupTests", ["EtcdBackup", "EtcdObjectStore", "EtcdRaftMessages"]),
+        tests("BackupTests", ["EtcdBackup", "EtcdDataDirectory", "EtcdDisk", "EtcdObjectStore", "EtcdRaftMessages"]),
         tests("StoreV2Tests", ["EtcdStoreV2", "EtcdWireFormat", "TestSupport"]),
         tests("MembershipTests", ["EtcdMembership", "EtcdRaftMessages", "EtcdStoreV2", "TestSupport"]),
         tests("ConfigurationTests", ["EtcdConfiguration", "EtcdFlags", "EtcdGoText"]),
@@ -375,7 +375,7 @@ let serverTargets = group(
                 .product(name: "X509", package: "swift-certificates"),
             ]),
         library(
-            "EtcdBackupStorage", ["EtcdAge", "EtcdBackup", "EtcdBucket", "EtcdDisk", "EtcdObjectStore", "EtcdZstd"]),
+            "EtcdBackupStorage", ["EtcdAge", "EtcdBackup", "EtcdBucket", "EtcdObjectStore", "EtcdZstd"]),
         library("EtcdCoordination", ["EtcdAPI", "EtcdRPC", protobuf] + nio),
         library("EtcdAuditLog", ["EtcdAPI", "EtcdGoText", "EtcdUsage", "EtcdWireFormat", crypto, protobuf]),
         library("EtcdJSONGateway", ["EtcdGoText", "EtcdInvariants", "EtcdJSONMapping", "EtcdRPC"] + nio),

@@ -133,10 +133,13 @@ def test_a_mistake_is_undone_and_clients_do_not_keep_their_caches(backing_up, me
         watch.created(key=b"config", start_revision=seen + 1)
         assert watch.next().compact_revision > seen
     backed_up(restored)
-    assert [line["note"] for line in lines(url)] == ["", "a new cluster after line 1"]
-    assert (restored.data_dir / "member/restored-from").read_text() == lines(url)[0]["cluster"]
-    assert "would restore line 2 " in succeeds("backup", "restore", url, "--dry-run")
+    first, second = lines(url)
+    assert first["note"] == "" and second["note"].startswith("restored from line 1 at index ")
+    assert "choose one with --line" in utl("backup", "restore", url, "--dry-run").stderr
     assert "would restore line 1 " in succeeds("backup", "restore", url, "--dry-run", "--at-revision", 2)
+    assert "deleted: line 1 " in succeeds("backup", "delete", url, "--line", 1)
+    assert "would restore line 2 " in succeeds("backup", "restore", url, "--dry-run")
+    assert "this one is kept" in utl("backup", "delete", url, "--line", 2).stderr
 
 
 def test_restores_to_random_revisions_equal_what_the_cluster_answered(backing_up, member_with, url, directory):
@@ -267,6 +270,46 @@ def test_writes_go_on_while_the_store_is_away(backing_up, url, directory):
     assert "failed to write the backup" in member.log()
 
 
+def test_changes_keep_their_dates_across_a_restart_while_the_store_is_away(backing_up, url, directory):
+    member = backing_up()
+    (directory / "backup").rename(directory / "away")
+    moments = {}
+    for key in (b"a", b"b", b"c"):
+        revision = ask(member, "KV.Put", key=key, value=key).header.revision
+        age = metric(member, "age_seconds")
+        moments[revision] = datetime.now(UTC).isoformat()
+        wait_until(lambda age=age: metric(member, "age_seconds") > age + 0.3, "time to pass")
+    member.stop()
+    assert "stopping with changes that are not in the backup" in member.log()
+    (directory / "away").rename(directory / "backup")
+    backed_up(member.start())
+    for revision, moment in list(moments.items())[:-1]:
+        assert f"at revision {revision} " in succeeds("backup", "restore", url, "--data-dir", directory / str(revision), "--at-time", moment)
+
+
+def test_a_member_serves_before_its_key_is_there(member_with, url, directory):
+    member = member_with(None, "--backup-url", url, "--backup-key-file", str(directory / "key")).start()
+    ask(member, "KV.Put", key=b"a", value=b"1")
+    wait_until(lambda: "cannot use the key file" in member.log(), "the member to say so")
+    shutil.copy(KEY, directory / "key.new")
+    (directory / "key.new").rename(directory / "key")
+    backed_up(member)
+    [verdict] = json.loads(succeeds("backup", "verify", url, "--key-file", KEY, "--scratch-dir", directory, "-w", "json"))
+    assert (verdict["toRevision"], verdict["problems"]) == (2, [])
+    assert "older than --max-age" in utl("backup", "verify", url, "--key-file", KEY, "--scratch-dir", directory, "--max-age", "1ms").stdout
+
+
+def test_no_token_of_a_login_is_in_the_backup(backing_up, directory):
+    member = backing_up("--bcrypt-cost", "4")
+    ask(member, "Auth.UserAdd", name="root", password="word")
+    ask(member, "Auth.UserGrantRole", user="root", role="root")
+    ask(member, "Auth.AuthEnable")
+    secret = log_in(member.endpoint, "root", "word").partition(".")[0].encode()
+    backed_up(member)
+    stored = b"".join(unpacked(path.read_bytes()) for path in (directory / "backup").glob("*/log/*"))
+    assert b"x" * len(secret) in stored and secret not in stored
+
+
 def test_an_encrypted_backup_brings_back_users_and_their_passwords(backing_up, member_with, url, directory):
     member = backing_up("--backup-key-file", str(KEY), "--bcrypt-cost", "4")
     ask(member, "KV.Put", key=b"a", value=b"secret value")
@@ -350,7 +393,7 @@ def test_another_cluster_at_the_url_hides_nothing_of_a_line(with_standby, backin
     with_standby.stop()
     backing_up(*flags).stop()
     assert "line 1 at revision 4 " in succeeds("backup", "restore", url, "--dry-run", "--line", 1)
-    assert "restored line 1 at revision 4 " in succeeds("backup", "restore", url, "--data-dir", directory / "standby")
+    assert "restored line 1 at revision 4 " in succeeds("backup", "restore", url, "--data-dir", directory / "standby", "--line", 1)
     max((directory / "backup/000001/log").iterdir()).write_bytes(b"damaged")
     assert "choose one with --line" in utl("backup", "restore", url, "--dry-run", "--key-file", KEY).stderr
 
@@ -399,13 +442,21 @@ def test_a_drill_with_the_same_url_does_not_pass_for_production(with_standby, me
     backed_up(drill.start())
     drill.stop()
     with following(url, directory / "standby") as says:
-        says("following line 2 ")
+        says("choose one with --line")
     ask(with_standby.start(), "KV.Put", key=b"b", value=b"1")
     backed_up(with_standby)
     restore = ["backup", "restore", url, "--data-dir", directory / "standby"]
     done = utl(*restore)
     assert done.returncode == 1 and "choose one with --line" in done.stderr, done
     assert "restored line 1 at revision 3 " in succeeds(*restore, "--line", 1)
+
+
+def test_a_follower_goes_on_after_a_takeover_that_is_refused(with_standby, url, directory):
+    with following(url, directory / "standby") as says:
+        says("at revision 2 ")
+        assert utl("backup", "restore", f"{url}-missing", "--data-dir", directory / "standby").returncode == 1
+        ask(with_standby, "KV.Put", key=b"b", value=b"1")
+        says("at revision 3 ")
 
 
 def test_a_damaged_standby_does_not_take_over(with_standby, url, directory):
@@ -558,6 +609,8 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
 
 @pytest.mark.parametrize(("flags", "message"), [
     (["--at-time", "14:03"], "needs a date, a time and a zone"),
+    (["--at-time", "2026-02-30T14:03:00Z"], "needs a date, a time and a zone"),
+    *((["--at-time", f"2026-03-01 14:03:00{zone}"], "no backup at this URL") for zone in (" UTC", "+01", " -0130", ",5+01:00")),
     (["--at-revision", "0"], "at least 1"),
     (["--at-revision", "3", "--at-index", "3"], "only one of"),
     (["--follow", "--at-revision", "3"], "--follow goes with neither"),

@@ -48,7 +48,7 @@ package enum GoTime {
         } else {
             rest = rest.dropFirst()
         }
-        guard rest.isEmpty else { return nil }
+        guard rest.isEmpty, civil(days: days(year: year, month: month, day: day)).month == month else { return nil }
         let seconds = days(year: year, month: month, day: day) * 86_400 + hour * 3_600 + minute * 60 + second - offset
         let (whole, overflow) = seconds.multipliedReportingOverflow(by: 1_000_000_000)
         let (sum, sumOverflow) = whole.addingReportingOverflow(fraction)

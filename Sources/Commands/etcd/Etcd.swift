@@ -52,7 +52,7 @@ struct Etcd {
             }
             var events = MemberSupervisor.Events(removed: { signals.interrupt() })
             events.willServe = { signals.arm() }
-            events.openBackup = { try BackupArchive(url: $0.url, keyFile: $0.keyFile, access: .write) }
+            events.openBackup = { try BackupArchive.opener(url: $0.url, keyFile: $0.keyFile, sparing: $1) }
             events.compression = ChunkCompression(
                 name: "zstd", compress: ZstdBlock.compress, decompress: ZstdBlock.decompress)
             let member = MemberSupervisor(configuration, logger: logger, events: events)

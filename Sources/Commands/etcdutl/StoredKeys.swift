@@ -124,7 +124,7 @@ enum StoredKeys {
             guard target == .newest else { throw CommandFailure(.badArguments, "give only one of --rev and --at-time") }
             target = .revision(Int64(invocation[ExportOptions.revision]))
         }
-        let archive = try BackupCommands.archive(invocation)
+        let archive = try BackupCommands.patientArchive(invocation)
         try await BackupCommands.interruptibly(archive) { check in
             let line = invocation.has(ExportOptions.line) ? invocation[ExportOptions.line] : nil
             var restoration = try BackupRestoration(archive, target: target, line: line)

@@ -25,36 +25,21 @@ package struct LineEnd: Equatable, Sendable {
     package var line: BackupLine
     /// The header of its newest log file, which is never merged, or else of its opening. Nil if that cannot be read.
     package var head: BackupHeader?
+    /// Whether it has a base that this key can read, with a snapshot of the right length.
     package var hasBase = false
-    /// Without `head`: the newest moment that another file shows.
-    var reached: Moment?
+    /// Without `head`: the newest header of another file.
+    var reached: BackupHeader?
     /// The log files that were listed to find the end.
     var logFiles = 0
-    /// When its newest base was taken, if the bases were listed.
-    var baseTime: Int64 = 0
 
     package init(line: BackupLine, head: BackupHeader?, hasBase: Bool) {
         (self.line, self.head, self.hasBase) = (line, head, hasBase)
     }
 
-    /// How long members of one cluster may take to agree on a new line, in nanoseconds.
-    private static let handover: Int64 = 120_000_000_000
-    /// How long a rolling restart may take that turns encryption on or off. Until it ends, both lines are written.
-    private static let rollingRestart: Int64 = 3_600_000_000_000
-
+    /// The newest header that is known.
+    var last: BackupHeader { head ?? reached ?? line.opening }
     package var start: Moment { line.opening.end }
-    package var end: Moment { head?.end ?? reached ?? start }
-    /// The last time at which its cluster is known to have run.
-    var lastSeen: Int64 { max(end.time, baseTime) }
-
-    /// Whether this line took the place of `earlier`, as after a gap or a restore. If not, they are of two clusters that share the
-    /// URL, or this one has lost what the other had.
-    package func supersedes(_ earlier: LineEnd) -> Bool {
-        let (own, other) = (line.opening, earlier.line.opening)
-        guard end.revision >= earlier.end.revision else { return false }
-        guard own.clusterID == other.clusterID else { return earlier.lastSeen <= start.time }
-        return earlier.end.time <= start.time &+ (own.suffix == other.suffix ? Self.handover : Self.rollingRestart)
-    }
+    package var end: Moment { last.end }
 }
 
 /// The lines at a URL, and their files. Begin here; ``Shipper`` and ``Upkeep`` decide what is written, and
@@ -79,16 +64,18 @@ package struct BackupArchive: Sendable {
     package func lineNumbers(from first: Int = 1) throws -> [Int] {
         var numbers: [Int] = []
         var after = BackupLine.folder(first - 1) + "~"
-        // Names of lines begin with a digit, and ":" follows those.
-        while let name = try store.list(prefix: "", after: after, limit: 1).objects.first?.name,
-            name.utf8.lexicographicallyPrecedes(":".utf8)
-        {
-            let number = BackupLine.number(of: name)
-            if let number, number != numbers.last { numbers.append(number) }
+        var limit = 1
+        while true {
+            // Names of lines begin with a digit, and ":" follows those.
+            let page = try store.list(prefix: "", after: after, limit: limit).objects.map(\.name)
+            let names = page.prefix { $0.utf8.lexicographicallyPrecedes(":".utf8) }
+            for number in names.compactMap(BackupLine.number) where number != numbers.last { numbers.append(number) }
+            guard let name = names.last, names.count == page.count else { return numbers }
+            // One name shows a line, and other programs' objects go by in whole pages.
+            limit = BackupLine.number(of: name) == nil ? ObjectPage.limit : 1
             // Past the whole folder, also if it is somebody else's.
             after = max(name, name.firstIndex(of: "/").map { name[...$0] + "~" } ?? name)
         }
-        return numbers
     }
 
     /// The files of a line whose names begin with `part`, and the suffix that they have.
@@ -148,10 +135,11 @@ package struct BackupArchive: Sendable {
     /// Where a line ends now. What is `known` of it saves requests.
     package func end(of line: BackupLine, known: LineEnd? = nil) throws -> LineEnd {
         if known?.hasBase == true { return try logEnd(of: line, known: known, hasBase: true) }
-        let bases = try list(line.number, part: "base/").files.bases
-        var end = try logEnd(of: line, known: known, hasBase: !bases.isEmpty)
-        end.baseTime = (bases.last?.milliseconds ?? 0) &* 1_000_000
-        return end
+        let files = try list(line.number, part: "base/").files
+        let hasBase = try files.bases.reversed().contains { base in
+            try Self.unlessUnusable { try open(.info(base), of: line).header.hasSnapshot(in: files) } ?? false
+        }
+        return try logEnd(of: line, known: known, hasBase: hasBase)
     }
 
     private func logEnd(of line: BackupLine, known: LineEnd?, hasBase: Bool) throws -> LineEnd {

@@ -182,6 +182,8 @@ package final class MemberCore {
     var electedAt: Int64?
     /// When the last message from the leader arrived.
     var leaderHeardAt: Int64 = 0
+    /// The commit index in the last append, which is ahead of this member's own while it catches up.
+    private(set) var announcedCommit: UInt64 = 0
     /// Since when a peer has been connected without a break, on the clock of `now`; nil if it is not connected.
     package var peerActiveSince: (UInt64) -> Int64? = { _ in .min }
     var membershipChanges = MembershipChangeQueue()
@@ -317,6 +319,7 @@ package final class MemberCore {
         }
         if message.type == .propose && keepsForLater(message) { return }
         guard history.follows(message) else { return }
+        if message.type == .append, message.term >= term { announcedCommit = message.commit }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }
@@ -621,9 +624,9 @@ package final class MemberCore {
             if isNew { applier.save(confState) }
             applier.beginObserving()
         }
-        // As Raft committed it, so that a restore notices if it was applied otherwise.
-        backupJournal?.record(committed.first ?? entry, isNew: isNew, of: applier, now: now)
         history.applied(committed.first ?? entry, records: recordsDigest.value(of: applier))
+        // As Raft committed it, so that a restore notices if it was applied otherwise.
+        backupJournal?.record(committed.first ?? entry, isNew: isNew, of: self, now: now)
         appliedIndex = entry.index
         bytesSinceSnapshot += entry.data.count
         bytesSinceDrop += entry.data.count

@@ -62,12 +62,13 @@ package enum ObjectStoreAccess: Sendable {
 }
 
 /// Checks the settings and returns the store, which it does not contact.
+/// - Parameter spared: directories whose file systems the store must not fill.
 package func openObjectStore(
-    _ url: ObjectStoreURL, access: ObjectStoreAccess,
+    _ url: ObjectStoreURL, access: ObjectStoreAccess, sparing spared: [String] = [],
     environment: [String: String] = ProcessInfo.processInfo.environment
 ) throws(ObjectStoreError) -> any ObjectStore {
     switch url.place {
-    case .directory(let path): DirectoryStore(root: path, access: access)
+    case .directory(let path): DirectoryStore(root: path, access: access, sparing: spared)
     case .bucket(let bucket, let prefix):
         S3Store(try S3Client(bucket: bucket, environment: environment), prefix: prefix, access: access)
     }

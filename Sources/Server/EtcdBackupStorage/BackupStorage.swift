@@ -1,9 +1,9 @@
 import EtcdAge
 import EtcdBackup
 import EtcdBucket
-import EtcdDisk
 import EtcdObjectStore
 import EtcdZstd
+import Glibc
 
 /// zstd, and then age if there is a key.
 private struct StandardCodec: BackupCodec {
@@ -37,16 +37,38 @@ extension BackupArchive {
     private static let keyFileLimit = 64 << 10
 
     /// The backup at `url`. This reads `keyFile`, unless that is empty, and does not touch the store.
-    package init(url: String, keyFile: String, access: ObjectStoreAccess) throws {
+    /// - Parameter spared: directories whose file systems the backup must not fill.
+    package init(url: String, keyFile: String, access: ObjectStoreAccess, sparing spared: [String] = []) throws {
         let keys = keyFile.isEmpty ? nil : try Self.keys(in: keyFile)
-        self.init(store: try openObjectStore(ObjectStoreURL(url), access: access), codec: StandardCodec(keys: keys))
+        let store = try openObjectStore(ObjectStoreURL(url), access: access, sparing: spared)
+        self.init(store: store, codec: StandardCodec(keys: keys))
+    }
+
+    /// For a member. A wrong URL is refused now; credentials and the key may appear later.
+    package static func opener(url: String, keyFile: String, sparing spared: [String]) throws
+        -> @Sendable () throws -> BackupArchive
+    {
+        _ = try ObjectStoreURL(url)
+        return { try BackupArchive(url: url, keyFile: keyFile, access: .write, sparing: spared) }
+    }
+
+    /// The same backup, whose reads outlast a store that fails for minutes.
+    package func patient(warn: @escaping @Sendable (String) -> Void) -> BackupArchive {
+        BackupArchive(
+            store: PatientStore(store) {
+                warn("\($0); retrying for \(PatientStore.usualPatience.components.seconds / 60) minutes")
+            }, codec: codec)
     }
 
     private static func keys(in path: String) throws(BackupError) -> AgeKeys {
         do {
-            let file = try POSIXDisk().open(path, .read)
-            defer { file.close() }
-            let bytes = try file.read(at: 0, count: keyFileLimit + 1)
+            // In order and without a length, since it may be a pipe.
+            guard let file = fopen(path, "re") else { throw BackupError.refused(String(cString: strerror(errno))) }
+            defer { fclose(file) }
+            var bytes = [UInt8](repeating: 0, count: keyFileLimit + 1)
+            let count = fread(&bytes, 1, keyFileLimit + 1, file)
+            guard ferror(file) == 0 else { throw BackupError.refused(String(cString: strerror(errno))) }
+            bytes.removeLast(bytes.count - count)
             guard bytes.count <= keyFileLimit else { throw BackupError.refused("it is too long for a file of keys") }
             let keys = try AgeKeys(parsing: bytes)
             guard keys.canDecrypt else {

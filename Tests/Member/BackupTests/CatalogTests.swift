@@ -1,54 +1,51 @@
+import EtcdDataDirectory
 import Testing
 
 @testable import EtcdBackup
 
-/// Which line a restore takes; nil where it asks.
+/// Which line a restore takes; nil where it asks. The first line has the entries and revisions 1 to 100 of the history "a".
 @Suite struct CatalogTests {
-    private static let hour: Int64 = 3_600_000_000_000
-
+    /// Without a history, a line is as the first release wrote it.
     private func chosen(
-        _ target: RestoreTarget, _ second: (cluster: UInt64, hours: ClosedRange<Int64>, revisions: ClosedRange<Int64>),
-        isEncrypted: Bool = false
+        _ target: RestoreTarget, cluster: UInt64 = 1, _ history: Character?, _ indexes: ClosedRange<UInt64>,
+        first: Character? = "a"
     ) -> Int? {
-        let lines = [(cluster: 1, hours: 1...5, revisions: 1...100), second].enumerated().map { position, line in
-            var (opening, head) = (BackupHeader(), BackupHeader())
-            opening.clusterID = line.cluster
-            if isEncrypted, position == 1 { opening.suffix = ".age" }
-            opening.end = Moment(revision: line.revisions.lowerBound, time: line.hours.lowerBound * Self.hour)
-            head.end = Moment(revision: line.revisions.upperBound, time: line.hours.upperBound * Self.hour)
-            let end = LineEnd(line: BackupLine(number: position + 1, opening: opening), head: head, hasBase: true)
-            return LineContents(end: end, files: LineFiles())
+        let lines = [(1, first, 1...100), (cluster, history, indexes)].enumerated().map { position, line in
+            let headers = [line.2.lowerBound, line.2.upperBound].map { index in
+                var header = BackupHeader()
+                (header.clusterID, header.history) = (line.0, line.1.map { Lineage($0, through: index) })
+                header.lineID = UInt64(position + 1)
+                // The clock runs backwards, which must not matter.
+                header.end = Moment(index: index, revision: Int64(index), time: -Int64(index))
+                return header
+            }
+            let end = LineEnd(
+                line: BackupLine(number: position + 1, opening: headers[0]), head: headers[1], hasBase: true)
+            return LineContents(end: end, files: LineFiles(), bases: [headers[0]])
         }
         return try? BackupCatalog(lines: lines).line(for: target).line.number
     }
 
-    @Test func afterAGapOrARestore() {
-        for cluster in [1, 2] as [UInt64] {
-            let later = (cluster, 6...9 as ClosedRange<Int64>, 150...200 as ClosedRange<Int64>)
-            #expect(chosen(.newest, later) == 2)
-            #expect(chosen(.time(2 * Self.hour), later) == 1)
-            #expect(chosen(.time(7 * Self.hour), later) == 2)
-            #expect(chosen(.revision(100), later) == 1)
-            #expect(chosen(.revision(150), later) == 2)
+    @Test(arguments: [("a", "a"), (nil, "a"), (nil, nil)] as [(Character?, Character?)])
+    func afterAGap(first: Character?, second: Character?) {
+        let targets: [RestoreTarget] = [.newest, .revision(100), .revision(150), .index(50)]
+        #expect(targets.map { chosen($0, second, 150...200, first: first) } == [2, 1, 2, 1])
+    }
+
+    /// As in a rolling restart that turns encryption on, however long that takes, and whether or not it is undone.
+    @Test func linesThatOverlapInOneHistory() {
+        #expect(chosen(.newest, "a", 20...200) == 2)
+        #expect(chosen(.newest, "a", 20...90) == 1)
+    }
+
+    /// A cluster that has started empty has the same ID, a restored one another.
+    @Test(arguments: [1, 2] as [UInt64])
+    func besideAnotherHistory(cluster: UInt64) {
+        for indexes in [1...20, 1...500, 150...200] as [ClosedRange<UInt64>] {
+            #expect(chosen(.newest, cluster: cluster, "b", indexes) == nil)
         }
-    }
-
-    @Test func afterAClusterThatStartedEmpty() {
-        #expect(chosen(.newest, (1, 6...9, 1...20)) == nil)
-        #expect(chosen(.revision(10), (1, 6...9, 1...20)) == nil)
-        #expect(chosen(.revision(50), (1, 6...9, 1...20)) == 1)
-        #expect(chosen(.time(2 * Self.hour), (1, 6...9, 1...20)) == 1)
-    }
-
-    @Test func afterARollingRestartThatTurnsEncryptionOn() {
-        #expect(chosen(.newest, (1, 4...9, 90...200), isEncrypted: true) == 2)
-        #expect(chosen(.newest, (1, 4...9, 90...200)) == nil)
-        #expect(chosen(.newest, (2, 4...9, 90...200), isEncrypted: true) == nil)
-        #expect(chosen(.newest, (1, 2...9, 20...200), isEncrypted: true) == nil)
-    }
-
-    @Test func besideAnotherCluster() {
-        #expect(chosen(.newest, (2, 2...9, 1...500)) == nil)
-        #expect(chosen(.time(3 * Self.hour), (2, 2...9, 1...500)) == nil)
+        #expect(chosen(.revision(10), cluster: cluster, "b", 1...20) == nil)
+        #expect(chosen(.revision(50), cluster: cluster, "b", 1...20) == 1)
+        #expect(chosen(.revision(500), cluster: cluster, "b", 1...500) == 2)
     }
 }

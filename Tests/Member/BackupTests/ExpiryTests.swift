@@ -1,138 +1,127 @@
+import EtcdDataDirectory
 import Testing
 
 @testable import EtcdBackup
 
-/// What a retention of seven days takes away. Times are in hours.
+/// What a retention of seven days takes away, and where a standby moves. There is an entry every hour, so hours are indexes too.
 @Suite struct ExpiryTests {
     private static let hour: Int64 = 3_600_000
-    private let retention = Retention(length: 168 * hour, baseInterval: 6 * hour)
+    private static let retention = 168 * hour
     private let site = Site()
 
-    @Test(
-        arguments: [
-            // Steady writes; a clock that is a year ahead; the same after it has saved a base; and after it is set right.
-            ([], 1_200, 1_032), ([], 10_000, 1_053), ([10_000], 10_001, 1_054), ([10_000], 1_200, 1_032),
-        ] as [([Int64], Int64, Int64)])
-    func aWrongClockTakesOnlyAPartOfTheHistory(further: [Int64], now: Int64, cutoff: Int64) {
-        let bases = (stride(from: 0, through: 1_200, by: 6) + further).map {
-            BackupFile.Base(index: 1, milliseconds: $0 * Self.hour)
-        }
-        #expect(retention.cutoff(bases: bases, now: now * Self.hour) == cutoff * Self.hour)
-    }
-
-    /// Writes a line with a base of an empty file every six hours, and a revision every hour.
+    /// Writes a line with a base of an empty file every six hours.
     @discardableResult
-    private func line(_ number: Int, cluster: UInt64, from restored: UInt64 = 0, _ hours: ClosedRange<Int64>) throws
-        -> BackupLine
-    {
-        let moment = { (hour: Int64) in Moment(index: UInt64(hour), revision: hour, time: hour * Self.hour * 1_000_000)
-        }
+    private func line(
+        _ number: Int, _ history: Character, cluster: UInt64 = 1, _ hours: ClosedRange<UInt64>,
+        clock: (UInt64) -> Int64 = { Int64($0) }
+    ) throws -> BackupLine {
         var line = BackupLine(number: number, opening: BackupHeader())
         (line.opening.clusterID, line.opening.lineID) = (cluster, UInt64(number))
-        line.opening = line.header(for: .line, writer: 1)
-        (line.opening.restoredFrom, line.opening.end) = (restored, moment(hours.lowerBound))
+        func header(for file: BackupFile, at hour: UInt64) -> BackupHeader {
+            var header = line.header(for: file, writer: 1)
+            header.end = Moment(index: hour, revision: Int64(hour), time: clock(hour) * Self.hour * 1_000_000)
+            (header.first, header.history, header.elapsed) = (
+                hour + 1, Lineage(history, through: hour), Int64(hour) * Self.hour
+            )
+            return header
+        }
+        line.opening = header(for: .line, at: hours.lowerBound)
         _ = try site.archive.create(.line, of: line, line.opening)
         let hash = [
             0xe3b0_c442_98fc_1c14, 0x9afb_f4c8_996f_b924, 0x27ae_41e4_649b_934c, 0xa495_991b_7852_b855 as UInt64,
         ]
         .flatMap { withUnsafeBytes(of: $0.bigEndian, Array.init) }
         for hour in stride(from: hours.lowerBound, through: hours.upperBound, by: 6) {
-            let base = BackupFile.Base(moment(hour))
+            let base = BackupFile.Base(header(for: .line, at: hour).end)
             site.store.objects[line.name(of: .database(base))] = hash
-            for file in [BackupFile.info(base), .log(first: UInt64(hour))] {
-                var header = line.header(for: file, writer: 1)
-                (header.first, header.end, header.databaseHash) = (UInt64(hour) + 1, moment(hour), hash)
+            for file in [BackupFile.info(base), .log(first: hour)] {
+                var header = header(for: file, at: hour)
+                (header.databaseHash, header.storedSize) = (hash, hash.count)
                 _ = try site.archive.create(file, of: line, header)
             }
         }
         return line
     }
 
+    /// Lets the member on duty work for three rounds, and returns whether it asks for a base.
+    @discardableResult
+    private func keepUp(_ line: BackupLine, at hour: UInt64, clock: Int64, interval: Int64 = .max) throws -> Bool {
+        var upkeep = Upkeep(pace: site.pace, baseInterval: interval, retention: Self.retention)
+        let position = Shipper.Position(
+            line: line, end: try site.archive.end(of: line).end, isOnDuty: true,
+            odometer: Odometer(reading: Int64(hour) * Self.hour))
+        for now in stride(from: 0, to: 3 * site.pace.round, by: 100) {
+            switch upkeep.next(position, now: now, timeOfDay: clock * Self.hour * 1_000_000) {
+            case nil: break
+            case .store(let request): upkeep.finish(site.archive.perform(request), now: now)
+            case .saveBase: return true
+            }
+        }
+        return false
+    }
+
     private func linesAfterExpiry(_ own: BackupLine, at hour: Int64) throws -> [Int] {
-        _ = try site.archive.removeLines(before: own, retention, now: hour * Self.hour, latest: .max)
+        _ = try site.archive.removeLines(before: own, cutoff: hour * Self.hour - Self.retention)
         return try BackupCatalog(site.archive).lines.map(\.line.number)
     }
 
-    /// A stranger, the cluster that this one was restored from, and a gap.
+    /// The clock's hour now, and when the last base but one was taken.
+    @Test(arguments: [(301, 295), (10_000, 295), (0, 295), (301, 0), (301, 10_000)] as [(Int64, Int64)])
+    func noClockChangesWhatExpires(now: Int64, then: Int64) throws {
+        let own = try line(1, "a", 1...301) { $0 == 295 ? then : Int64($0) }
+        try keepUp(own, at: 301, clock: now)
+        #expect(try site.archive.files(of: own).bases.map(\.index) == Array(stride(from: 133, through: 301, by: 6)))
+    }
+
+    @Test(arguments: [nil, [], [1]] as [[UInt8]?])
+    func aBaseThatIsGoneOrCutIsReplaced(left: [UInt8]?) throws {
+        let own = try line(1, "a", 1...1)
+        #expect(try !keepUp(own, at: 1, clock: 1))
+        let base = try #require(site.archive.files(of: own).bases.last)
+        site.store.objects[own.name(of: .database(base))] = left
+        #expect(try !site.archive.end(of: own).hasBase)
+        #expect(try keepUp(own, at: 1, clock: 1))
+    }
+
+    /// A stranger with this cluster's ID, the cluster that this one was restored from, and a gap.
     @Test(arguments: [(200, [1, 2, 3, 4]), (300, [1, 2, 4])] as [(Int64, [Int])])
-    func onlyAClustersOwnLinesExpire(now: Int64, left: [Int]) throws {
-        try line(1, cluster: 9, 1...7)
-        try line(2, cluster: 1, 1...19)
-        try line(3, cluster: 2, from: 1, 20...50)
-        #expect(try linesAfterExpiry(line(4, cluster: 2, from: 1, 51...now), at: now) == left)
+    func onlyTheLinesOfItsOwnHistoryExpire(now: Int64, left: [Int]) throws {
+        try line(1, "s", 1...7)
+        try line(2, "a", cluster: 2, 1...19)
+        try line(3, "b", 20...50)
+        #expect(try linesAfterExpiry(line(4, "b", 51...UInt64(now)), at: now) == left)
     }
 
-    /// The drill begins at hour 20 and runs for long. Production has had a gap, and goes on, or cannot show that it does.
-    @Test(arguments: [26, 14] as [Int64])
-    func aDrillTakesNothingFromProduction(until: Int64) throws {
-        try line(1, cluster: 1, 1...7)
-        try line(2, cluster: 1, 8...until)
-        #expect(try linesAfterExpiry(line(3, cluster: 2, from: 1, 20...300), at: 300) == [1, 2, 3])
-    }
-
-    @Test func anIdleClusterShowsWithOneBaseThatADrillHasNotReplacedIt() throws {
-        let member = site.member(leads: true)
-        site.apply("a", on: member)
-        site.run(5, member)
-        var upkeep = Upkeep(pace: site.pace, baseInterval: 6 * Self.hour, retention: 0)
-        func bases(afterHour hour: Int64) throws -> Int {
-            site.run(61, member)
-            let (position, time) = (try #require(member.shipper.position), hour * Self.hour * 1_000_000)
-            for _ in 0..<20 {
-                switch upkeep.next(position, now: site.now, timeOfDay: time) {
-                case nil: break
-                case .store(let request): upkeep.finish(site.archive.perform(request), now: site.now)
-                case .saveBase(let line):
-                    let moment = Moment(index: position.end.index, revision: position.end.revision, time: time)
-                    var header = line.header(for: .info(.init(moment)), writer: 1)
-                    header.end = moment
-                    site.store.objects[line.name(of: .database(.init(moment)))] = []
-                    upkeep.finish(.saved(header, bytes: 1), now: site.now)
-                }
-            }
-            return try site.archive.files(of: position.line).bases.count
-        }
-        #expect(try [bases(afterHour: 1), bases(afterHour: 19)] == [1, 1])
-        let drill = try line(2, cluster: 2, from: 1, 20...300)
-        #expect(try BackupCatalog(site.archive).line(for: .newest).line.number == 2)
-        #expect(try [bases(afterHour: 21), bases(afterHour: 40)] == [2, 2])
-        #expect(throws: BackupError.self) { try BackupCatalog(site.archive).line(for: .newest) }
-        #expect(try linesAfterExpiry(drill, at: 300) == [1, 2])
-    }
-
-    /// Lines are given as their cluster, the one that it was restored from, and their hours.
+    /// Lines are given as their history and their hours.
     @Test(
         arguments: [
-            // A gap; a restore; a stranger; a drill beside production, seen from both; and a gap after a drill and a stranger.
-            ([(1, 0, 1...7), (1, 0, 8...14)], 1, 2, false),
-            ([(1, 0, 1...7), (2, 1, 8...14)], 1, 2, false),
-            ([(1, 0, 1...7), (2, 0, 8...14)], 1, nil, true),
-            ([(1, 0, 1...13), (2, 1, 8...14)], 1, nil, true),
-            ([(1, 0, 1...13), (2, 1, 8...14)], 2, nil, true),
-            ([(1, 0, 1...13), (2, 1, 8...26), (1, 0, 15...21)], 1, 3, true),
-            ([(1, 0, 1...13), (2, 0, 8...26), (1, 0, 15...21)], 1, 3, false),
-            // A real restore after a drill.
-            ([(1, 0, 1...13), (2, 1, 8...14), (3, 1, 15...21)], 2, 3, false),
-        ] as [([(UInt64, UInt64, ClosedRange<Int64>)], Int, Int?, Bool)])
-    func whereAStandbyMoves(lines: [(UInt64, UInt64, ClosedRange<Int64>)], own: Int, next: Int?, hasRival: Bool) throws
-    {
-        let made = try lines.enumerated().map { try line($0 + 1, cluster: $1.0, from: $1.1, $1.2) }
+            // A gap; a stranger or a restore; a drill beside production, seen from both; a gap after a drill.
+            ([("a", 1...7), ("a", 8...14)], 1, 2, false),
+            ([("a", 1...7), ("b", 8...14)], 1, 1, true),
+            ([("a", 1...13), ("b", 8...14)], 1, 1, true),
+            ([("a", 1...13), ("b", 8...14)], 2, 2, false),
+            ([("a", 1...13), ("b", 8...26), ("a", 15...21)], 1, 3, true),
+            // Encryption that was turned on and off again.
+            ([("a", 1...25), ("a", 8...14)], 2, 1, false),
+        ] as [([(Character, ClosedRange<UInt64>)], Int, Int, Bool)])
+    func whereAStandbyMoves(lines: [(Character, ClosedRange<UInt64>)], own: Int, next: Int, isInDoubt: Bool) throws {
+        let made = try lines.enumerated().map { try line($0 + 1, $1.0, $1.1) }
         let succession = Succession(
             try BackupCatalog(site.archive), own: own, origin: made[own - 1].opening, wanted: nil)
-        #expect((try? succession.line.get()) == next)
-        #expect(succession.hasRival == hasRival)
+        #expect(try succession.line.get() == next)
+        #expect((succession.doubt != nil) == isInDoubt)
     }
 
     @Test func whatALateWriterAddsToAnExpiredLineIsIgnoredAndRemoved() throws {
-        try line(1, cluster: 1, 1...7)
+        try line(1, "a", 1...7)
         let written = site.store.objects.filter { $0.key != "000001/line" }
-        let own = try line(2, cluster: 1, 8...200)
+        let own = try line(2, "a", 8...200)
         #expect(try linesAfterExpiry(own, at: 200) == [2])
         site.store.objects.merge(written) { $1 }
         #expect(try BackupCatalog(site.archive).lines.map(\.line.number) == [2])
         _ = try linesAfterExpiry(own, at: 200)
         #expect(site.store.objects.keys.filter { $0.hasPrefix("000001/") } == ["000001/expired"])
-        _ = try linesAfterExpiry(line(18, cluster: 1, 201...201), at: 201)
+        _ = try linesAfterExpiry(line(18, "a", 201...201), at: 201)
         #expect(try site.archive.lineNumbers() == [2, 18])
     }
 }

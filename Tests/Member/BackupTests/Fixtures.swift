@@ -1,3 +1,4 @@
+import EtcdDataDirectory
 import EtcdObjectStore
 import EtcdRaftMessages
 
@@ -29,7 +30,9 @@ final class MemoryStore: ObjectStore, @unchecked Sendable {
     func list(prefix: String, after: String?, limit: Int) throws(ObjectStoreError) -> ObjectPage {
         try call()
         let names = objects.keys.filter { $0.hasPrefix(prefix) && $0 > after ?? "" }.sorted()
-        return ObjectPage(objects: names.prefix(limit).map { .init(name: $0, size: 1) }, hasMore: names.count > limit)
+        return ObjectPage(
+            objects: names.prefix(limit).map { .init(name: $0, size: objects[$0]?.count ?? 0) },
+            hasMore: names.count > limit)
     }
 
     func delete(_ name: String) { objects[name] = nil }
@@ -46,13 +49,23 @@ final class MemoryStore: ObjectStore, @unchecked Sendable {
     }
 }
 
-/// Shippers around one store, on one clock. All are of the cluster 1, and all entries of the term 1.
+extension Lineage {
+    /// One leader's entries. Those with the same `name` are one history.
+    init(_ name: Character, through last: UInt64) {
+        self.init(origin: Lineage.empty)
+        for index in 1...last { note(Entry(term: 2, index: index, data: Array(name.utf8))) }
+    }
+}
+
+/// Shippers around one store, on one monotonic clock. All are of the cluster 1.
 final class Site {
     final class Member {
         let journal: BackupJournal
         var shipper: Shipper
         var isLeader: Bool
         var hasQuorum = true
+        var term: UInt64 = 2
+        var history = Lineage(origin: Lineage.empty)
 
         init(_ pace: BackupPace, isLeader: Bool, seed: UInt64) {
             journal = BackupJournal(pace: pace, now: 0) { 1 }
@@ -81,9 +94,9 @@ final class Site {
         for member in members {
             for letter in letters.utf8 {
                 let index = member.journal.status.index + 1
-                member.journal.record(Entry(term: 1, index: index, data: [letter]), revision: Int64(index), now: now) {
-                    _ in nil
-                }
+                let entry = Entry(term: member.term, index: index, data: [letter])
+                member.history.note(entry)
+                member.journal.record(entry, revision: Int64(index), history: member.history, now: now) { _ in nil }
             }
         }
     }
@@ -95,7 +108,9 @@ final class Site {
             for member in members {
                 var status = member.journal.status
                 status.isLeader = member.isLeader
-                member.journal.note(status, now: now)
+                member.journal.note(
+                    status, history: member.history, commit: (status.index, member.term), electionTimeout: 1_000,
+                    now: now)
                 while let action = member.shipper.next(now: now) { perform(action, of: member) }
             }
         }

@@ -2,7 +2,7 @@ import Testing
 
 @testable import EtcdBackup
 
-/// Who writes what, where histories part. The simulator has only one history, and covers the rest.
+/// Who writes what, where histories part. The simulator covers the rest.
 @Suite struct ShippingTests {
     let site = Site()
 
@@ -50,13 +50,14 @@ import Testing
     /// As after `--force-new-cluster`: the same ID, terms and past.
     @Test func aHistoryThatPartsGetsALineOfItsOwn() throws {
         let (old, forced) = pair()
-        forced.isLeader = true
+        (forced.isLeader, old.term, forced.term) = (true, 3, 3)
         for (one, other) in [("d", "X"), ("e", "Y")] {
             site.apply(one, on: old)
             site.apply(other, on: forced)
             site.run(70, old, forced)
         }
         #expect(try site.lines() == ["1:bcde", "4:Y"])
+        #expect(throws: BackupError.self) { try BackupCatalog(site.archive).line(for: .newest) }
     }
 
     @Test func aLeaderThatChangesBeforeTheFirstRequestLeavesOneLine() throws {
@@ -120,19 +121,24 @@ import Testing
         var files = LineFiles()
         files.sizes = [.merged(first: 1, last: 2, level: 1): 1, .log(first: 1): 1, .log(first: 3): 1]
         var removals = 0
+        var infos: [BackupFile.Base: Result<BackupHeader, BackupError>] = [:]
         for now in stride(from: Int64(0), to: 3_600_000, by: 500) {
+            // One file has all that follows, so that none is missed.
+            files.sizes[.log(first: 3)] = Int(now) + 1
             let moment = Moment(index: UInt64(now + 3), time: now * 1_000_000)
             var header = BackupHeader()
             header.end = moment
             switch upkeep.next(.init(line: line, end: moment, isOnDuty: true), now: now, timeOfDay: moment.time) {
             case nil: break
             case .saveBase: upkeep.finish(.saved(header, bytes: 1), now: now)
-            case .store(.list): upkeep.finish(.listed(files), now: now)
+            case .store(.list): upkeep.finish(.listed(files, infos), now: now)
+            case .store(.check): upkeep.finish(.checked(last: moment.index), now: now)
             case .store(.remove):
                 removals += 1
                 upkeep.finish(.failed("denied"), now: now)
             case .store(let request):
                 if case .publish(_, let saved) = request {
+                    infos[.init(saved.end)] = .success(saved)
                     for file in [BackupFile.info(.init(saved.end)), .database(.init(saved.end))] {
                         files.sizes[file] = 1
                     }
@@ -158,5 +164,7 @@ import Testing
         site.apply("d", on: leader)
         site.run(2, leader)
         #expect(try site.lines() == ["1:bc", "1003:d"])
+        #expect(try site.archive.line(2).opening.parent == Fork(lineID: site.archive.line(1).opening.lineID, index: 3))
+        #expect(try BackupCatalog(site.archive).line(for: .newest).line.number == 2)
     }
 }

@@ -14,18 +14,29 @@ final class BackupThreads {
     init(_ process: MemberProcess, _ backup: SimulatedBackup) {
         (self.process, self.backup) = (process, backup)
         let early: Int64 = process.makes(.datesBackupEarly) ? 1_500_000_000 : 0
-        nonisolated(unsafe) let clock = { [unowned process] in process.timeOfDay - early }
-        journal = BackupJournal(pace: backup.pace, now: process.now) { clock() }
+        nonisolated(unsafe) let clock = { [unowned process, unowned backup] in backup.timeOfDay(on: process) - early }
+        let dates = KnownDates(in: "\(process.machine.number)", on: backup.datesDisk)
+        journal = BackupJournal(pace: backup.pace, now: process.now, knownDates: dates) { clock() }
         var random = process.random.fork()
         // The base that follows a repair must do no harm after any start.
         let wasRepaired = random.one(in: 4)
         let (clusterID, restoredFrom) = backup.identity(of: process)
         shipper = Shipper(journal: journal, pace: backup.pace, clusterID: clusterID, suffix: "") { random.next() }
         upkeep = backup.makeUpkeep(owesBase: wasRepaired)
-        shipper.restoredFrom = restoredFrom
+        shipper.restoredFrom = restoredFrom == 0 ? nil : RestoreMark(clusterID: restoredFrom)
         process.core.backupJournal = journal
         rest(then: ship)
         rest(then: keepUp)
+        saveDates()
+    }
+
+    private func saveDates() {
+        process.later(backup.pace.takeover * 3_000) { [self] in
+            let (dates, folder) = (journal.unsafeDates, "\(process.machine.number)")
+            try? backup.datesDisk.createDirectory(folder)
+            if !dates.isEmpty { try? dates.write(in: folder, on: backup.datesDisk) }
+            saveDates()
+        }
     }
 
     private func rest(then body: @escaping () -> Void) { process.later(backup.pace.interval * 250, body) }
@@ -63,7 +74,9 @@ final class BackupThreads {
             upkeep.finish(outcome, now: process.now)
             process.later(10, keepUp)
         }
-        switch upkeep.next(shipper.position, now: process.now, timeOfDay: process.timeOfDay) {
+        let action = upkeep.next(shipper.position, now: process.now, timeOfDay: backup.timeOfDay(on: process))
+        journal.note(isBroken: upkeep.isBroken, now: process.now)
+        switch action {
         case nil: rest(then: keepUp)
         case .saveBase(let line): saveBase(in: line, finish)
         case .store(let request):
@@ -94,6 +107,8 @@ final class BackupThreads {
     }
 
     private func spool(_ source: BaseSource, for line: BackupLine) throws -> SpooledBase {
+        var source = source
+        source.moment.time += backup.timeOfDay(on: process) - process.timeOfDay
         let disk = MemoryDisk()
         try disk.createDirectory("spool")
         return try SpooledBase(source, of: line, codec: PlainCodec(), on: disk, directory: "spool", reserve: 0) {

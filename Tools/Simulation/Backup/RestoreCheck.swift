@@ -6,7 +6,13 @@ import EtcdLease
 struct RestoreCheck {
     unowned let world: World
     let archive: BackupArchive
+    let stranger: StrangerCluster?
     var random: SimulationRandom
+
+    /// The lines that the model can judge.
+    private func ownLines() throws -> [LineContents] {
+        try BackupCatalog(archive).lines.filter { stranger?.wrote($0.line) != true }
+    }
 
     /// Whether a member was made to apply this entry wrongly, and so may have recorded a wrong result.
     func mayBeMisapplied(_ index: UInt64) -> Bool {
@@ -57,7 +63,7 @@ struct RestoreCheck {
 
     /// Every moment that `backup list` offers can be restored.
     mutating func restoreAnyMoment() throws {
-        let lines = try BackupCatalog(archive).lines.filter { $0.span != nil }
+        let lines = try ownLines().filter { $0.span != nil }
         guard !lines.isEmpty, case let contents = random.pick(lines), let (from, to) = contents.span else { return }
         let line = contents.line.number
         if random.one(in: 2) {
@@ -65,26 +71,46 @@ struct RestoreCheck {
             let found = try restore(.revision(revision), line: line).moment
             return try require(found.revision == revision, "revision \(revision) is restored as \(found)")
         }
-        guard from.time < contents.end.end.time else { return }
-        let time = random.within(from.time...contents.end.end.time - 1)
+        // If a line begins or ends by a wrong clock, nothing in it shows that.
+        let (first, last) = (
+            (from.time - MemberProcess.epoch) / 1_000, (contents.end.end.time - MemberProcess.epoch) / 1_000
+        )
+        guard first >= 0, first < last, last < world.simulator.now + 60_000_000 else { return }
+        let time = random.within(first...last - 1)
         let found: Moment
         do {
-            found = try restore(.time(time), line: line).moment
-        } catch BackupError.refused where contents.bases.last?.end.index == contents.end.end.index {
-            // By another member's clock, a base with all entries may be older than they are.
+            found = try restore(.time(MemberProcess.epoch + time * 1_000), line: line).moment
+        } catch BackupError.refused(let text)
+            where text.contains("does not name one state") || text.contains("ends before")
+        {
             return
         }
+        world.recorder.note(.backupTimeRestored, 0, found.index)
+        let (observer, offsets) = (world.observer, world.machines.map(\.clockOffset))
         // By the slowest clock.
-        let committed = world.observer.commitTimes[Int(found.index)] + (world.machines.map(\.clockOffset).min() ?? 0)
         try require(
-            MemberProcess.epoch + committed * 1_000 <= time,
+            observer.commitTimes[Int(found.index)] + (offsets.min() ?? 0) <= time,
             "a restore to \(time) has entry \(found.index), which was committed later")
+        guard let next = observer.time(ofRevision: found.revision + 1) else { return }
+        // By the fastest clock, and a leader that is cut off goes on for two election timeouts.
+        let lateness = (offsets.max() ?? 0) + 3 * SimulationSettings.electionTimeout
+        try require(
+            next + lateness > time,
+            "a restore to \(time) lacks revision \(found.revision + 1), which was committed at \(next)")
+    }
+
+    /// Without `--line`, a restore of the newest state must refuse while two histories are at the URL.
+    func requireNoChoiceBetweenHistories() throws {
+        let catalog = try BackupCatalog(archive)
+        guard try (1..<max(1, catalog.lines.count)).contains(ownLines().count) else { return }
+        let chosen = try? catalog.line(for: .newest).line.number
+        try require(chosen == nil, "a restore chooses line \(chosen ?? 0) of two histories")
     }
 
     /// Some line must restore `revision` or a later one.
     func requireRestorable(revision: Int64) throws {
         guard revision > 0 else { return }
-        let lines = try BackupCatalog(archive).lines
+        let lines = try ownLines()
         guard let best = lines.max(by: { $0.span?.to.revision ?? 0 < $1.span?.to.revision ?? 0 }) else {
             return try require(false, "it is empty")
         }
@@ -93,7 +119,7 @@ struct RestoreCheck {
     }
 
     func verifyAll() throws {
-        for contents in try BackupCatalog(archive).lines where !contents.bases.isEmpty {
+        for contents in try ownLines() where !contents.bases.isEmpty {
             let disk = MemoryDisk()
             try disk.createDirectory("verify")
             let result = try BackupVerification(contents, in: archive, directory: "verify", on: disk)

@@ -31,6 +31,13 @@ final class SimulatedBackup {
     /// The times after which a process that starts writes as a cluster that was restored from the one before. Older processes go on,
     /// as beside a drill. All have one history, so the model judges every line.
     private var restores: [Int64] = []
+    /// Where members keep their ``KnownDates``.
+    let datesDisk = MemoryDisk()
+    private let hasWrongClocks: Bool
+    /// By how many nanoseconds the machines' clocks are wrong just now.
+    private var clockErrors: [Int: Int64] = [:]
+    private var stranger: StrangerCluster?
+    private var strangerBeginsAt: Int64?
 
     init(world: World) {
         self.world = world
@@ -54,7 +61,9 @@ final class SimulatedBackup {
             pace.mergedBytes = random.pick([20_000, pace.mergedBytes])
             pace.unmergedFiles = random.pick([30, pace.unmergedFiles, pace.unmergedFiles])
         }
+        hasWrongClocks = random.one(in: 2)
         if random.one(in: 3) { restores = (0...random.below(2)).map { _ in random.within(1_000_000...10_000_000) } }
+        if random.one(in: 4) { strangerBeginsAt = random.within(2_000_000...12_000_000) }
         store.beforeCall = { [unowned self] in serveAnother() }
         makeTrouble()
         restoreNowAndThen()
@@ -62,6 +71,10 @@ final class SimulatedBackup {
 
     func attach(to process: MemberProcess) {
         if process.machine.number != abstaining { _ = BackupThreads(process, self) }
+    }
+
+    func timeOfDay(on process: MemberProcess) -> Int64 {
+        process.timeOfDay + (clockErrors[process.machine.number] ?? 0)
     }
 
     /// The cluster that `process` writes for, and the one that this was restored from.
@@ -98,23 +111,39 @@ final class SimulatedBackup {
         }
     }
 
-    /// Carries out `request`, which must leave the lines of other clusters alone.
+    /// Carries out `request`. It must leave other histories alone, and take nothing that the retention covers.
     func perform(_ request: Upkeep.Request) -> Upkeep.Outcome {
-        guard !restores.isEmpty, case .removeLines(let own, _, _, _) = request else { return archive.perform(request) }
-        let before = (store.isAway, store.failsOneIn, isNested)
-        defer { (store.isAway, store.failsOneIn, isNested) = before }
-        func foreignLines() -> [Int]? {
-            (store.isAway, store.failsOneIn, isNested) = (false, 0, true)
-            defer { (store.isAway, store.failsOneIn) = (before.0, before.1) }
-            return try? BackupCatalog(archive).lines.map(\.line).filter {
-                $0.opening.clusterID != own.opening.clusterID
-            }
-            .map(\.number)
+        let own: BackupLine
+        switch request {
+        case .remove(let line, _), .removeLines(let line, _): own = line
+        default: return archive.perform(request)
         }
-        let lines = foreignLines()
+        let wasNested = isNested
+        isNested = true
+        defer { isNested = wasNested }
+        let before = offered()
         let outcome = archive.perform(request)
-        world.recorder.check(foreignLines() == lines, "the backup's line \(own.number) lets another cluster's expire")
+        let after = offered()
+        for old in before {
+            let left = after.first { $0.line == old.line }
+            guard let (from, to) = old.span, left?.span?.from.index ?? .max > from.index else { continue }
+            let isOwn = old.line.opening.clusterID == own.opening.clusterID && stranger?.wrote(old.line) != true
+            world.recorder.check(isOwn, "the backup's line \(own.number) lets another history's expire")
+            // The last state that is lost ended with this entry.
+            let index = Int(left?.span?.from.index ?? to.index)
+            world.recorder.check(
+                !isOwn || world.simulator.now - world.observer.commitTimes[index] >= (retention - 2) * 1_000,
+                "line \(old.line.number) has lost the state before entry \(index) within the retention")
+        }
         return outcome
+    }
+
+    /// What `backup list` would show.
+    private func offered() -> [LineContents] {
+        let before = (store.isAway, store.failsOneIn)
+        (store.isAway, store.failsOneIn) = (false, 0)
+        defer { (store.isAway, store.failsOneIn) = before }
+        return (try? BackupCatalog(archive).lines) ?? []
     }
 
     private var delay: Int64 {
@@ -133,10 +162,27 @@ final class SimulatedBackup {
         store.isAway = random.one(in: 8)
         store.failsOneIn = random.pick([0, 0, 8, 30])
         cutOff = random.one(in: 4) ? random.below(world.settings.members) : nil
+        clockErrors = [:]
+        for machine in 0...world.settings.members where hasWrongClocks && random.one(in: 5) {
+            clockErrors[machine] = random.pick([-720, -1, 1, 720]) * 3_600_000_000_000
+        }
+        if let time = strangerBeginsAt, world.simulator.now >= time { runStranger() }
         world.simulator.after(random.within(300_000...2_500_000)) { [unowned self] in makeTrouble() }
     }
 
-    func heal() { (isHealed, store.isAway, store.failsOneIn, cutOff) = (true, false, 0, nil) }
+    /// It comes only once the standby has a state, which it must then keep.
+    private func runStranger() {
+        guard standby?.replay != nil, let process = world.members.lazy.compactMap(\.process).first else { return }
+        checking { _ in
+            let cluster =
+                try stranger
+                ?? StrangerCluster(archive, clusterID: process.opened.clusterID, pace: pace, retention: retention)
+            stranger = cluster
+            try cluster.run(writes: 1 + random.below(200), timeOfDay: process.timeOfDay)
+        }
+    }
+
+    func heal() { (isHealed, store.isAway, store.failsOneIn, cutOff, clockErrors) = (true, false, 0, nil, [:]) }
 
     // MARK: What members report
 
@@ -165,17 +211,9 @@ final class SimulatedBackup {
         let before = (store.isAway, store.failsOneIn)
         (store.isAway, store.failsOneIn, isNested) = (false, 0, !amongOthers)
         defer { (store.isAway, store.failsOneIn, isNested) = (before.0, before.1, false) }
-        let fresh = RestoreCheck(world: world, archive: archive, random: random.fork())
-        var check = fresh
+        var check = RestoreCheck(world: world, archive: archive, stranger: stranger, random: random.fork())
         do {
-            do {
-                try body(&check)
-            } catch  where retention > 0 && store.hasOvertakenBase && "\(error)".contains("is missing") {
-                // A base that took longer than the retention may have expired before it was published.
-                check = fresh
-                try store.withoutOvertakenBases { try body(&check) }
-                world.recorder.note(.backupBaseWasLate, 0)
-            }
+            try body(&check)
         } catch {
             world.recorder.violate("the backup fails: \(error)")
         }
@@ -186,6 +224,7 @@ final class SimulatedBackup {
             guard !isHealed else { return }
             // Expiry may take away what a restore has chosen; merging must not.
             checking(amongOthers: retention == 0) { try $0.restoreAnyMoment() }
+            checking { try $0.requireNoChoiceBetweenHistories() }
             checking { check in try followWithStandby(&check) }
             restoreNowAndThen()
         }

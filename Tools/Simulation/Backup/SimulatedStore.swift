@@ -8,7 +8,6 @@ final class SimulatedStore: ObjectStore, @unchecked Sendable {
     var isAway = false
     /// Runs before each call.
     var beforeCall: () -> Void = {}
-    private var overtaken: Set<String> = []
     private let simulator: Simulator
     private var random: SimulationRandom
 
@@ -39,26 +38,8 @@ final class SimulatedStore: ObjectStore, @unchecked Sendable {
 
     private func put(_ name: String, _ bytes: [UInt8]) -> Creation {
         guard objects[name] == nil else { return .exists }
-        if name.hasSuffix(".info"), let slash = name.lastIndex(of: "/") {
-            // Names begin with the index, in a fixed width.
-            let folder = name[...slash]
-            if objects.keys.contains(where: { $0.hasPrefix(folder) && $0.hasSuffix(".info") && $0 > name }) {
-                overtaken.insert(name)
-            }
-        }
         objects[name] = bytes
         return .created
-    }
-
-    /// Whether there is a base that was published after a later one.
-    var hasOvertakenBase: Bool { overtaken.contains { objects[$0] != nil } }
-
-    /// Runs `body` as if those were not there.
-    func withoutOvertakenBases(_ body: () throws -> Void) rethrows {
-        let hidden = objects.filter { overtaken.contains($0.key) }
-        for name in hidden.keys { objects[name] = nil }
-        defer { objects.merge(hidden) { present, _ in present } }
-        try body()
     }
 
     func upload(_ name: String) throws(ObjectStoreError) -> any ObjectUpload {

@@ -2,8 +2,6 @@ import EtcdCommandLine
 
 /// What the console's first screen shows: the doctor's diagnosis, the members, and the backup.
 struct ClusterOverview: Encodable, Sendable {
-    /// The age of a change without a backup from which the alert `etcdBackupBehind` counts, in seconds.
-    private static let backupTolerance = 60.0
     /// Surveys are two seconds apart, and a frozen member delays one by up to six.
     private static let oldestSurvey = Duration.seconds(10)
 
@@ -40,39 +38,26 @@ struct ClusterOverview: Encodable, Sendable {
     init(_ diagnosis: Diagnosis, age: Duration = .zero) {
         let isOld = age > Self.oldestSurvey
         let view = diagnosis.view
-        let backup = Self.backup(view)
-        level = max(diagnosis.level, backup.level, isOld ? .unchecked : .skipped).rawValue
+        let lacksBackup = !diagnosis.findings.contains { $0.check == .backup }
+        level = max(diagnosis.level, lacksBackup ? .note : .skipped, isOld ? .unchecked : .skipped).rawValue
         cluster = view.clusterID == 0 ? nil : NumberText.hex(view.clusterID)
         revision = view.revision.map(PageRevision.init)
         members = view.members.map { Member($0, isLeader: $0.id == view.leader?.id) }
         findings =
             diagnosis.findings.map {
                 Finding(check: $0.check.rawValue, level: $0.level.rawValue, text: $0.text, commands: $0.commands)
-            } + [Finding(check: "backup", level: backup.level.rawValue, text: backup.text)]
+            } + (lacksBackup ? [Self.missingBackup(view)] : [])
         guard isOld else { return }
         let text = "What you see is over \(Self.oldestSurvey.components.seconds) s old: members are slow to respond."
         findings.append(Finding(check: "members", level: Diagnosis.Level.unchecked.rawValue, text: text))
     }
 
-    private static func backup(_ view: ClusterView) -> (level: Diagnosis.Level, text: String) {
-        let backups = view.members.compactMap { member in member.metrics?.backup.map { (member: member, state: $0) } }
-        guard let age = backups.map(\.state.age).min(), let revision = backups.map(\.state.revision).max() else {
-            let text =
-                view.members.contains { $0.metrics?.isSwiftEtcd == true }
-                ? "No member reports a continuous backup. Start them with --backup-url, or save snapshots regularly."
-                : "No member reports a continuous backup, and snapshots cannot be seen from here. Save them regularly."
-            return (.note, text)
-        }
-        let writer = backups.first { $0.state.isOnDuty }.map { "\($0.member.label) writes it." }
-        let restorable = revision > 0 ? "Restorable up to revision \(revision)." : "Nothing is restorable yet."
-        guard age > backupTolerance else {
-            return (revision > 0 ? .ok : .note, "\(restorable) \(writer ?? "No member writes it at the moment.")")
-        }
-        return (
-            .critical,
-            "The changes of the last \(Int(age)) s are not known to be in the backup. \(restorable) "
-                + "Check that members reach the --backup-url: their logs have the errors."
-        )
+    private static func missingBackup(_ view: ClusterView) -> Finding {
+        let text =
+            view.members.contains { $0.metrics?.isSwiftEtcd == true }
+            ? "No member reports a continuous backup. Start them with --backup-url, or save snapshots regularly."
+            : "No member reports a continuous backup, and snapshots cannot be seen from here. Save them regularly."
+        return Finding(check: "backup", level: Diagnosis.Level.note.rawValue, text: text)
     }
 }
 

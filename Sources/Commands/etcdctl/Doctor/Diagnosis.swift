@@ -3,7 +3,7 @@ import EtcdCommandLine
 /// What is wrong with a cluster, or will be soon: a pure function of the facts.
 struct Diagnosis {
     enum Check: String, CaseIterable, Sendable {
-        case members, quorum, lag, alarms, hashes, quota, fragmentation, disks, certificates, clocks, versions
+        case members, quorum, lag, alarms, hashes, quota, fragmentation, disks, certificates, clocks, versions, backup
     }
 
     /// From best to worst.
@@ -44,7 +44,7 @@ struct Diagnosis {
     }
 
     let view: ClusterView
-    /// At least one for each check, in the order of the checks.
+    /// At least one for each check that applies, in the order of the checks.
     let findings: [Finding]
 
     init(_ facts: ClusterFacts, commands: CommandWriter, skipping skipped: Set<Check> = []) {
@@ -90,6 +90,7 @@ struct Examination {
         case .certificates: certificates()
         case .clocks: clocks()
         case .versions: versions()
+        case .backup: backup()
         }
     }
 

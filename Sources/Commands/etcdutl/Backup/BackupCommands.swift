@@ -3,19 +3,28 @@ import EtcdBackupStorage
 import EtcdCommandLine
 import EtcdDisk
 import EtcdGoText
+import Glibc
 import Synchronization
 
 /// `etcdutl backup`, for what members write with `--backup-url`.
 enum BackupCommands {
     static let keyFile = Flag("key-file", nil, "", "file with the key of an encrypted backup")
     static let line = Flag("line", nil, 0, "line of history, as `backup list` numbers them")
+    private static let maximumAge = Flag(
+        "max-age", nil, "", "fail if the newest change in the backup is older, such as 1h")
     private static let scratch = Flag("scratch-dir", nil, ".", "directory with room for two copies of the database")
 
     static let command = Command(
-        "backup", "Lists, verifies and restores a continuous backup", commands: [list, verify, RestoreBackup.command])
+        "backup", "Lists, verifies, restores and deletes a continuous backup",
+        commands: [list, verify, RestoreBackup.command, delete])
 
     static func archive(_ invocation: Invocation) throws -> BackupArchive {
         try BackupArchive(url: invocation.arguments[0], keyFile: invocation[keyFile], access: .read)
+    }
+
+    /// For work that takes long, and must not be lost to a store that fails for a while.
+    static func patientArchive(_ invocation: Invocation) throws -> BackupArchive {
+        try archive(invocation).patient { complain("warning: \($0)") }
     }
 
     /// Runs `body`, which calls `check` now and then. After a signal, that and all calls to the store throw, so that it can clean up.
@@ -51,7 +60,7 @@ enum BackupCommands {
     ) { invocation in
         let catalog = try BackupCatalog(archive(invocation))
         guard !catalog.lines.isEmpty else { throw CommandFailure(.error, "there is no backup at this URL") }
-        let rows = catalog.lines.enumerated().map { Row($1, after: catalog.lines[..<$0].last) }
+        let rows = catalog.lines.map { Row($0, in: catalog) }
         let table = Table(Row.headings, rows.map(\.cells))
         switch invocation[Utility.form] {
         case "simple": for row in rows { StandardOutput.write(row.sentence + "\n") }
@@ -77,21 +86,25 @@ enum BackupCommands {
         let contents: LineContents
         let note: String
 
-        init(_ contents: LineContents, after earlier: LineContents?) {
+        init(_ contents: LineContents, in catalog: BackupCatalog) {
             self.contents = contents
-            guard let earlier, let start = contents.span?.from, let end = earlier.span?.to else {
-                note = ""
-                return
+            let opening = contents.line.opening
+            if let earlier = catalog.predecessor(of: contents) {
+                let (number, gap) = (
+                    earlier.line.number, (contents.span?.from ?? opening.end).index > earlier.end.index
+                )
+                note = gap ? "after a gap: line \(number) ends at \(earlier.end)" : "continues line \(number)"
+            } else if let fork = opening.parent,
+                let source = catalog.lines.first(where: { $0.line.opening.lineID == fork.lineID }),
+                source.line.opening.clusterID != opening.clusterID
+            {
+                note = "restored from line \(source.line.number) at index \(fork.index)"
+            } else {
+                note =
+                    catalog.lines.last { $0.line.number < contents.line.number }.map {
+                        "another history than line \($0.line.number)"
+                    } ?? ""
             }
-            let number = earlier.line.number
-            note =
-                if !contents.end.supersedes(earlier.end) {
-                    "another history than line \(number)"
-                } else if contents.line.opening.clusterID != earlier.line.opening.clusterID {
-                    "a new cluster after line \(number)"
-                } else {
-                    "after a gap: line \(number) ends \(GoDuration.text(nanoseconds: (start.time &- end.time) / 1_000_000 * 1_000_000)) before"
-                }
         }
 
         private var cluster: String { NumberText.hex(contents.line.opening.clusterID) }
@@ -104,7 +117,7 @@ enum BackupCommands {
 
         var cells: [String] {
             let ends = [contents.span?.from, contents.span?.to].flatMap { moment in
-                moment.map { [GoTime.dateAndTime(seconds: $0.time / 1_000_000_000) + "Z", "\($0.revision)"] } ?? [
+                moment.map { [GoTime.text($0.time), "\($0.revision)"] } ?? [
                     "", "",
                 ]
             }
@@ -114,17 +127,12 @@ enum BackupCommands {
         }
 
         var json: String {
-            var fields = [
+            let counts = [
                 ("line", "\(contents.line.number)"), ("cluster", JSONString.quoted(cluster)),
                 ("bases", "\(contents.bases.count)"), ("files", "\(contents.files.sizes.count)"), ("size", "\(size)"),
                 ("note", JSONString.quoted(note)),
             ]
-            for case (let name, let moment?) in [("from", contents.span?.from), ("to", contents.span?.to)] {
-                fields.append((name + "Revision", "\(moment.revision)"))
-                fields.append((name + "Index", "\(moment.index)"))
-                fields.append((name + "Time", JSONString.quoted(GoTime.text(moment.time))))
-            }
-            return "{" + fields.map { "\"\($0)\":\($1)" }.joined(separator: ",") + "}"
+            return object(counts + fields("from", contents.span?.from) + fields("to", contents.span?.to))
         }
     }
 
@@ -132,9 +140,11 @@ enum BackupCommands {
 
     private static let verify = Command(
         "verify", "<URL>", "Restores everything in a backup, and compares it with what the cluster recorded",
-        flags: [keyFile.definition, line.definition, scratch.definition]
+        flags: [keyFile.definition, line.definition, scratch.definition, maximumAge.definition]
     ) { invocation in
-        let archive = try archive(invocation)
+        let archive = try patientArchive(invocation)
+        let isJSON = invocation[Utility.form] == "json"
+        let limit = try oldestAllowed(invocation)
         try await interruptibly(archive) { check in
             let catalog = try BackupCatalog(archive)
             let last = try catalog.line(
@@ -143,7 +153,7 @@ enum BackupCommands {
             let directory = "\(invocation[scratch])/etcd-verify-\(NumberText.hex(UInt32.random(in: 0 ... .max)))"
             try disk.createDirectory(directory)
             defer { try? disk.remove(directory) }
-            var problems = 0
+            var verdicts: [Verdict] = []
             for contents in invocation[line] != 0 ? [last] : catalog.lines {
                 var progress = ProgressLine { "line \(contents.line.number): \($0) entries" }
                 defer { progress.finish() }
@@ -152,8 +162,12 @@ enum BackupCommands {
                     progress.update($0, of: nil)
                 }
                 progress.finish()
-                problems += report(result, contents, isLast: contents.line == last.line)
+                let verdict = Verdict(result, contents, isLast: contents.line == last.line, oldest: limit)
+                if !isJSON { StandardOutput.write(verdict.text) }
+                verdicts.append(verdict)
             }
+            if isJSON { StandardOutput.write("[\(verdicts.map(\.json).joined(separator: ","))]\n") }
+            let problems = verdicts.reduce(0) { $0 + $1.problems.count }
             guard problems == 0 else { throw CommandFailure(.error, "the backup has \(problems) problems") }
         }
     }.with {
@@ -164,19 +178,84 @@ enum BackupCommands {
             """
     }
 
-    /// Returns the number of problems.
-    private static func report(_ result: BackupVerification, _ contents: LineContents, isLast: Bool) -> Int {
-        let name = "line \(contents.line.number)"
-        for problem in result.problems { StandardOutput.write("\(name): \(problem)\n") }
-        guard let end = result.end else {
-            StandardOutput.write("\(name): has no usable base\n")
-            // An earlier line may have been given up before its base was saved.
-            return max(result.problems.count, isLast ? 1 : 0)
+    /// The time by `--max-age` before which the backup must not end.
+    private static func oldestAllowed(_ invocation: Invocation) throws(CommandFailure) -> Int64? {
+        guard invocation.has(maximumAge) else { return nil }
+        guard let age = GoDuration.nanoseconds(invocation[maximumAge]), age > 0 else {
+            throw CommandFailure(.badArguments, "--max-age needs a duration, such as 1h")
         }
-        let verdict = result.problems.isEmpty ? "intact up to" : "the replay ended at"
-        StandardOutput.write(
-            "\(name): \(verdict) \(end); bases: \(result.bases), entries: \(result.entries), "
-                + "writes compared: \(result.comparedWrites)\n")
-        return result.problems.count
+        var now = timespec()
+        clock_gettime(CLOCK_REALTIME, &now)
+        return Int64(now.tv_sec) * 1_000_000_000 + Int64(now.tv_nsec) - age
+    }
+
+    /// What was found in one line.
+    private struct Verdict {
+        let number: Int
+        let result: BackupVerification
+        private(set) var problems: [String]
+
+        init(_ result: BackupVerification, _ contents: LineContents, isLast: Bool, oldest: Int64?) {
+            (number, self.result, problems) = (contents.line.number, result, result.problems.map(\.description))
+            // An earlier line may have been given up before its base was saved.
+            guard isLast else { return }
+            if result.end == nil, problems.isEmpty { problems = ["there is nothing to restore"] }
+            if let oldest, let end = result.end, end.time < oldest {
+                problems.append("its newest change is older than --max-age")
+            }
+        }
+
+        var text: String {
+            let summary = result.end.map { end in
+                "\(result.problems.isEmpty ? "intact up to" : "the replay ended at") \(end); bases: \(result.bases), "
+                    + "entries: \(result.entries), writes compared: \(result.comparedWrites)"
+            }
+            return (problems + [summary ?? "has no usable base"]).map { "line \(number): \($0)\n" }.joined()
+        }
+
+        var json: String {
+            let list = problems.map { JSONString.quoted($0) }.joined(separator: ",")
+            let counts = [
+                ("line", "\(number)"), ("bases", "\(result.bases)"), ("entries", "\(result.entries)"),
+                ("comparedWrites", "\(result.comparedWrites)"),
+            ]
+            return object(counts + fields("to", result.end) + [("problems", "[\(list)]")])
+        }
+    }
+
+    private static func fields(_ name: String, _ moment: Moment?) -> [(String, String)] {
+        guard let moment else { return [] }
+        return [
+            (name + "Revision", "\(moment.revision)"), (name + "Index", "\(moment.index)"),
+            (name + "Time", JSONString.quoted(GoTime.text(moment.time))),
+        ]
+    }
+
+    private static func object(_ fields: [(String, String)]) -> String {
+        "{" + fields.map { "\"\($0)\":\($1)" }.joined(separator: ",") + "}"
+    }
+
+    // MARK: Delete
+
+    private static let delete = Command(
+        "delete", "<URL> --line N", "Deletes a line of history", flags: [keyFile.definition, line.definition]
+    ) { invocation in
+        guard invocation.has(line) else { throw CommandFailure(.badArguments, "name the line to delete with --line") }
+        // A mistyped directory must not be created.
+        let catalog = try BackupCatalog(archive(invocation))
+        let contents = try catalog.line(for: .newest, number: invocation[line])
+        guard catalog.lines.contains(where: { $0.line != contents.line && $0.span != nil }) else {
+            throw CommandFailure(
+                .error, "no other line can be restored, so this one is kept; if others are encrypted, give --key-file")
+        }
+        let writable = try BackupArchive(url: invocation.arguments[0], keyFile: "", access: .write)
+        _ = try writable.remove(contents.line.number)
+        StandardOutput.write("deleted: \(contents.summary)\n")
+    }.with {
+        $0.argumentCount = 1
+        $0.details = """
+            Deletes a line, such as that of a restore drill, or of a cluster that was replaced by a restored one. Those never expire by
+            themselves. A cluster that still writes to the line begins a new one.
+            """
     }
 }

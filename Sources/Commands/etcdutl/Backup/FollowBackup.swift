@@ -21,7 +21,7 @@ extension RestoreBackup {
         func set() { state.store(true, ordering: .relaxed) }
     }
 
-    /// While this file exists, a takeover waits for the follower to end.
+    /// While this file exists, a takeover waits for the follower to end. The takeover keeps it locked.
     private var request: String { directory.standby + "/takeover" }
 
     private func openLock() throws -> any DiskFile {
@@ -43,7 +43,11 @@ extension RestoreBackup {
         if !directory.hasMember { try directory.createStandby() }
         let lock = try openLock()
         defer { lock.close() }
-        guard try lock.lock(wait: false) else { throw CommandFailure(.error, "another process uses \(directory.path)") }
+        guard try lock.lock(wait: false) else {
+            // The next takeover has begun already.
+            if isResumed { return }
+            throw CommandFailure(.error, "another process uses \(directory.path)")
+        }
         if disk.exists(request) { try disk.remove(request) }
         let standby = try Standby(archive, line: line, directory: directory.standby, on: disk)
         defer { standby.close() }
@@ -87,6 +91,20 @@ extension RestoreBackup {
         }
     }
 
+    /// Returns when the takeover has succeeded, failed or been killed.
+    func awaitTakeover(check: () throws -> Void) throws {
+        StandardOutput.flush()
+        repeat {
+            try check()
+            usleep(100_000)
+        } while (try? OwnerKeepingDisk().open(request, .read)).map(Self.isLockedElsewhere) ?? false
+    }
+
+    private static func isLockedElsewhere(_ file: any DiskFile) -> Bool {
+        defer { file.close() }
+        return (try? file.lock(.database, wait: false)) == false
+    }
+
     func takeOver(check: () throws -> Void, progress: @escaping (Int, Int) throws -> Void, endProgress: () -> Void)
         throws
     {
@@ -99,18 +117,23 @@ extension RestoreBackup {
         let disk = OwnerKeepingDisk()
         let lock = try openLock()
         defer { lock.close() }
-        try disk.open(request, .create).close()
-        while try !lock.lock(wait: false) {
+        var requested: (any DiskFile)?
+        defer { requested?.close() }
+        repeat {
             try check()
+            // A follower that starts just now takes the request for one that is left over.
+            if requested == nil || !disk.exists(request) {
+                requested?.close()
+                requested = try disk.open(request, .create)
+                _ = try requested?.lock(.database, wait: true)
+            }
             usleep(50_000)
-        }
+        } while try !lock.lock(wait: false)
         let standby = try Standby(archive, line: line, directory: directory.standby, on: disk)
         (standby.progress, standby.checksEffects) = (progress, checksEffects)
         do {
             if standby.replay != nil { try awaitStore(check: check) }
             try standby.catchUp(surveys: true)
-            // It has moved on within its own cluster. A second look refuses, as it would have for a standby that was there already.
-            if standby.hasRival { try standby.catchUp(surveys: true) }
         } catch let error where !(error is StandbyFailure) && standby.replay != nil {
             try check()
             endProgress()

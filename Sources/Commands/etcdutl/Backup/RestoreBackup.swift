@@ -29,8 +29,14 @@ struct RestoreBackup {
             dryRun.definition, follow.definition, skipsCheck.definition, BackupCommands.keyFile.definition,
         ]
     ) { invocation in
-        let restore = try RestoreBackup(invocation)
-        try await BackupCommands.interruptibly(restore.archive) { try restore.run(check: $0) }
+        // A takeover ends the follower's calls to the store for good, so one that goes on after it begins anew.
+        var restore = try RestoreBackup(invocation, isResumed: false)
+        while true {
+            try await BackupCommands.interruptibly(restore.archive) { [restore] in try restore.run(check: $0) }
+            guard invocation[follow], !restore.directory.hasMember else { return }
+            complain("the takeover has failed, so the standby goes on following")
+            restore = try RestoreBackup(invocation, isResumed: true)
+        }
     }.with {
         $0.argumentCount = 1
         $0.details = """
@@ -53,17 +59,22 @@ struct RestoreBackup {
     private var member: RestoredMember
     var checksEffects: Bool { !invocation[Self.skipsCheck] }
 
-    private init(_ invocation: Invocation) throws {
-        self.invocation = invocation
+    /// Whether this is a follower that has given way to a takeover before.
+    let isResumed: Bool
+
+    private init(_ invocation: Invocation, isResumed: Bool) throws {
+        (self.invocation, self.isResumed) = (invocation, isResumed)
         target = try Self.target(invocation)
         guard !invocation[Self.follow] || target == .newest && !invocation[Self.dryRun] else {
             throw CommandFailure(.badArguments, "--follow goes with neither --dry-run nor a moment to stop at")
         }
         line = invocation.has(BackupCommands.line) ? invocation[BackupCommands.line] : nil
-        archive = try BackupCommands.archive(invocation)
         let given = invocation[SnapshotFile.directory]
         let path = given.isEmpty ? "\(invocation[SnapshotFile.name]).etcd" : given
         directory = RestoreDirectory(path: path)
+        // A standby has its work on disk, and a takeover must not wait for a store that is gone.
+        let isStandby = invocation[Self.follow] || directory.hasStandby
+        archive = try isStandby ? BackupCommands.archive(invocation) : BackupCommands.patientArchive(invocation)
         let configuration = try SnapshotFile.configuration(invocation, path)
         member = RestoredMember(configuration)
         for host in URLComparison.namesToResolve(
@@ -83,11 +94,7 @@ struct RestoreBackup {
             throw CommandFailure(.badArguments, "give only one of --at-time, --at-revision and --at-index")
         }
         if invocation.has(time) {
-            // As `date --rfc-3339` writes it, too.
-            let text = invocation[time].utf8.map {
-                $0 == UInt8(ascii: " ") ? UInt8(ascii: "T") : $0 == UInt8(ascii: ",") ? UInt8(ascii: ".") : $0
-            }
-            guard let nanoseconds = GoTime.nanoseconds(text) else {
+            guard let nanoseconds = GoTime.nanoseconds(rfc3339(invocation[time])) else {
                 throw CommandFailure(
                     .badArguments,
                     "--at-time needs a date, a time and a zone, such as 2026-03-01T14:03:00Z or 2026-03-01T15:03:00+01:00"
@@ -102,6 +109,22 @@ struct RestoreBackup {
         return invocation.has(index) ? .index(UInt64(invocation[index])) : .newest
     }
 
+    /// Also from the forms of `date`, PostgreSQL and logs: a space before the time or the zone, `UTC`, `+01` and `+0100`.
+    private static func rfc3339(_ typed: String) -> [UInt8] {
+        let words = typed.uppercased().split(separator: " ").map(String.init)
+        guard let first = words.first else { return [] }
+        let hasTime = first.contains("T")
+        let joined = first + (hasTime ? "" : "T") + words.dropFirst().map { $0 == "UTC" ? "Z" : $0 }.joined()
+        var text = joined.utf8.map { $0 == UInt8(ascii: ",") ? UInt8(ascii: ".") : $0 }
+        // The date's own hyphens are in its ten bytes.
+        guard let sign = text.lastIndex(where: { $0 == UInt8(ascii: "+") || $0 == UInt8(ascii: "-") }), sign > 10 else {
+            return text
+        }
+        if text.count - sign == 3 { text += "00".utf8 }
+        if text.count - sign == 5 { text.insert(UInt8(ascii: ":"), at: sign + 3) }
+        return text
+    }
+
     private func run(check: @escaping () throws -> Void) throws {
         var line = ProgressLine { NumberText.size($0) }
         defer { line.finish() }
@@ -109,7 +132,10 @@ struct RestoreBackup {
             try check()
             if total > 0 { line.update(done, of: total) }
         }
-        if invocation[Self.follow] { return try follow(check: check, progress: progress) { line.finish() } }
+        if invocation[Self.follow] {
+            try follow(check: check, progress: progress) { line.finish() }
+            return try awaitTakeover(check: check)
+        }
         if directory.hasStandby, !invocation[Self.dryRun] {
             return try takeOver(check: check, progress: progress) { line.finish() }
         }

@@ -12,8 +12,12 @@ struct RestoreDirectory {
     var standby: String { path + "/standby" }
     var hasStandby: Bool { disk.exists(standby) }
 
+    private var scratch: String { path + "/restoring" }
+
+    /// What a restore that was killed has left does not count.
     func checkEmpty() throws(CommandFailure) {
-        let present = (try? disk.list(path))?.filter { $0 != "lost+found" }
+        let ignored = ["lost+found"] + (disk.exists(scratch) && !hasMember ? ["restoring", "member"] : [])
+        let present = (try? disk.list(path))?.filter { !ignored.contains($0) }
         guard present.map(\.isEmpty) ?? !disk.exists(path) else {
             throw CommandFailure(.error, "data-dir \"\(path)\" not empty or could not be read")
         }
@@ -27,23 +31,32 @@ struct RestoreDirectory {
             made.append(next)
             next = String(next[..<(next.lastIndex(of: "/") ?? next.startIndex)])
         }
-        let scratch = path + "/restoring"
+        try disk.createDirectory(scratch)
+        let lock = try disk.open(scratch + "/lock", .create)
+        defer { lock.close() }
+        guard try lock.lock(wait: false) else { throw CommandFailure(.error, "another process uses \(path)") }
         defer {
             try? disk.remove(scratch)
+            if !hasMember { try? disk.remove(path + "/member") }
             for directory in made where (try? disk.list(directory)) == [] { try? disk.remove(directory) }
         }
-        try disk.createDirectory(scratch)
+        try block("A restore is not finished. Run it again.")
         try body(scratch)
         for directory in made { try disk.synchronizeDirectory(directory + "/..") }
     }
 
-    /// Makes the standby's folder. A file in the place of `member` keeps etcd from starting an empty cluster there.
+    /// Makes the standby's folder.
     func createStandby() throws {
         if !hasStandby { try checkEmpty() }
         try disk.createDirectory(standby)
+        try block("A standby. To use it, run etcdutl backup restore without --follow.")
+    }
+
+    /// A file in the place of `member` keeps etcd from starting an empty cluster there.
+    private func block(_ reason: String) throws {
         let marker = try disk.open(path + "/member", .create)
         defer { marker.close() }
-        try marker.write(Array("A standby. To use it, run etcdutl backup restore without --follow.\n".utf8), at: 0)
+        try marker.write(Array((reason + "\n").utf8), at: 0)
         try disk.synchronizeDirectory(path)
     }
 

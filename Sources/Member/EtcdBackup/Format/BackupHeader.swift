@@ -1,3 +1,4 @@
+import EtcdDataDirectory
 import EtcdGoText
 import EtcdWireFormat
 
@@ -43,8 +44,35 @@ package struct BackupHeader: Equatable, Sendable {
     package var followsRepair = false
     /// Of a line: the cluster that this one was restored from; 0 if that is not known.
     package var restoredFrom: UInt64 = 0
+    /// Of a line: the line that it continues or was restored from, and the last entry that it has from there.
+    package var parent: Fork?
+    /// The history that leads to `end`. Nil in the files of the first release.
+    package var history: Lineage?
+    /// The line's ``Odometer`` when the file was written.
+    package var elapsed: Int64 = 0
+    /// From the earliest to the latest time at which one of the entries may have been committed.
+    package var times: ClosedRange<Int64>?
+    /// Of a base: the length of its snapshot in the store; 0 if that is not known.
+    package var storedSize = 0
+    /// Of a base: the one before it when it was published, with the index 0 if there was none.
+    package var previousBase: BackupFile.Base?
 
     package init() {}
+
+    /// Whether the cluster that wrote this is recorded to have passed through the end of `earlier`.
+    package func continues(_ earlier: BackupHeader) -> Bool {
+        guard let history, let other = earlier.history else { return false }
+        return clusterID == earlier.clusterID && history.includes(other)
+    }
+
+    /// Whether `files` have the snapshot of the base that this describes, at its full length.
+    func hasSnapshot(in files: LineFiles) -> Bool {
+        files.sizes[.database(.init(end))].map { storedSize == 0 || storedSize == $0 } ?? false
+    }
+
+    mutating func include(_ more: ClosedRange<Int64>) {
+        times = min(more.lowerBound, times?.lowerBound ?? .max)...max(more.upperBound, times?.upperBound ?? .min)
+    }
 
     /// Far above any real index, revision or size, and low enough that sums do not overflow.
     static let largestNumber: UInt64 = 1 << 62
@@ -70,6 +98,21 @@ package struct BackupHeader: Equatable, Sendable {
         writer.bool(17, persistsCheckpoints)
         writer.bool(18, followsRepair)
         writer.varint(20, restoredFrom)
+        if let history { writer.alwaysBytes(21, history.encoded) }
+        writer.int64(22, elapsed)
+        if let parent {
+            writer.alwaysVarint(23, parent.lineID)
+            writer.varint(24, parent.index)
+        }
+        if let times {
+            writer.alwaysVarint(25, UInt64(bitPattern: times.lowerBound))
+            writer.alwaysVarint(26, UInt64(bitPattern: times.upperBound))
+        }
+        writer.varint(27, UInt64(storedSize))
+        if let previousBase {
+            writer.alwaysVarint(28, previousBase.index)
+            writer.int64(29, previousBase.milliseconds)
+        }
         return writer.bytes
     }
 
@@ -96,10 +139,30 @@ package struct BackupHeader: Equatable, Sendable {
             case 17: persistsCheckpoints = try reader.bool(tag)
             case 18: followsRepair = try reader.bool(tag)
             case 20: restoredFrom = try reader.varint(tag)
+            case 21: history = Lineage(decoding: try reader.bytes(tag))
+            case 22: elapsed = Int64(try reader.bounded(tag))
+            case 23: parent = Fork(lineID: try reader.varint(tag), index: 0)
+            case 24:
+                let index = try reader.bounded(tag)
+                parent?.index = index
+            case 25, 26:
+                let time = try reader.int64(tag)
+                include(time...time)
+            case 27: storedSize = Int(try reader.bounded(tag))
+            case 28: previousBase = BackupFile.Base(index: try reader.bounded(tag), milliseconds: 0)
+            case 29:
+                let milliseconds = try reader.int64(tag)
+                previousBase?.milliseconds = milliseconds
             default: try reader.skip(tag)
             }
         }
     }
+}
+
+/// A place in a line, from which another goes on.
+package struct Fork: Equatable, Sendable {
+    package var lineID: UInt64
+    package var index: UInt64
 }
 
 /// Identifies the history that leads to a file's end.

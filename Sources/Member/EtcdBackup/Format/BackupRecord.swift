@@ -1,3 +1,4 @@
+import EtcdAPI
 import EtcdApplier
 import EtcdChecksum
 import EtcdMVCC
@@ -12,24 +13,47 @@ package struct BackupRecord {
     package var data = UnsafeRawBufferPointer(start: nil, count: 0)
     /// When the member applied it, in nanoseconds since 1970.
     package var time: Int64 = 0
+    /// The earliest time at which it may have been committed, if it was not applied promptly.
+    package var notBefore: Int64?
     /// The store's revision after it; 0 if the member did not know, because it replayed the entry after a restart.
     package var revision: Int64 = 0
     /// The CRC-32C of the key-values that it wrote, if it wrote any.
     package var effect: UInt32?
 
     /// More than all fields but `data` can take.
-    static let overhead = 80
+    static let overhead = 96
 
     package var entry: Entry { Entry(term: term, index: index, type: type, data: [UInt8](data)) }
 
     /// Whether this is a request, and so has an ID of its own.
     var isRequest: Bool { type == .normal && !data.isEmpty }
 
+    /// When it was committed.
+    var times: ClosedRange<Int64> { min(notBefore ?? time, time)...time }
+
+    /// Whether it may change what a restore brings back.
+    var changesState: Bool {
+        guard isRequest, let kind = (try? RaftRequestView(data))?.kind else { return false }
+        return ![.v2, .authenticate, .clusterVersionSet, .clusterMemberAttrSet, .downgradeInfoSet].contains(kind)
+    }
+
+    /// Where `data` has the token of a login, if it is one.
+    var token: UnsafeRawBufferPointer? {
+        guard isRequest, let view = try? RaftRequestView(data), view.kind == .authenticate else { return nil }
+        var reader = WireReader(view.request)
+        while let tag = try? reader.next() {
+            if tag.field == 3 { return try? reader.bytes(tag) }
+            guard (try? reader.skip(tag)) != nil else { break }
+        }
+        return nil
+    }
+
     func encode(into writer: inout WireWriter) {
         let length =
             WireSize.varint(1, index) + WireSize.varint(2, term) + WireSize.varint(3, type.rawValue)
             + WireSize.alwaysBytes(4, data.count) + WireSize.int64(5, time) + WireSize.int64(6, revision)
             + (effect.map { 1 + WireSize.rawVarint(UInt64($0)) } ?? 0)
+            + (notBefore.map { 1 + WireSize.rawVarint(UInt64(bitPattern: $0)) } ?? 0)
         writer.delimiter(1, length: length)
         writer.varint(1, index)
         writer.varint(2, term)
@@ -38,6 +62,7 @@ package struct BackupRecord {
         writer.int64(5, time)
         writer.int64(6, revision)
         if let effect { writer.alwaysVarint(7, UInt64(effect)) }
+        if let notBefore { writer.alwaysVarint(8, UInt64(bitPattern: notBefore)) }
     }
 
     /// Passes on the parts that are the same on every member.
@@ -57,13 +82,17 @@ package struct BackupRecord {
     /// Calls `visit` with each record of `block` and its offset there, until it returns false. Returns whether it never did.
     @discardableResult
     static func forEach(in block: [UInt8], _ visit: (BackupRecord, _ offset: Int) throws -> Bool) throws -> Bool {
-        try block.withUnsafeBytes { bytes in
-            var reader = WireReader(bytes)
-            while true {
-                let offset = reader.offset
-                guard let tag = try reader.next() else { return true }
-                guard try visit(BackupRecord(decoding: reader.bytes(tag)), offset) else { return false }
-            }
+        try block.withUnsafeBytes { try forEach(in: $0, visit) }
+    }
+
+    static func forEach(in block: UnsafeRawBufferPointer, _ visit: (BackupRecord, _ offset: Int) throws -> Bool) throws
+        -> Bool
+    {
+        var reader = WireReader(block)
+        while true {
+            let offset = reader.offset
+            guard let tag = try reader.next() else { return true }
+            guard try visit(BackupRecord(decoding: reader.bytes(tag)), offset) else { return false }
         }
     }
 }
@@ -84,6 +113,7 @@ extension BackupRecord {
             case 5: time = try reader.int64(tag)
             case 6: revision = Int64(try reader.bounded(tag))
             case 7: effect = UInt32(truncatingIfNeeded: try reader.varint(tag))
+            case 8: notBefore = try reader.int64(tag)
             default: try reader.skip(tag)
             }
         }

@@ -42,6 +42,12 @@ package struct LineFiles: Equatable, Sendable {
         }.sorted { ($0.first, $1.last, $1.level) < ($1.first, $0.last, $0.level) }
     }
 
+    /// Whether, by their names, files have the entries after `index` through `last`.
+    func cover(after index: UInt64, through last: UInt64) -> Bool {
+        (merged + logs).sorted { $0.first < $1.first }.reduce(index) { $1.first <= $0 &+ 1 ? max($0, $1.last) : $0 }
+            >= last
+    }
+
     /// An index that the line is known to have reached.
     var reach: UInt64 { max(logs.last?.first ?? 0, merged.map(\.last).max() ?? 0, bases.last?.index ?? 0) }
 }

@@ -1,23 +1,28 @@
+import EtcdDataDirectory
 import EtcdDisk
 
-/// The file in a restored member's folder that names the cluster it was restored from. The member passes that on in its lines'
-/// openings, which lets a standby move to them.
-package enum RestoreMark {
-    private static let name = "/restored-from"
+/// The file in a restored member's folder that says what it was restored from. The member passes that on in its lines' openings.
+package struct RestoreMark: Sendable {
+    private static let name = "restored-from"
 
-    static func write(_ clusterID: UInt64, in member: String, on disk: any Disk) throws {
-        let file = try disk.open(member + name, .create)
-        defer { file.close() }
-        try file.write(Array(String(clusterID, radix: 16).utf8), at: 0)
-        try file.synchronize()
-        try disk.synchronizeDirectory(member)
+    package var clusterID: UInt64
+    /// Nil after a restore by the first release.
+    var place: Fork?
+
+    package init(clusterID: UInt64) { self.clusterID = clusterID }
+
+    /// Nil if there is none.
+    package init?(in member: String, on disk: any Disk) {
+        let words = SmallFile(Self.name, in: member, on: disk).read()?.split(separator: UInt8(ascii: " ")) ?? []
+        let numbers = words.compactMap { UInt64(String(decoding: $0, as: UTF8.self), radix: 16) }
+        guard let first = numbers.first else { return nil }
+        clusterID = first
+        if numbers.count == 3 { place = Fork(lineID: numbers[1], index: min(numbers[2], BackupHeader.largestNumber)) }
     }
 
-    /// 0 if there is none.
-    package static func clusterID(in member: String, on disk: any Disk) -> UInt64 {
-        guard let file = try? disk.open(member + name, .read) else { return 0 }
-        defer { file.close() }
-        return (try? file.read(at: 0, count: 16)).flatMap { UInt64(String(decoding: $0, as: UTF8.self), radix: 16) }
-            ?? 0
+    func write(in member: String, on disk: any Disk) throws(DiskError) {
+        let numbers = [clusterID] + (place.map { [$0.lineID, $0.index] } ?? [])
+        let text = numbers.map { String($0, radix: 16) }.joined(separator: " ")
+        try SmallFile(Self.name, in: member, on: disk).write(Array(text.utf8))
     }
 }

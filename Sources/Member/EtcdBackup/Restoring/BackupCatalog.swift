@@ -3,7 +3,7 @@ import EtcdGoText
 /// The moment to restore.
 package enum RestoreTarget: Equatable, Sendable {
     case newest
-    /// The state before the first entry that is dated later, in nanoseconds since 1970.
+    /// The state at this time, in nanoseconds since 1970. ``TimeSearch`` finds its index.
     case time(Int64)
     /// The last state with this revision: just before the write that raised it.
     case revision(Int64)
@@ -48,6 +48,10 @@ package struct LineContents {
     /// Whether it has bases and none can be read, as without its key. Where it ends is then unknown.
     package var isUnreadable: Bool { bases.isEmpty && !files.bases.isEmpty }
 
+    func offer(_ moment: Moment) -> String {
+        "the newest moment before that which can be restored is \(moment): use --line \(line.number) --at-index \(moment.index)"
+    }
+
     package var summary: String {
         "line \(line.number) (cluster \(String(line.opening.clusterID, radix: 16))) "
             + (span.map { "has \($0.from) to \($0.to)" } ?? (isUnreadable ? "cannot be read" : "has no base"))
@@ -90,18 +94,49 @@ package struct BackupCatalog {
             line.opening = headers.first ?? line.opening
             line.opening.suffix = suffix
         }
-        let bases = try files.bases.compactMap { base in try noting { try archive.open(.info(base), of: line).header } }
+        let bases = withoutLate(
+            try files.bases.compactMap { base in try noting { try archive.open(.info(base), of: line).header } }, files)
         // Listed again after the bases, so that it is not behind them.
         var end = try archive.end(of: line)
         if end.head == nil {
             if let newest = files.logs.last { _ = try noting { try archive.open(newest.file, of: line) } }
-            // Otherwise the line would seem to end where it began, and any later one to supersede it.
+            // Otherwise the line would seem to end where it began.
             let others = try (files.logs.suffix(3) + files.merged.suffix(1)).compactMap { span in
                 try BackupArchive.unlessUnusable { try archive.open(span.file, of: line).header }
             }
-            end.reached = (others + bases).map(\.end).max { $0.index < $1.index }
+            end.reached = (others + bases).max { $0.end.index < $1.end.index }
         }
         return LineContents(end: end, files: files, bases: bases, problems: problems)
+    }
+
+    /// A base that is published after a later one may find that its files have expired meanwhile. It was never restorable then.
+    private static func withoutLate(_ bases: [BackupHeader], _ files: LineFiles) -> [BackupHeader] {
+        var kept: [BackupHeader] = []
+        // The oldest base so far that was there when the next was published.
+        var timely: BackupHeader?
+        for base in bases.reversed() {
+            if let next = timely, let expected = next.previousBase, expected != .init(base.end) {
+                guard base.hasSnapshot(in: files), files.cover(after: base.end.index, through: next.end.index) else {
+                    continue
+                }
+            } else {
+                timely = base
+            }
+            kept.append(base)
+        }
+        return kept.reversed()
+    }
+
+    /// The line from which `contents` goes on in one history, if there is one.
+    package func predecessor(of contents: LineContents) -> LineEnd? {
+        let ends = lines.map(\.end)
+        return Ancestry(ends).ancestors(of: contents.end, among: ends).last { $0.line.number < contents.line.number }
+    }
+
+    /// The newest line of each history among `candidates`.
+    package func tips(among candidates: [LineContents]) -> [LineContents] {
+        let tips = Ancestry(lines.map(\.end)).tips(among: candidates.map(\.end)).map(\.line.number)
+        return candidates.filter { tips.contains($0.line.number) }
     }
 
     /// The highest revision that any line is known to have reached.
@@ -117,30 +152,20 @@ package struct BackupCatalog {
             return line
         }
         let begun = lines.filter { target.admits($0.end.start) }
-        var possible = lines
-        switch target {
-        case .newest: break
-        case .time(let time): possible = begun.filter { $0.end.head == nil || $0.end.end.time >= time }
-        case .revision(let revision): possible = begun.filter { $0.end.head == nil || $0.end.end.revision >= revision }
-        case .index(let index): possible = begun.filter { $0.end.head == nil || $0.end.end.index >= index }
-        }
-        guard let chosen = possible.last else { return begun.last ?? newest }
-        let isClear = possible.dropLast().allSatisfy { earlier in
-            if earlier.isUnreadable, earlier.line.opening.clusterID != chosen.line.opening.clusterID,
-                !chosen.isUnreadable
-            {
-                return false
-            }
-            return switch target {
-            case .newest, .time: chosen.end.head == nil || chosen.end.supersedes(earlier.end)
-            case .revision: chosen.end.supersedes(earlier.end) && earlier.end.end.revision <= chosen.end.start.revision
-            case .index: false
+        let possible = begun.filter { contents in
+            switch target {
+            case .newest, .time: true
+            case .revision(let revision): contents.end.head == nil || contents.end.end.revision >= revision
+            case .index(let index): contents.end.head == nil || contents.end.end.index >= index
             }
         }
-        guard isClear else {
+        let histories = tips(among: possible)
+        guard let tip = histories.first else { return begun.last ?? newest }
+        guard histories.count == 1 else {
             throw refusal("several lines of history could have \(target.text); choose one with --line")
         }
-        return chosen
+        guard target != .newest else { return tip }
+        return tips(among: possible.filter { $0.bases.contains { target.admits($0.end) } }).last ?? tip
     }
 
     /// `reason`, and what there is.

@@ -12,7 +12,8 @@ package struct BackupRestoration {
     package let archive: BackupArchive
     package let catalog: BackupCatalog
     package let contents: LineContents
-    package let target: RestoreTarget
+    /// Never a time.
+    private let target: RestoreTarget
     package var checksEffects = true
     /// Called with the bytes read so far and about how many there are at most. It may throw to end the restore.
     package var progress: (_ done: Int, _ total: Int) throws -> Void = { _, _ in }
@@ -24,8 +25,13 @@ package struct BackupRestoration {
     }
 
     init(_ archive: BackupArchive, _ catalog: BackupCatalog, target: RestoreTarget, line: Int?) throws {
-        (self.archive, self.catalog, self.target) = (archive, catalog, target)
-        contents = try catalog.line(for: target, number: line)
+        (self.archive, self.catalog) = (archive, catalog)
+        if case .time(let time) = target {
+            let (found, index) = try catalog.place(at: time, number: line, archive)
+            (contents, self.target) = (found, .index(index))
+        } else {
+            (contents, self.target) = (try catalog.line(for: target, number: line), target)
+        }
     }
 
     private var line: BackupLine { contents.line }
@@ -93,7 +99,9 @@ package struct BackupRestoration {
                 problems.append(error)
             }
         }
-        problems += contents.files.unfinishedBases.map { .missing(line.name(of: .info($0))) }
+        problems += contents.files.unfinishedBases.filter { $0.index < contents.bases.first?.end.index ?? .max }.map {
+            .missing(line.name(of: .info($0)))
+        }
         let reason = "line \(line.number) has no usable base at or before \(target.text)"
         throw catalog.refusal((problems.map(\.description) + [reason]).joined(separator: "\n"))
     }
@@ -117,20 +125,16 @@ package struct BackupRestoration {
                 return target.admits(moment())
             }
         } catch let error as BackupError {
-            throw BackupError.refused("\(error)\n\(offer(moment()))")
+            throw BackupError.refused("\(error)\n\(contents.offer(moment()))")
         }
         guard isAtEnd else { return }
         switch target {
         case .newest: return
         case .revision(let revision) where revision == moment().revision: return
-        case .time(let time) where time == moment().time: return
         // An idle cluster and a lost file look alike.
-        default: throw BackupError.refused("line \(line.number) ends before \(target.text)\n\(offer(moment()))")
+        default:
+            throw BackupError.refused("line \(line.number) ends before \(target.text)\n\(contents.offer(moment()))")
         }
-    }
-
-    private func offer(_ moment: Moment) -> String {
-        "the newest moment before that which can be restored is \(moment): use --line \(line.number) --at-index \(moment.index)"
     }
 }
 
@@ -157,7 +161,9 @@ package struct RestoredMember {
         (restoration.checksIntegrity, restoration.revisionBump, restoration.comparison) = (false, bump, comparison)
         restoration.knownRevision = moment.revision
         try restoration.restore(staged, on: disk)
-        try RestoreMark.write(origin.clusterID, in: MemberPaths(staged).member, on: disk)
+        var mark = RestoreMark(clusterID: origin.clusterID)
+        mark.place = Fork(lineID: origin.lineID, index: moment.index)
+        try mark.write(in: MemberPaths(staged).member, on: disk)
         if disk.exists(member) { try disk.remove(member) }
         try disk.rename(MemberPaths(staged).member, to: member)
         try disk.synchronizeDirectory(configuration.dataDirectory)

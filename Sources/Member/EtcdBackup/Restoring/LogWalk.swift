@@ -17,10 +17,10 @@ package struct LogWalk {
     }
 
     /// Passes on the entries in `files` until `take` refuses one by returning false, or through `last`. Returns whether it got to
-    /// the end of the files instead.
+    /// the end of the files instead. A file for whose header `skips` is true is passed over unread.
     package mutating func run(
         _ listed: LineFiles, through last: UInt64 = .max, progress: (_ bytes: Int) -> Void = { _ in },
-        _ take: (BackupRecord) throws -> Bool
+        skips: (BackupHeader) -> Bool = { _ in false }, _ take: (BackupRecord) throws -> Bool
     ) throws -> Bool {
         var files = listed
         var (merged, logs) = (files.merged[...], files.logs[...])
@@ -42,7 +42,7 @@ package struct LogWalk {
             }
             tried.insert(file)
             do {
-                let goesOn = try read(file, through: last, take)
+                let goesOn = try read(file, through: last, skips: skips, take)
                 progress(files.sizes[file] ?? 0)
                 if index >= next {
                     if case .damaged = failure, let failure { bypassed.append(failure) }
@@ -67,12 +67,18 @@ package struct LogWalk {
     }
 
     /// Returns whether the walk goes on.
-    private mutating func read(_ file: BackupFile, through last: UInt64, _ take: (BackupRecord) throws -> Bool) throws
+    private mutating func read(
+        _ file: BackupFile, through last: UInt64, skips: (BackupHeader) -> Bool, _ take: (BackupRecord) throws -> Bool
+    ) throws
         -> Bool
     {
         let reader = try archive.open(file, of: line)
         guard reader.header.end.index > index else { return true }
         var running = reader.header.checksumBefore
+        if reader.header.first == index + 1, checksum ?? running == running, skips(reader.header) {
+            (index, checksum) = (reader.header.end.index, reader.header.checksum)
+            return true
+        }
         while let block = try reader.nextBlock() {
             let goesOn = try BackupRecord.forEach(in: block) { record, _ in
                 let before = running

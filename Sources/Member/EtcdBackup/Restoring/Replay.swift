@@ -113,7 +113,8 @@ package final class Replay {
         return [
             ("keys", try own.store.view().hashByRevision(0) == others.store.view().hashByRevision(0)),
             ("leases", try leases(own) == leases(others)),
-            ("users and roles", own.auth.state.hasSameRecords(as: others.auth.state)),
+            // Not the passwords: etcd 3.4 logs them as they were typed, and each replay salts them anew.
+            ("users and roles", own.auth.state.digest == others.auth.state.digest),
             ("alarms", own.raisedAlarms == others.raisedAlarms),
         ].filter { !$0.1 }.map(\.0)
     }

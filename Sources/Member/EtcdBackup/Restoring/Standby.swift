@@ -14,7 +14,7 @@ package final class Standby {
     package private(set) var highestRevision: Int64 = 0
     /// Whether the last survey did not find this standby's line, or could not read it, as with a wrong URL or key.
     package private(set) var missesItsLine = false
-    /// Whether it found a line that may be meant instead, as after a restore whose old cluster has gone on.
+    /// Whether it found a line that may be meant instead, as after a restore, or a later one that it cannot read.
     package private(set) var hasRival = false
     /// It may throw to end the work in progress.
     package var progress: (_ done: Int, _ total: Int) throws -> Void = { _, _ in }
@@ -28,6 +28,8 @@ package final class Standby {
     private var following: (line: BackupLine, walk: LogWalk)?
     /// The entry before which the database stays, because it has another result than the cluster recorded.
     private var divergence: (index: UInt64, reason: String)?
+    /// The entry at which the last survey found the standby.
+    private var surveyedAt: UInt64?
     /// The last attempt to begin from a base.
     private var attempt: (bases: [BackupHeader], error: BackupError?, pause: Int)?
 
@@ -37,7 +39,7 @@ package final class Standby {
         guard Self.exists(in: directory, on: disk) else { return }
         let file = try disk.open(directory + "/origin", .read)
         defer { file.close() }
-        let header = try BackupFileReader(ArraySource(file.read(at: 0, count: 4096)), name: file.path).header
+        let header = try BackupFileReader(ArraySource(file.read(at: 0, count: 16 << 10)), name: file.path).header
         origin = header
         try open()
     }
@@ -80,20 +82,29 @@ package final class Standby {
         {
             following = following ?? (own.line, LogWalk(archive, own.line, after: index))
             do { try take(own.files) } catch let error as BackupError { failure = error }
+            if var header = origin, own.end.end.index >= header.end.index {
+                header.history = own.end.last.history?.at(header.end.index)
+                if header != origin { try save(header) }
+            }
         }
         let succession = origin.map { Succession(catalog, own: lineNumber, origin: $0, wanted: number) }
-        hasRival = succession?.hasRival ?? false
-        var restoration = try BackupRestoration(
-            archive, catalog, target: .newest, line: succession?.line.get() ?? number)
+        hasRival = succession?.doubt != nil
+        defer { surveyedAt = replay?.moment.index }
+        try move(to: succession?.line.get() ?? number, in: catalog, after: failure)
+        if let doubt = succession?.doubt { throw doubt }
+    }
+
+    /// Begins anew from a base of `line`, if that is needed. `failure` is what has kept the standby from the end of its own.
+    private func move(to line: Int?, in catalog: BackupCatalog, after failure: BackupError?) throws {
+        var restoration = try BackupRestoration(archive, catalog, target: .newest, line: line)
         (restoration.progress, restoration.checksEffects) = (progress, checksEffects)
         let contents = restoration.contents
+        hasRival = hasRival || contents.isUnreadable
         if let moment = replay?.moment, let origin {
             if !isOwn(contents) {
-                guard number != nil || contents.isUnreadable || contents.end.end.revision >= moment.revision else {
-                    throw BackupError.refused(
-                        "\(contents.summary), which is behind this standby at \(moment); to follow it, begin in an empty directory"
-                    )
-                }
+                // Two lines that are both written take turns at being ahead, and each move costs a whole base.
+                let overlaps = contents.end.start.index < moment.index
+                if number == nil, failure == nil, overlaps, (surveyedAt ?? moment.index) != moment.index { return }
             } else if let failure {
                 // A later base leads past entries that have expired or are damaged.
                 guard contents.bases.last?.end.index ?? 0 > moment.index else { throw failure }
@@ -125,6 +136,7 @@ package final class Standby {
             let (replay, base) = try restoration.replay(to: path, on: disk)
             header = base
             (header.end, header.first) = (replay.moment, replay.moment.index + 1)
+            header.history = restoration.contents.end.last.history
         }
         let old = origin == nil ? nil : database
         let new = directory + "/" + Self.fileName(header)

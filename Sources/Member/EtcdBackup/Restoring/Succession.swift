@@ -1,32 +1,39 @@
-/// Which line a standby follows next. It gives up its database for that, so it moves only within its cluster and to restored ones.
+/// Which line a standby follows next. It gives up its database for that, so by itself it moves only along its own history.
 struct Succession {
     /// The line to follow, or why there is no clear one.
     let line: Result<Int, BackupError>
-    /// Whether the standby's state may be of the wrong history, which only the operator can tell.
-    let hasRival: Bool
+    /// Why the standby's history may not be the one that the operator wants; nil if nothing suggests that.
+    private(set) var doubt: BackupError?
 
-    /// `own` is the number of the standby's line, and `origin` any header of it. `wanted` is the operator's choice.
+    /// `own` is the number of the standby's line, and `origin` a header of it with the standby's history. `wanted` is the operator's
+    /// choice.
     init(_ catalog: BackupCatalog, own: Int, origin: BackupHeader, wanted: Int?) {
-        let relatives = Lineage(catalog.lines.map(\.end)).relatives(of: origin.clusterID)
-        let openings = catalog.lines.map(\.line.opening)
-        do {
-            let contents = try catalog.line(for: .newest, number: wanted)
-            let next = contents.line
-            let isAllowed =
-                next.opening.lineID == origin.lineID || next.number > own && relatives.contains(next.opening.clusterID)
-                || wanted != nil && openings.contains { $0.lineID == origin.lineID }
-            // A successor that cannot be read lacks its key. A stranger's line that can may come from `snapshot restore`.
-            hasRival = isAllowed ? contents.isUnreadable : !contents.isUnreadable
-            line =
-                isAllowed
-                ? .success(next.number)
-                : .failure(catalog.refusal("line \(next.number) is not known to continue this standby's history"))
+        let ancestry = Ancestry(catalog.lines.map(\.end))
+        let present = catalog.lines.first { $0.line.opening.lineID == origin.lineID }?.end
+        // Its line may have expired while it was stopped.
+        let start = present ?? LineEnd(line: BackupLine(number: own, opening: origin), head: origin, hasBase: true)
+        let search = present == nil ? Ancestry(catalog.lines.map(\.end) + [start]) : ancestry
+        let heirs = catalog.lines.filter { $0.end == present || !search.ancestors(of: $0.end, among: [start]).isEmpty }
+        do throws(BackupError) {
+            // A backup that shows no relation to the standby is another cluster's, whatever the numbers of its lines.
+            if wanted != nil || heirs.isEmpty {
+                let next = try catalog.line(for: .newest, number: wanted ?? catalog.lines.last?.line.number).line.number
+                guard !heirs.isEmpty else {
+                    throw catalog.refusal("line \(next) is not known to continue this standby's history")
+                }
+                line = .success(next)
+                return
+            }
         } catch {
-            hasRival = openings.contains { $0.clusterID != origin.clusterID && relatives.contains($0.clusterID) }
-            // Another history at the URL does not keep it from following its own cluster across a gap.
-            let later = catalog.lines.filter { $0.line.opening.clusterID == origin.clusterID && $0.line.number >= own }
-            let next = (try? BackupCatalog(lines: later).line(for: .newest).line.number) ?? own
-            line = wanted == nil && next > own ? .success(next) : .failure(error)
+            line = .failure(error)
+            return
+        }
+        let tips = catalog.tips(among: heirs)
+        line = .success(tips.count == 1 ? tips[0].line.number : own)
+        let others = catalog.tips(among: catalog.lines).filter { $0.line.number > own && $0.line != tips.first?.line }
+        if let other = others.last {
+            doubt = catalog.refusal(
+                "line \(other.line.number) is another history than this standby's; choose one with --line")
         }
     }
 }

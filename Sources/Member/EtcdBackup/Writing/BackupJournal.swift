@@ -1,3 +1,4 @@
+import EtcdDataDirectory
 import EtcdRaftMessages
 import EtcdWireFormat
 import Synchronization
@@ -22,9 +23,11 @@ package final class BackupJournal: Sendable {
     }
 
     private struct Block {
-        var last: UInt64
+        var dates: KnownDates.Run
         var began: Int64
         var writer: WireWriter
+
+        var last: UInt64 { dates.indexes.upperBound }
 
         /// With what the allocator and the list take for it.
         var cost: Int { writer.bytes.count + 256 }
@@ -44,6 +47,11 @@ package final class BackupJournal: Sendable {
         var safe: UInt64 = 0
         /// Since when the member has had changes that are neither safe nor here.
         var lostSince: Int64?
+        /// Since when a file is known to be unusable that the newest state needs.
+        var brokenSince: Int64?
+        var history = Lineage(origin: nil)
+        var dates = EntryDates()
+        var knownDates: KnownDates
 
         /// The position of the first block that ends after `index`.
         func position(after index: UInt64) -> Int {
@@ -79,6 +87,15 @@ package final class BackupJournal: Sendable {
             start = 0
         }
 
+        mutating func date(_ record: inout BackupRecord, now: Int64) {
+            guard let times = knownDates.times(index: record.index, term: record.term) else {
+                record.notBefore = dates.notBefore(index: record.index, term: record.term, now: now, time: record.time)
+                return
+            }
+            record.time = times.upperBound
+            if times.lowerBound < times.upperBound { record.notBefore = times.lowerBound }
+        }
+
         /// The member has come to `index` without applying entries: at its start, or by a snapshot.
         mutating func restart(after index: UInt64, now: Int64) {
             lostSince = lostSince ?? began(after: safe) ?? now
@@ -92,10 +109,12 @@ package final class BackupJournal: Sendable {
     private let timeOfDay: @Sendable () -> Int64
 
     /// `timeOfDay` returns nanoseconds since 1970.
-    package init(pace: BackupPace, now: Int64, timeOfDay: @escaping @Sendable () -> Int64) {
+    package init(
+        pace: BackupPace, now: Int64, knownDates: KnownDates = KnownDates(), timeOfDay: @escaping @Sendable () -> Int64
+    ) {
         self.pace = pace
         self.timeOfDay = timeOfDay
-        state = Mutex(State(lostSince: now))
+        state = Mutex(State(lostSince: now, knownDates: knownDates))
     }
 
     // MARK: The member's side
@@ -103,12 +122,19 @@ package final class BackupJournal: Sendable {
     /// Adds an entry that was just applied. It is dated now, which is never before it was committed.
     /// - Parameters:
     ///   - revision: the store's revision after it, or 0 if that is not known.
+    ///   - history: the member's, with this entry.
     ///   - effect: given the revision before it, the checksum of what it wrote.
-    package func record(_ entry: Entry, revision: Int64, now: Int64, effect: (Int64) -> UInt32?) {
+    package func record(_ entry: Entry, revision: Int64, history: Lineage, now: Int64, effect: (Int64) -> UInt32?) {
         var record = BackupRecord(index: entry.index, term: entry.term, type: entry.type, time: timeOfDay())
         record.revision = revision
         state.withLock { state in
-            if entry.index != state.status.index + 1 { state.restart(after: entry.index - 1, now: now) }
+            if entry.index != state.status.index + 1 {
+                state.restart(after: entry.index - 1, now: now)
+                state.history = history
+            }
+            state.history.note(entry)
+            state.date(&record, now: now)
+            let dates = KnownDates.Run(indexes: entry.index...entry.index, term: entry.term, times: record.times)
             if revision > 0, state.revision > 0 { record.effect = effect(state.revision) }
             let size = entry.data.count + BackupRecord.overhead
             let used = state.blocks.last?.writer.bytes.count ?? 0
@@ -117,7 +143,7 @@ package final class BackupJournal: Sendable {
             if isFull || state.blocks.last.map({ now - $0.began > pace.interval / 8 }) ?? true {
                 let capacity = isFull && size < pace.blockBytes / 8 ? pace.blockBytes : size
                 state.trimLastBlock()
-                state.blocks.append(Block(last: 0, began: now, writer: WireWriter(capacity: capacity)))
+                state.blocks.append(Block(dates: dates, began: now, writer: WireWriter(capacity: capacity)))
             } else {
                 state.bytes -= state.blocks[state.blocks.count - 1].cost
             }
@@ -126,7 +152,7 @@ package final class BackupJournal: Sendable {
                 record.data = $0
                 record.encode(into: &state.blocks[open].writer)
             }
-            state.blocks[open].last = entry.index
+            state.blocks[open].dates.add(dates)
             state.bytes += state.blocks[open].cost
             (state.status.index, state.revision) = (entry.index, revision)
             state.status.revision = max(state.status.revision, revision)
@@ -135,8 +161,16 @@ package final class BackupJournal: Sendable {
     }
 
     /// A turn has ended.
-    package func note(_ status: Status, now: Int64) {
+    /// - Parameter commit: the cluster's commit index and its term, while the member leads or hears its leader.
+    package func note(
+        _ status: Status, history: Lineage, commit: (index: UInt64, term: UInt64)?, electionTimeout: Int64, now: Int64
+    ) {
+        let contact = commit.map { EntryDates.Contact(term: $0.term, commit: $0.index, isLeader: status.isLeader) }
         state.withLock { state in
+            // Sharing its array would cost a copy in every turn.
+            if state.history != history { state.history = history }
+            state.dates.tolerance = electionTimeout
+            state.dates.note(contact, applied: status.index, now: now)
             if status.index != state.status.index { state.restart(after: status.index, now: now) }
             state.status = status
         }
@@ -145,6 +179,14 @@ package final class BackupJournal: Sendable {
     // MARK: The backup's side
 
     package var status: Status { state.withLock { $0.status } }
+
+    /// The member's history up to an entry that it has applied.
+    func history(through index: UInt64) -> Lineage { state.withLock { $0.history.at(index) } }
+
+    /// The dates of the entries that are not known to be restorable.
+    package var unsafeDates: KnownDates {
+        KnownDates(state.withLock { $0.blocks[$0.position(after: $0.safe)...].map(\.dates) })
+    }
 
     /// The member's state now.
     var moment: Moment {
@@ -193,11 +235,19 @@ package final class BackupJournal: Sendable {
         }
     }
 
+    /// See ``Upkeep/isBroken``.
+    package func note(isBroken: Bool, now: Int64) {
+        state.withLock { $0.brokenSince = isBroken ? $0.brokenSince ?? now : nil }
+    }
+
     /// Whether the state after `index` is known to be restorable.
-    package func isSafe(_ index: UInt64) -> Bool { state.withLock { $0.lostSince == nil && $0.safe >= index } }
+    package func isSafe(_ index: UInt64) -> Bool {
+        state.withLock { $0.lostSince == nil && $0.brokenSince == nil && $0.safe >= index }
+    }
 
     /// For how long the oldest change that is not known to be restorable has been applied, in milliseconds; 0 if there is none.
     package func age(now: Int64) -> Int64 {
-        state.withLock { state in (state.lostSince ?? state.began(after: state.safe)).map { max(1, now - $0) } ?? 0 }
+        let since = state.withLock { $0.brokenSince ?? $0.lostSince ?? $0.began(after: $0.safe) }
+        return since.map { max(1, now - $0) } ?? 0
     }
 }

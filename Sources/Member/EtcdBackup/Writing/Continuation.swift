@@ -1,4 +1,5 @@
 import Crypto
+import EtcdInvariants
 
 /// Compares the end of a line with a member's journal, and cuts the file that follows it.
 struct Continuation {
@@ -24,6 +25,11 @@ struct Continuation {
             ? .continues : .differs
     }
 
+    /// Whether the member has passed through the end of `head`, however long ago.
+    func hasPassed(_ head: BackupHeader) -> Bool {
+        head.history.map(journal.history(through: journal.status.index).includes) ?? false
+    }
+
     /// Whether a line that began now would have an anchor that other members can match.
     var hasRecentRequest: Bool {
         var isFound = false
@@ -41,6 +47,7 @@ struct Continuation {
         header.suffix = suffix
         header.end = journal.moment
         header.first = header.end.index + 1
+        header.history = journal.history(through: header.end.index)
         let blocks = journal.blocks(from: nil, through: header.end.index) ?? []
         var start = header.first
         Self.forEach(in: blocks) { if $0.isRequest, $0.index <= header.end.index { start = $0.index } }
@@ -59,12 +66,14 @@ struct Continuation {
         (header.end, header.checksumBefore, header.checksum) = (head.end, head.checksum, head.checksum)
         var (start, startBlock) = (head.anchor.index, 0)
         var new: [[UInt8]] = []
-        for (position, block) in blocks.enumerated() {
+        for (position, block) in blocks.map(Self.withoutTokens).enumerated() {
             var from: Int?
             // The journal's own blocks decode.
             _ = try? BackupRecord.forEach(in: block) { record, offset in
                 guard record.index >= header.first else { return true }
                 from = from ?? offset
+                invariant(record.index == header.end.index + 1, "the journal has a hole")
+                header.include(record.times)
                 header.checksum = record.checksum(after: header.checksum)
                 header.end = Moment(
                     index: record.index, revision: max(header.end.revision, record.revision), time: record.time)
@@ -75,7 +84,23 @@ struct Continuation {
         }
         guard !new.isEmpty else { return nil }
         header.anchor = anchor(from: start, through: header.end.index, in: Array(blocks[startBlock...]))
+        header.history = journal.history(through: header.end.index)
         return (header, new)
+    }
+
+    /// Whoever reads the token of a login can use it on the running cluster. A restore needs none.
+    private static func withoutTokens(_ block: [UInt8]) -> [UInt8] {
+        var result = block
+        block.withUnsafeBytes { bytes in
+            _ = try? BackupRecord.forEach(in: bytes) { record, _ in
+                guard let token = record.token, let place = token.baseAddress, let start = bytes.baseAddress else {
+                    return true
+                }
+                for offset in token.indices { result[place - start + offset] = UInt8(ascii: "x") }
+                return true
+            }
+        }
+        return result
     }
 
     /// A member that has applied no request since it received a snapshot has nothing to show its history by. It hashes its own

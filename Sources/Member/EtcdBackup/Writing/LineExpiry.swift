@@ -1,4 +1,4 @@
-/// Removes whole lines: only those of a member's own cluster. Nothing in the store shows that another has ended for good.
+/// Removes whole lines: only those that lead to a member's own. Nothing in the store shows that another has ended for good.
 ///
 /// Nothing stops a late writer from adding a file to a line that is gone. So a marker stays in the folder, which tells readers that
 /// whatever else is there means nothing, and later passes that they may remove it.
@@ -6,27 +6,48 @@ extension BackupArchive {
     /// A marker goes when so many lines have followed, so that surveys stay short.
     private static let markedLines = 16
 
-    /// Removes the lines that were superseded and ended before the retention, and no later than `latest`. Times are in milliseconds
-    /// since 1970. Returns the number of removed files.
-    func removeLines(before own: BackupLine, _ retention: Retention, now: Int64, latest: Int64) throws -> Int {
+    /// Removes the lines that lead to a base whose ``Odometer`` reading is at most `cutoff`. Returns the number of removed files.
+    func removeLines(before own: BackupLine, cutoff: Int64) throws -> Int {
         var count = 0
         for number in try lineNumbers() where number < own.number {
             guard try list(number, part: BackupFile.expired.stem).files.hasExpired else { continue }
             count += try clear(number, keepsMarker: own.number - number <= Self.markedLines)
         }
-        let ends = try survey().ends.filter { $0.line.opening.clusterID == own.opening.clusterID }
-        let bases = try ends.flatMap { try list($0.line.number, part: "base/").files.bases }
-        let time = max(0, min(latest, retention.cutoff(bases: bases, now: now))) * 1_000_000
-        for old in ends where old.line.number < own.number && old.head != nil && old.end.time <= time {
-            let successor = ends.last {
-                $0.line.number > old.line.number && $0.hasBase && $0.start.time <= time && $0.supersedes(old)
-            }
-            guard let successor, let base = try files(of: successor.line).bases.last else { continue }
-            try readDatabase(open(.info(base), of: successor.line).header, of: successor.line) { _ in }
-            _ = try Self.isCreated(store.create(old.line.name(of: .expired), Array("This line has expired.\n".utf8)))
-            count += try clear(old.line.number, keepsMarker: true)
-        }
+        let ends = try survey().ends
+        guard let (line, base) = try newestBase(from: own, among: ends, cutoff: cutoff) else { return count }
+        let passed = Ancestry(ends).lines(leadingTo: [line.opening, base])
+        let old = ends.filter { $0.line.number < line.number && $0.head != nil && passed.contains($0.line.opening.lineID) }
+        if !old.isEmpty { try readDatabase(base, of: line) { _ in } }
+        for end in old { count += try remove(end.line.number) }
         return count
+    }
+
+    /// Readings compare only along the way from parent to child, and so only up to each fork.
+    private func newestBase(from own: BackupLine, among ends: [LineEnd], cutoff: Int64) throws -> (
+        BackupLine, BackupHeader
+    )? {
+        var (line, last) = (own, UInt64.max)
+        while true {
+            let files = try list(line.number, part: "base/").files
+            let bases = try files.bases.filter { $0.index <= last }.compactMap { base in
+                try Self.unlessUnusable { try open(.info(base), of: line).header }
+            }
+            if let base = bases.prefix(while: { $0.elapsed <= cutoff }).last(where: { $0.hasSnapshot(in: files) }) {
+                return (line, base)
+            }
+            guard let fork = line.opening.parent,
+                let parent = ends.first(where: { $0.line.opening.lineID == fork.lineID }),
+                parent.line.number < line.number, parent.line.opening.clusterID == line.opening.clusterID
+            else { return nil }
+            (line, last) = (parent.line, fork.index)
+        }
+    }
+
+    /// Removes a line, whatever it has. Returns the number of removed files.
+    package func remove(_ number: Int) throws -> Int {
+        let marker = BackupLine.folder(number) + BackupFile.expired.stem
+        _ = try Self.isCreated(store.create(marker, Array("This line has expired.\n".utf8)))
+        return try clear(number, keepsMarker: true)
     }
 
     /// The opening goes first, so that no member joins the line any more.

@@ -1,3 +1,6 @@
+import EtcdDataDirectory
+import EtcdInvariants
+
 /// Decides when a member writes entries to the backup, and to which line. Every member runs one.
 ///
 /// The store is the only arbiter. A log file is named after its first entry and created only if that name is free, so the files of a
@@ -36,8 +39,10 @@ package struct Shipper {
         /// The line is known to hold this member's history up to here.
         package var end: Moment
         package var isOnDuty: Bool
-        /// When a cluster that was restored from this one last began a line at the same URL.
-        package var forkedAt: Int64?
+        /// False for the line that the member would go on from, while it cannot begin the next. Files only expire there.
+        package var isContinued = true
+        var history: Lineage?
+        var odometer = Odometer()
     }
 
     private struct Survey {
@@ -51,8 +56,8 @@ package struct Shipper {
 
     /// Whether entries are written without delay, because the member stops.
     package var isFlushing = false
-    /// The cluster that this one was restored from, for the openings of its lines.
-    package var restoredFrom: UInt64 = 0
+    /// For the openings of the member's lines.
+    package var restoredFrom: RestoreMark?
     package private(set) var position: Position?
     /// The newest revision that is known to be restorable.
     package private(set) var safeRevision: Int64 = 0
@@ -78,10 +83,15 @@ package struct Shipper {
     private var holdsDuty = false
     private var survey: Survey?
     private var surveyedAt: Int64 = 0
-    private var forkedAt: Int64?
+    /// Without `current`: the furthest line through whose end the member has passed.
+    private var parent: LineEnd?
+    /// That of the line which is continued, or else of the parent.
+    private var odometer = Odometer()
     /// Since when the store has answered and had no line to continue.
     private var strandedSince: Int64?
     private var isAfterGap = false
+    /// The newest line of this cluster, if the member has begun another because it cannot read that.
+    private var unreadable: Int?
     /// The index at which the member rests although it could not compare the line that ends there.
     private var restsAt: UInt64?
     private var pausedUntil = Int64.min
@@ -136,11 +146,12 @@ package struct Shipper {
         }
         guard isFlushing || backlog.isLarge || now - backlog.since >= pace.interval else { return nil }
         if justRead == nil, !isFresh(now) { return look }
-        guard let file = continuation.file(after: head, of: current.line, limit: pace.fileBytes) else {
+        guard var file = continuation.file(after: head, of: current.line, limit: pace.fileBytes) else {
             // Others may have written what the journal has dropped.
             self.current = nil
             return .store(.survey(from: 1))
         }
+        file.header.elapsed = odometer.reading(at: now)
         return .store(.append(current.line, file.header, blocks: file.blocks))
     }
 
@@ -156,7 +167,7 @@ package struct Shipper {
             guard let head = end.head, end.logFiles < pace.unmergedFiles else { continue }
             switch continuation.verdict(on: head) {
             case .continues:
-                if position?.line != end.line {
+                if position?.line != end.line || position?.isContinued != true {
                     notes.append(.joinedLine(end.line.number, head.end))
                     joinedAt = now
                 }
@@ -167,8 +178,10 @@ package struct Shipper {
             case .differs: break
             case .unknown:
                 mayBeOurs = true
-                guard end.hasBase, head.end.index == status.index, head.end.revision == status.revision else { break }
-                (current, self.survey, strandedSince, restsAt) = (nil, nil, nil, status.index)
+                guard end.hasBase, head.end.index == status.index, head.end.revision == status.revision,
+                    head.history == nil || continuation.hasPassed(head)
+                else { break }
+                (current, parent, self.survey, strandedSince, restsAt) = (nil, nil, nil, nil, status.index)
                 markSafe(head.end, now)
                 return nil
             }
@@ -176,6 +189,11 @@ package struct Shipper {
         (current, restsAt) = (nil, nil)
         guard survey.isWhole else { return .store(.survey(from: 1)) }
         journal.markSafe(nil, now: now)
+        let own = survey.ends.filter { $0.line.opening.clusterID == clusterID }
+        let passed = own.filter { $0.head.map(continuation.hasPassed) ?? false }
+        let furthest = passed.max { ($0.end.index, $0.line.number) < ($1.end.index, $1.line.number) }
+        if furthest?.head != parent?.head { odometer = Odometer(reading: furthest?.last.elapsed ?? 0, seenAt: now) }
+        parent = furthest
         // A member whose journal reaches further back gets its chance, and then the leader.
         let turns = (mayBeOurs && !status.isAlone ? 2 : 0) + (status.isLeader ? 0 : 1) * (mayBeOurs ? 2 : 1)
         let since = strandedSince ?? survey.startedAt
@@ -192,7 +210,11 @@ package struct Shipper {
         guard survey.isConfirmed else { return .confirm }
         isAfterGap = mayBeOurs
         var line = continuation.opening(number: survey.next, id: random(), clusterID: clusterID, suffix: suffix)
-        line.opening.restoredFrom = restoredFrom
+        line.opening.restoredFrom = restoredFrom?.clusterID ?? 0
+        line.opening.parent =
+            parent.map { Fork(lineID: $0.line.opening.lineID, index: $0.end.index) } ?? restoredFrom?.place
+        line.opening.elapsed = parent == nil ? 0 : odometer.reading(at: now)
+        unreadable = own.last.flatMap { $0.head == nil && $0.line.opening.suffix == suffix ? $0.line.number : nil }
         return .store(.begin(line))
     }
 
@@ -207,18 +229,24 @@ package struct Shipper {
         case (.surveyed(let ends, let next), .store(.survey(let first))):
             survey = Survey(ends: ends, next: next, isWhole: first == 1, startedAt: startedAt)
             surveyedAt = now
-            forkedAt = ends.filter { $0.line.opening.restoredFrom == clusterID }.map(\.start.time).max()
         case (.looked(let end), _):
             guard let head = end.head, continuation.verdict(on: head) == .continues else { return current = nil }
             adopt(end, readAt: startedAt, now)
         case (.created(let size?), .store(.begin(let line))):
             notes += [.beganLine(line.number, line.opening.end, afterGap: isAfterGap), .wrote(bytes: size)]
+            if let unreadable {
+                notes.append(
+                    .unusable(
+                        .refused("the end of line \(unreadable) cannot be read; give all members the same key file")))
+            }
             adopt(LineEnd(line: line, head: line.opening, hasBase: false), readAt: startedAt, now)
             (holdsDuty, joinedAt) = (true, now)
         case (.created(let size?), .store(.append(_, let header, _))):
             notes.append(.wrote(bytes: size))
             guard isFresh(now) else { return mustLook = true }
+            invariant(current?.end.index == header.first - 1, "a log file does not follow the line's end")
             current?.head = header
+            odometer = Odometer(reading: header.elapsed, seenAt: startedAt)
             knownAt = startedAt
             if current?.hasBase == true { markSafe(header.end, now) }
         case (.failed(let reason), _):
@@ -233,6 +261,8 @@ package struct Shipper {
     private mutating func adopt(_ end: LineEnd, readAt: Int64, _ now: Int64) {
         let hasMoved = end.head != current?.head
         if hasMoved, end.head?.writer != continuation.writer { holdsDuty = false }
+        if hasMoved { odometer = Odometer(reading: end.last.elapsed, seenAt: now) }
+        parent = nil
         (current, knownAt, justRead, mustLook) = (end, readAt, (hasMoved, readAt), false)
         (survey, strandedSince, restsAt, lookedAt) = (nil, nil, nil, now)
         if end.hasBase { markSafe(end.end, now) } else { journal.markSafe(nil, now: now) }
@@ -244,12 +274,16 @@ package struct Shipper {
     }
 
     private mutating func updatePosition() {
-        let wasOnDuty = position?.isOnDuty ?? false
-        position = current.map {
-            Position(line: $0.line, end: $0.end, isOnDuty: holdsDuty || journal.status.isLeader, forkedAt: forkedAt)
+        let wrote = writes
+        position = (current ?? parent).map {
+            Position(
+                line: $0.line, end: $0.end, isOnDuty: holdsDuty || journal.status.isLeader, isContinued: current != nil,
+                history: $0.last.history, odometer: odometer)
         }
-        if wasOnDuty != position?.isOnDuty ?? false { notes.append(.duty(!wasOnDuty)) }
+        if wrote != writes { notes.append(.duty(!wrote)) }
     }
+
+    private var writes: Bool { position.map { $0.isOnDuty && $0.isContinued } ?? false }
 }
 
 extension BackupArchive {

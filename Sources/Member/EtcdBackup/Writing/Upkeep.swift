@@ -1,4 +1,6 @@
-/// Decides when the member on duty saves a base, merges files and lets old ones expire.
+import EtcdInvariants
+
+/// Decides when the member on duty saves a base, merges files, lets old ones expire, and reads back those that a restore needs.
 ///
 /// Several members may do so at once, and each may stop anywhere. That is safe because files are only removed in favour of one that
 /// was just read back whole: a merged file that contains them, or a later base.
@@ -13,7 +15,8 @@ package struct Upkeep {
 
     /// Carried out by ``BackupArchive/perform(_:)``.
     package enum Request: Sendable {
-        case list(BackupLine)
+        /// Also reads the description of each base, unless it is `known` at its present length.
+        case list(BackupLine, known: [BackupFile: Int])
         /// Makes a saved snapshot count as a base.
         case publish(BackupLine, BackupHeader)
         /// `next` is the log file after the inputs, if they are log files.
@@ -21,12 +24,14 @@ package struct Upkeep {
         /// Reads a file, or both files of a base, to the end.
         case check(BackupLine, BackupFile)
         case remove(BackupLine, [BackupFile])
-        /// Removes the lines before this one that have expired.
-        case removeLines(BackupLine, Retention, now: Int64, latest: Int64)
+        /// Removes the lines that lead to a base whose ``Odometer`` reading is at most `cutoff`.
+        case removeLines(BackupLine, cutoff: Int64)
     }
 
     package enum Outcome: Sendable {
-        case listed(LineFiles)
+        case listed(LineFiles, [BackupFile.Base: Result<BackupHeader, BackupError>])
+        /// The file is whole, and ends with this entry.
+        case checked(last: UInt64)
         case saved(BackupHeader, bytes: Int)
         /// The bytes that were written, or the files that were removed.
         case done(Int)
@@ -41,12 +46,16 @@ package struct Upkeep {
     private static let removalLimit = 100
 
     private let pace: BackupPace
-    private let retention: Retention
+    private let baseInterval: Int64
+    private let retention: Int64
     private var notes: [BackupNote] = []
 
     private var line: BackupLine?
     private var files: LineFiles?
     private var listedAt: Int64 = 0
+    /// The descriptions of the listed bases, with their lengths; without a header if they cannot be read.
+    private var infos: [BackupFile.Base: (header: BackupHeader?, size: Int)] = [:]
+    private var audit = LogAudit()
     /// Whether the listing has nothing left to merge or remove.
     private var isTidy = false
     private var newestBase: BackupFile.Base?
@@ -60,6 +69,8 @@ package struct Upkeep {
     /// Only a base from here on restores the newest state.
     private var brokenUpTo: UInt64 = 0
     private var unpublished: BackupHeader?
+    /// Whether the newest state cannot be restored before the next base is saved.
+    package private(set) var isBroken = false
     private var linesExpireAt = Int64.min
     private var pausedUntil = Int64.min
     private var failures = 0
@@ -72,7 +83,7 @@ package struct Upkeep {
     /// The durations are in milliseconds; a retention of 0 keeps everything.
     package init(pace: BackupPace, baseInterval: Int64, retention: Int64, wasRepaired: Bool = false) {
         owesBase = wasRepaired
-        (self.pace, self.retention) = (pace, Retention(length: retention, baseInterval: baseInterval))
+        (self.pace, self.baseInterval, self.retention) = (pace, baseInterval, retention)
     }
 
     package mutating func takeNotes() -> [BackupNote] {
@@ -87,6 +98,7 @@ package struct Upkeep {
             (line, files, settled, noticed, unusable, brokenUpTo, unpublished) = (
                 position.line, nil, 0, nil, [], 0, nil
             )
+            (infos, audit, isBroken) = ([:], LogAudit(), false)
         }
         pending = decide(position, now, milliseconds: timeOfDay / 1_000_000)
         return pending
@@ -94,45 +106,61 @@ package struct Upkeep {
 
     private mutating func decide(_ position: Shipper.Position, _ now: Int64, milliseconds: Int64) -> Action? {
         let line = position.line
-        if let unpublished {
+        if var base = unpublished, position.isContinued {
             // Until the line has the entries that lead to the snapshot, another history might continue it.
-            return position.end.index >= unpublished.end.index ? .store(.publish(line, unpublished)) : nil
+            guard position.end.index >= base.end.index else { return nil }
+            (base.history, base.elapsed) = (position.history?.at(base.end.index), position.odometer.reading(at: now))
+            return .store(.publish(line, base))
         }
-        if owesBase { return .saveBase(line) }
+        if owesBase, position.isContinued { return .saveBase(line) }
         guard position.isOnDuty else {
-            files = nil
+            (files, isBroken) = (nil, false)
             return nil
         }
-        guard let files, !isTidy || now - listedAt < pace.round else { return .store(.list(line)) }
+        guard let files, !isTidy || now - listedAt < pace.round else {
+            audit.willList(through: position.end.index)
+            return .store(
+                .list(line, known: Dictionary(uniqueKeysWithValues: infos.map { (.info($0.key), $0.value.size) })))
+        }
         if !isTidy { newestBase = usableBases(files).last }
-        guard let newest = newestBase, newest.index >= brokenUpTo else { return .saveBase(line) }
-        // First, so that bases which take longer than their interval leave time for it.
-        if !isTidy, now >= tidying.resumesAt, let request = tidy(files, line, milliseconds) { return .store(request) }
+        isBroken = newestBase.map { $0.index < brokenUpTo } ?? false
+        let cutoff = retention > 0 ? position.odometer.reading(at: now) - retention : -1
+        // Before a base, for which a full store has no room; and so that bases which take longer than their interval leave time for it.
+        if !isTidy, now >= tidying.resumesAt, let request = tidy(files, position, cutoff) { return .store(request) }
         isTidy = true
-        if position.end.index > newest.index, abs(milliseconds - newest.milliseconds) >= retention.baseInterval {
+        guard position.isContinued else { return nil }
+        guard let newest = newestBase, !isBroken else { return .saveBase(line) }
+        // A wrong clock can only cause a base too many.
+        if position.end.index > newest.index, abs(milliseconds - newest.milliseconds) >= baseInterval {
             return .saveBase(line)
         }
-        // Without a sign of life, an idle cluster would pass for replaced, and a restore would take the drill's line.
-        if let forked = position.forkedAt, position.end.time <= forked,
-            newest.milliseconds <= forked / 1_000_000, forked / 1_000_000 < milliseconds
-        {
-            return .saveBase(line)
+        if cutoff >= 0, now >= linesExpireAt, line.number > 1 {
+            linesExpireAt = now + max(pace.round, retention / 100)
+            // However short the retention is: a member may write to a line for a round before it finds the next.
+            return .store(.removeLines(line, cutoff: min(cutoff, position.odometer.reading(at: now) - 2 * pace.round)))
         }
-        guard retention.length > 0, now >= linesExpireAt, line.number > 1 else { return nil }
-        linesExpireAt = now + max(pace.round, retention.length / 100)
-        // However short the retention is: a member may write to a line for a round before it finds the next.
-        return .store(.removeLines(line, retention, now: milliseconds, latest: milliseconds - 2 * pace.round))
+        switch audit.next(in: files, after: newest.index, settled: settled, without: unusable) {
+        case .read(let file): return .store(.check(line, file))
+        case .hole(let index):
+            notes.append(.unusable(.missing("a usable file of line \(line.number) with entry \(index)")))
+            (brokenUpTo, isBroken) = (index, true)
+            return .saveBase(line)
+        case nil: return nil
+        }
     }
 
     private func usableBases(_ files: LineFiles) -> [BackupFile.Base] {
-        files.bases.filter { files.sizes[.database($0)] != nil && !unusable.contains(.info($0)) }
+        files.bases.filter { infos[$0]?.header?.hasSnapshot(in: files) == true && !unusable.contains(.info($0)) }
     }
 
-    private func tidy(_ files: LineFiles, _ line: BackupLine, _ milliseconds: Int64) -> Request? {
-        if let (kept, needless) = expired(files, milliseconds) ?? contained(files) {
+    private func tidy(_ files: LineFiles, _ position: Shipper.Position, _ cutoff: Int64) -> Request? {
+        let line = position.line
+        if let (kept, needless) = expired(files, cutoff) ?? contained(files) {
+            invariant(!needless.contains(kept), "a file is removed in favour of itself")
             return checked.contains(kept)
                 ? .remove(line, Array(needless.prefix(Self.removalLimit))) : .check(line, kept)
         }
+        guard position.isContinued, newestBase != nil, !isBroken else { return nil }
         let logs = files.logs.filter { $0.first <= settled && $0.last != .max }
         let merged = files.merged.filter { $0.level == 1 && !unusable.contains($0.file) }
         for spans in [logs, merged] {
@@ -144,9 +172,9 @@ package struct Upkeep {
 
     /// The newest base that is older than the retention, and what only leads up to it: bases first, so that none stays without its
     /// entries.
-    private func expired(_ files: LineFiles, _ milliseconds: Int64) -> (BackupFile, [BackupFile])? {
-        let cutoff = retention.cutoff(bases: files.bases, now: milliseconds)
-        guard retention.length > 0, let kept = usableBases(files).last(where: { $0.milliseconds <= cutoff })
+    private func expired(_ files: LineFiles, _ cutoff: Int64) -> (BackupFile, [BackupFile])? {
+        // A base of the first release has no reading, so it counts as old only if those before it are.
+        guard let kept = usableBases(files).prefix(while: { infos[$0]?.header?.elapsed ?? .max <= cutoff }).last
         else { return nil }
         var needless = files.bases.filter { $0.index < kept.index }.flatMap { [BackupFile.info($0), .database($0)] }
         needless += files.unfinishedBases.filter { $0.index < kept.index }.map { .database($0) }
@@ -187,15 +215,21 @@ package struct Upkeep {
     package mutating func finish(_ outcome: Outcome, now: Int64) {
         guard let action = pending.take() else { return }
         switch (outcome, action) {
-        case (.listed(let listed), _): return take(listed, now)
+        case (.listed(let listed, let read), _): take(listed, read, now)
+        case (.checked(let last), .store(.check(_, let file))):
+            checked.insert(file)
+            audit.note(file, size: files?.sizes[file] ?? 0, last: last)
         case (.saved(let header, let bytes), _):
             notes.append(.wrote(bytes: bytes))
             unpublished = header
             unpublished?.followsRepair = owesBase
-        case (.done(let amount), .store(let request)): finish(request, amount)
+            unpublished?.storedSize = bytes
+        case (.done(let amount), .store(let request)):
+            finish(request, amount)
+            failures = 0
         case (.unusable(let error), .store(let request)):
             doubt(request, error)
-            return pause(now)
+            pause(now)
         case (.failed(let reason), _):
             notes.append(.failed(reason))
             switch action {
@@ -205,10 +239,9 @@ package struct Upkeep {
             default: break
             }
             files = nil
-            return pause(now)
+            pause(now)
         default: files = nil
         }
-        failures = 0
     }
 
     /// Longer each time, since a failed attempt may have copied the whole database.
@@ -217,8 +250,20 @@ package struct Upkeep {
         failures += 1
     }
 
-    private mutating func take(_ listed: LineFiles, _ now: Int64) {
+    private mutating func take(
+        _ listed: LineFiles, _ read: [BackupFile.Base: Result<BackupHeader, BackupError>], _ now: Int64
+    ) {
         (files, listedAt, checked, isTidy) = (listed, now, [], false)
+        infos = infos.filter { listed.sizes[.info($0.key)] != nil }
+        for base in listed.bases {
+            if let result = read[base] { infos[base] = (try? result.get(), listed.sizes[.info(base)] ?? 0) }
+            if case .failure(let error) = read[base] { notes.append(.unusable(error)) }
+            guard let line, infos[base]?.header?.hasSnapshot(in: listed) == false else { continue }
+            if unusable.insert(.database(base)).inserted {
+                notes.append(
+                    .unusable(.damaged(line.name(of: .database(base)), reason: "it is gone, or has another length")))
+            }
+        }
         if let noticed {
             guard now - noticed.at >= pace.round else { return }
             settled = noticed.first
@@ -228,14 +273,13 @@ package struct Upkeep {
 
     private mutating func finish(_ request: Request, _ amount: Int) {
         switch request {
-        case .list: break
+        case .list, .check: break
         case .publish(let line, let header):
             notes += [.wrote(bytes: amount), .savedBase(line.name(of: .database(.init(header.end))), header.end)]
             (unpublished, files, owesBase) = (nil, nil, false)
         case .merge(_, _, _, let output):
             notes.append(.wrote(bytes: amount))
             files?.sizes[output] = amount
-        case .check(_, let file): checked.insert(file)
         case .remove(_, let removed):
             for file in removed { files?.sizes[file] = nil }
             tidying.failures = 0

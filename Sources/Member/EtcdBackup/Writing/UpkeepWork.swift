@@ -78,8 +78,10 @@ extension BackupArchive {
     package func perform(_ request: Upkeep.Request) -> Upkeep.Outcome {
         do {
             switch request {
-            case .list(let line): return .listed(try files(of: line))
-            case .publish(let line, let header):
+            case .list(let line, let known): return try list(line, known: known)
+            case .publish(let line, var header):
+                let earlier = try list(line.number, part: "base/").files.bases.last { $0 < .init(header.end) }
+                header.previousBase = earlier ?? .init(index: 0, milliseconds: 0)
                 return .done(try create(.info(.init(header.end)), of: line, header) ?? 0)
             case .merge(let line, let inputs, let next, let output):
                 return .done(try merge(inputs, before: next, into: output, of: line) ?? 0)
@@ -87,12 +89,11 @@ extension BackupArchive {
                 let reader = try open(file, of: line)
                 while try reader.nextBlock() != nil {}
                 if case .info = file { try readDatabase(reader.header, of: line) { _ in } }
-                return .done(0)
+                return .checked(last: reader.header.end.index)
             case .remove(let line, let files):
                 for file in files { try store.delete(line.name(of: file)) }
                 return .done(files.count)
-            case .removeLines(let line, let retention, let now, let latest):
-                return .done(try removeLines(before: line, retention, now: now, latest: latest))
+            case .removeLines(let line, let cutoff): return .done(try removeLines(before: line, cutoff: cutoff))
             }
         } catch let error as BackupError {
             return .unusable(error)
@@ -101,14 +102,30 @@ extension BackupArchive {
         }
     }
 
+    private func list(_ line: BackupLine, known: [BackupFile: Int]) throws -> Upkeep.Outcome {
+        var files = try files(of: line)
+        var read: [BackupFile.Base: Result<BackupHeader, BackupError>] = [:]
+        for base in files.bases where known[.info(base)] != files.sizes[.info(base)] {
+            do {
+                read[base] = .success(try open(.info(base), of: line).header)
+            } catch BackupError.missing {
+                files.sizes[.info(base)] = nil
+            } catch let error as BackupError {
+                read[base] = .failure(error)
+            }
+        }
+        return .listed(files, read)
+    }
+
     private func merge(_ inputs: [BackupFile], before next: BackupFile?, into output: BackupFile, of line: BackupLine)
         throws -> Int?
     {
-        guard case .merged(let first, let last, _) = output, let firstInput = inputs.first, let lastInput = inputs.last
+        let headers = try inputs.map { try open($0, of: line).header }
+        guard case .merged(let first, let last, _) = output, let lastInput = inputs.last, var header = headers.last
         else { return nil }
-        var header = try open(lastInput, of: line).header
+        for input in headers { header.include(input.times ?? input.end.time...input.end.time) }
         (header.name, header.first) = (line.folder + output.stem, first)
-        header.checksumBefore = try open(firstInput, of: line).header.checksumBefore
+        header.checksumBefore = headers[0].checksumBefore
         var reached = (index: first - 1, checksum: header.checksumBefore)
         func follow(_ file: BackupFile) throws -> BackupFileReader {
             let reader = try open(file, of: line)

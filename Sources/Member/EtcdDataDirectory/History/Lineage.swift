@@ -133,6 +133,19 @@ package struct Lineage: Codable, Equatable, Sendable {
         return hasAll ? .continues : .unknown
     }
 
+    /// Whether this history has passed through `earlier`. It needs no origin: only one run of a leader has a term's first entry.
+    package func includes(_ earlier: Lineage) -> Bool {
+        guard through >= earlier.through else { return false }
+        guard let last = earlier.terms.last, last.number > 1 else {
+            return origin != nil && origin == earlier.origin && !earlier.isOriginChosen
+        }
+        return earlier.lastUnseen < last.last
+            && terms.contains {
+                ($0.number, $0.first, $0.fingerprint) == (last.number, last.first, last.fingerprint)
+                    && $0.last >= last.last
+            }
+    }
+
     /// Whether the two are known to be different histories.
     package func contradicts(_ other: Lineage) -> Bool {
         if let own = knownOrigin, let theirs = other.knownOrigin, own != theirs { return true }

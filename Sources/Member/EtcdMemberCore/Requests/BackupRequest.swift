@@ -59,15 +59,23 @@ extension BaseSource {
 
 extension BackupJournal {
     /// `isNew` is false for an entry that the database already had, whose result is not known any more.
-    func record(_ entry: Entry, isNew: Bool, of applier: Applier, now: Int64) {
-        record(entry, revision: isNew ? applier.store.currentRevision : 0, now: now, effect: applier.effect)
+    func record(_ entry: Entry, isNew: Bool, of core: MemberCore, now: Int64) {
+        record(
+            entry, revision: isNew ? core.applier.store.currentRevision : 0, history: core.history.record.lineage,
+            now: now,
+            effect: core.applier.effect)
     }
 
     func noteTurn(of core: MemberCore, now: Int64) {
         let isAlone = core.confState.voters.count + core.confState.learners.count == 1
+        let status = Status(
+            index: core.appliedIndex, revision: core.applier.store.currentRevision, isLeader: core.isLeader,
+            isAlone: isAlone)
+        let timeout = core.settings.electionMilliseconds
+        let isInTouch = core.isLeader || core.leader != 0 && now - core.leaderHeardAt < timeout / 2
         note(
-            Status(
-                index: core.appliedIndex, revision: core.applier.store.currentRevision, isLeader: core.isLeader,
-                isAlone: isAlone), now: now)
+            status, history: core.history.record.lineage,
+            commit: isInTouch ? (max(core.committedIndex, core.announcedCommit), core.term) : nil,
+            electionTimeout: timeout, now: now)
     }
 }

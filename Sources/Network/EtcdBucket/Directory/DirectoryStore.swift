@@ -9,6 +9,8 @@ import Synchronization
 final class DirectoryStore: ObjectStore {
     /// An incomplete file that nobody has locked or written for so many seconds is left from a crash.
     static let leftoverAge = 600
+    /// What stays free on a file system that a member uses too: several segments of its WAL.
+    private static let reserve = 256 << 20
 
     private struct State {
         var isCancelled = false
@@ -21,7 +23,10 @@ final class DirectoryStore: ObjectStore {
     private let state = Mutex(State())
     private var incomplete: String { root + "/.incomplete" }
 
-    init(root: String, access: ObjectStoreAccess) {
+    private let spared: [String]
+
+    init(root: String, access: ObjectStoreAccess, sparing spared: [String]) {
+        self.spared = spared
         self.root = root
         self.access = access
     }
@@ -82,6 +87,18 @@ final class DirectoryStore: ObjectStore {
     }
 
     func cancel() { state.withLock { $0.isCancelled = true } }
+
+    /// Refuses `count` more bytes for `file` if a member needs the room.
+    func checkRoom(for count: Int, in file: OpenFile) throws(ObjectStoreError) {
+        var (own, space) = (stat(), statvfs())
+        guard !spared.isEmpty, fstat(file.descriptor, &own) == 0, fstatvfs(file.descriptor, &space) == 0,
+            Int(clamping: space.f_bavail) * Int(clamping: space.f_frsize) - count < Self.reserve,
+            let shared = spared.first(where: { (try? OpenFile.status($0))?.st_dev == own.st_dev })
+        else { return }
+        throw ObjectStoreError(
+            .transient,
+            "\(root) leaves the last \(Self.reserve >> 20) MiB of its disk to \(shared): make room, or move the backup")
+    }
 
     func checkCancellation() throws(ObjectStoreError) {
         if state.withLock({ $0.isCancelled }) { throw .cancelled }

@@ -25,6 +25,7 @@ final class DirectoryUpload: ObjectUpload {
         guard let file else { throw .uploadIsOver }
         do {
             try store.checkCancellation()
+            try store.checkRoom(for: bytes.count, in: file)
             try file.write(bytes)
             unsynced += bytes.count
             if unsynced >= Self.syncInterval {

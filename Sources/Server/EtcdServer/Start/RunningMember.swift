@@ -73,7 +73,7 @@ final class RunningMember: @unchecked Sendable {
         let tokens = try TokenProviders(configuration.auth, logger: logger)
         let observation = Observation(configuration, logger: logger)
         let audit = try AuditTrail.open(configuration.audit, metrics: observation.metrics.audit, logger: logger)
-        let archive = try ContinuousBackup.archive(configuration.backup, events.openBackup)
+        let openBackup = try ContinuousBackup.opener(configuration, events.openBackup)
         DirectoryPermission.check(MemberPaths(configuration), logger)
         let bootstrap = try await Bootstrap.prepare(
             configuration, tls, isKnownToBeNew: isKnownToBeNew, logger: logger)
@@ -109,7 +109,7 @@ final class RunningMember: @unchecked Sendable {
         for socket in peerSockets {
             try await member.peers.accept(from: socket.take(), tls: tls.forPeers(socket.url))
         }
-        member.backup = archive.map {
+        member.backup = openBackup.map {
             ContinuousBackup($0, configuration.backup, opened, member.threads.member, observation.metrics, logger)
         }
         member.startThreads(opened)

@@ -1,0 +1,20 @@
+/// The continuous backup, if a member has one.
+extension Examination {
+    /// The age of a change without a backup from which the alert `etcdBackupBehind` counts, in seconds.
+    private static let backupTolerance = 60.0
+
+    mutating func backup() {
+        let backups = view.members.compactMap { member in member.metrics?.backup.map { (member: member, state: $0) } }
+        guard let age = backups.map(\.state.age).min(), let revision = backups.map(\.state.revision).max()
+        else { return }
+        let writer = backups.first { $0.state.isOnDuty }.map { "\($0.member.label) writes it." }
+        let restorable = revision > 0 ? "Restorable up to revision \(revision)." : "Nothing is restorable yet."
+        guard age > Self.backupTolerance else {
+            return add(revision > 0 ? .ok : .note, "\(restorable) \(writer ?? "No member writes it at the moment.")")
+        }
+        add(
+            .critical,
+            "The changes of the last \(Int(age)) s are not known to be in the backup. \(restorable) "
+                + "Check that members reach the --backup-url: their logs have the errors.")
+    }
+}

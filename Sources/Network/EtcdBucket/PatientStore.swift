@@ -1,0 +1,92 @@
+import EtcdObjectStore
+import Synchronization
+
+/// Repeats the reads of a store that fails for a while, so that a restore does not lose an hour's work. A store that has never
+/// responded fails at once: its URL may be wrong.
+package final class PatientStore: ObjectStore {
+    /// How long one call is repeated: longer than a store takes to restart or fail over.
+    package static let usualPatience = Duration.seconds(900)
+
+    private let store: any ObjectStore
+    private let patience: Duration
+    private let pause: Duration
+    private let warn: @Sendable (ObjectStoreError) -> Void
+    private let cancellation = Cancellation()
+    private let hasResponded = Atomic(false)
+
+    /// `warn` is called at the first failure of each call that is repeated.
+    package init(
+        _ store: any ObjectStore, patience: Duration = usualPatience, pause: Duration = .seconds(2),
+        warn: @escaping @Sendable (ObjectStoreError) -> Void
+    ) {
+        (self.store, self.patience, self.pause, self.warn) = (store, patience, pause, warn)
+    }
+
+    private func repeating<Value>(_ call: () throws -> Value) throws(ObjectStoreError) -> Value {
+        var failingSince: ContinuousClock.Instant?
+        while true {
+            do {
+                let value = try call()
+                hasResponded.store(true, ordering: .relaxed)
+                return value
+            } catch {
+                let failure = error as? ObjectStoreError ?? ObjectStoreError(.permanent, "\(error)")
+                let since = failingSince ?? .now
+                guard failure.kind == .transient, hasResponded.load(ordering: .relaxed),
+                    since.duration(to: .now) < patience
+                else { throw failure }
+                if failingSince == nil { warn(failure) }
+                failingSince = since
+                cancellation.sleep(pause)
+            }
+        }
+    }
+
+    package func open(_ name: String) throws(ObjectStoreError) -> (any ByteSource)? {
+        try repeating { try store.open(name) }.map { Source(self, name, $0) }
+    }
+
+    package func list(prefix: String, after: String?, limit: Int) throws(ObjectStoreError) -> ObjectPage {
+        try repeating { try store.list(prefix: prefix, after: after, limit: limit) }
+    }
+
+    package func create(_ name: String, _ bytes: [UInt8]) throws(ObjectStoreError) -> Creation {
+        try store.create(name, bytes)
+    }
+    package func upload(_ name: String) throws(ObjectStoreError) -> any ObjectUpload { try store.upload(name) }
+    package func delete(_ name: String) throws(ObjectStoreError) { try store.delete(name) }
+
+    package func cancel() {
+        store.cancel()
+        cancellation.cancel()
+    }
+
+    /// Opens its object again after a failure, and passes over what it has delivered. Objects never change.
+    private final class Source: ByteSource {
+        private let owner: PatientStore
+        private let name: String
+        private var source: (any ByteSource)?
+        private var (delivered, position) = (0, 0)
+
+        init(_ owner: PatientStore, _ name: String, _ source: any ByteSource) {
+            (self.owner, self.name, self.source) = (owner, name, source)
+        }
+
+        func read() throws -> [UInt8]? { try owner.repeating(readOnce) }
+
+        private func readOnce() throws -> [UInt8]? {
+            if source == nil { position = 0 }
+            guard let open = try source.take() ?? owner.store.open(name) else {
+                throw ObjectStoreError(.permanent, "\(name) was removed while it was read")
+            }
+            while let chunk = try open.read() {
+                position += chunk.count
+                guard position > delivered else { continue }
+                defer { (delivered, source) = (position, open) }
+                return Array(chunk.suffix(position - delivered))
+            }
+            source = open
+            return nil
+        }
+    }
+}

@@ -1,0 +1,69 @@
+import EtcdDisk
+import Testing
+
+@testable import EtcdBackup
+
+/// How entries are dated, and which of them a time names.
+@Suite struct DateTests {
+    private static let second: Int64 = 1_000_000_000
+
+    /// Entries from index 1 on have these dates, in seconds; "3-9" was applied at 9 and may have been committed from 3 on. The result
+    /// has the entries whose state may be that at second 50, with "+" where the line ends.
+    @Test(
+        arguments: [
+            ("10 40 60 70", "2"), ("10 50 60", "2"), ("10 40", "2+"), ("60 70", ""),
+            // Applied late.
+            ("10 20-90 20-90 95", "1-3"), ("10 60-90 95", "1"), ("10 15-20 60", "2"),
+            // A clock that is ahead for a while, before the time and after it; one that is behind.
+            ("10 9000 20 40 60", "1 4"), ("10 40 9000 70", "2-3"), ("10 40 60 5 70", "2 4"),
+        ] as [(String, String)])
+    func statesAtATime(dates: String, states: String) throws {
+        var search = TimeSearch(for: 50 * Self.second)
+        for (place, word) in dates.split(separator: " ").enumerated() {
+            let times = word.split(separator: "-").compactMap { Int64($0).map { $0 * Self.second } }
+            let range = try #require(times.first)...(try #require(times.last))
+            search.take(Moment(index: UInt64(place + 1), time: range.upperBound), times: range, changesState: true)
+        }
+        let found = search.crossings.map {
+            "\($0.from.index)" + ($0.to.index == $0.from.index ? "" : "-\($0.to.index)") + ($0.isOpenEnded ? "+" : "")
+        }
+        #expect(found.joined(separator: " ") == states)
+    }
+
+    @Test func aFollowerDatesWellOnlyWhatItSawNotToBeCommittedJustBefore() {
+        var dates = EntryDates()
+        func hear(commit: UInt64, applied: UInt64, from start: Int64, to end: Int64) {
+            for now in stride(from: start, through: end, by: 100) {
+                dates.note(.init(term: 2, commit: commit, isLeader: false), applied: applied, now: now)
+            }
+        }
+        func earliest(_ index: UInt64, at now: Int64) -> Int64? {
+            dates.notBefore(index: index, term: 2, now: now, time: now * 1_000_000).map { $0 / 1_000_000 }
+        }
+        #expect(earliest(1, at: 5_000) == 0, "replayed at a start")
+        hear(commit: 1, applied: 1, from: 5_000, to: 8_000)
+        #expect(earliest(2, at: 8_050) == nil)
+        // It was paused for a minute, and catches up.
+        hear(commit: 9, applied: 2, from: 68_000, to: 70_000)
+        #expect(earliest(3, at: 70_000) == 8_000)
+        #expect(earliest(10, at: 70_000) == nil)
+    }
+
+    @Test(arguments: [1, 280, 5_000] as [UInt64])
+    func knownDatesOutlastARestart(runs: UInt64) throws {
+        let disk = MemoryDisk()
+        try disk.createDirectory("member")
+        let time = { (index: UInt64) in 1_800_000_000 * Self.second + Int64(index) * Self.second }
+        let first: UInt64 = 1 << 34
+        try KnownDates(
+            (0..<runs).map { .init(indexes: first + $0...first + $0, term: 300, times: time($0)...time($0)) }
+        )
+        .write(in: "member", on: disk)
+        var dates = KnownDates(in: "member", on: disk)
+        #expect(dates.times(index: first, term: 301) == nil, "another entry in its place")
+        for index in 0..<runs { #expect(dates.times(index: first + index, term: 300)?.contains(time(index)) == true) }
+        #expect(dates.times(index: first + runs, term: 300) == nil)
+        try disk.open("member/backup-dates", .write).write([0x55], at: 20)
+        #expect(KnownDates(in: "member", on: disk).isEmpty)
+    }
+}

@@ -1,0 +1,94 @@
+import EtcdAPI
+import EtcdApplier
+import EtcdBackend
+import EtcdBackup
+import EtcdDataDirectory
+import EtcdDisk
+import EtcdLease
+import EtcdRaftMessages
+import EtcdWireFormat
+
+/// A member that has started empty with the cluster's flags, and so with its ID and its backup's URL. It keeps a time of its own.
+final class StrangerCluster {
+    private let archive: BackupArchive
+    private let disk = MemoryDisk()
+    private let applier: Applier
+    private let journal: BackupJournal
+    private var shipper: Shipper
+    private var upkeep: Upkeep
+    private var history = Lineage(origin: Lineage.empty)
+    private var (index, now) = (UInt64(0), Int64(0))
+    private var lines: Set<Int> = []
+    private let clock = Time()
+
+    private final class Time: @unchecked Sendable {
+        var ofDay: Int64 = 0
+    }
+
+    init(_ archive: BackupArchive, clusterID: UInt64, pace: BackupPace, retention: Int64) throws {
+        self.archive = archive
+        try disk.createDirectory("member")
+        applier = try Applier(
+            replaying: Backend(disk: disk, path: "member/db", options: BackendOptions()), on: disk,
+            leases: LeaseConfiguration())
+        journal = BackupJournal(pace: pace, now: 0) { [clock] in clock.ofDay }
+        var last: UInt64 = 0
+        shipper = Shipper(journal: journal, pace: pace, clusterID: clusterID, suffix: "") {
+            last += 1
+            return last
+        }
+        upkeep = Upkeep(pace: pace, baseInterval: 3_600_000, retention: retention)
+    }
+
+    deinit { applier.backend.close() }
+
+    func wrote(_ line: BackupLine) -> Bool { lines.contains(line.number) }
+
+    /// Puts a key so many times, and then works on its backup for ten seconds.
+    func run(writes: Int, timeOfDay: Int64) throws {
+        clock.ofDay = timeOfDay
+        for _ in 0..<writes { put() }
+        for _ in 0..<20 {
+            now += 500
+            let status = BackupJournal.Status(
+                index: index, revision: applier.store.currentRevision, isLeader: true, isAlone: true)
+            journal.note(status, history: history, commit: (index, 2), electionTimeout: 1_000, now: now)
+            for _ in 0..<8 { try work() }
+        }
+    }
+
+    private func put() {
+        index += 1
+        var (request, writer) = (WireWriter(), WireWriter())
+        request.string(1, "stranger")
+        writer.varint(1, index)
+        writer.alwaysBytes(RaftRequestView.Kind.put.rawValue, request.bytes)
+        let entry = Entry(term: 2, index: index, data: writer.bytes)
+        _ = applier.apply(entry, now: 0)
+        history.note(entry)
+        journal.record(
+            entry, revision: applier.store.currentRevision, history: history, now: now, effect: applier.effect)
+        _ = applier.takeCommits()
+    }
+
+    private func work() throws {
+        switch shipper.next(now: now) {
+        case .confirm: shipper.finish(.confirmed(true), now: now)
+        case .store(let request): shipper.finish(archive.perform(request), now: now)
+        case nil: break
+        }
+        if let line = shipper.position?.line { lines.insert(line.number) }
+        switch upkeep.next(shipper.position, now: now, timeOfDay: clock.ofDay) {
+        case .store(let request): upkeep.finish(archive.perform(request), now: now)
+        case .saveBase(let line):
+            try applier.backend.commitNow()
+            let moment = Moment(index: index, revision: applier.store.currentRevision, time: clock.ofDay)
+            let source = BaseSource(
+                snapshot: try applier.backend.snapshot(), moment: moment, leases: LeaseConfiguration())
+            let base = try SpooledBase(source, of: line, codec: PlainCodec(), on: disk, directory: "member", reserve: 0)
+            { false }
+            upkeep.finish(archive.save(base, in: line), now: now)
+        case nil: break
+        }
+    }
+}
