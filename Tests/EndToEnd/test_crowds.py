@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from harness import metrics
 from harness.api import Client, api
+from harness.waiting import wait_until
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Benchmarks"))
 
@@ -61,4 +63,26 @@ def test_contenders_for_a_lock_beside_history(member_with):
         {"success": [{"request_put": {"key": b"lock/%d" % number}}, {"request_range": owner}]} for number in range(300)])
     assert outcomes(calls) == {"OK": 300}
     assert {call.result().responses[1].response_range.kvs[0].key for call in calls} == {b"lock/holder"}
+    client.close()
+
+
+@pytest.mark.parametrize(("streams", "size"), [(1000, 4000), (20_000, 100)])
+def test_watchers_that_fall_behind_keep_their_streams_and_harm_nobody(member_with, streams, size):
+    """They open no window, so all their events stay with the member."""
+    member = member_with(None, "--unsafe-no-fsync").start()
+    client = Client(member.endpoint)
+    create = frame(HEADERS, END_HEADERS, 0, head(b"/etcdserverpb.Watch/Watch")), frame(DATA, 0, 0, b"\0\0\0\0\5\n\3\n\1w")
+
+    def watchers() -> float:
+        return metrics.scrape(f"http://{member.endpoint}")["etcd_debugging_mvcc_watcher_total"].value()
+
+    with socket.create_connection(("127.0.0.1", member.port)) as slow:
+        slow.sendall(PREFACE + frame(SETTINGS, 0, 0) + b"".join(
+            part[:5] + stream.to_bytes(4, "big") + part[9:] for stream in range(1, 2 * streams, 2) for part in create))
+        wait_until(lambda: watchers() == streams, "all watchers")
+        client.call("KV.Put", key=b"other", value=bytes(20_000))
+        for _ in range(400):
+            client.call("KV.Put", key=b"w", value=bytes(size))
+        assert outcomes(at_once(client, "KV.Range", [{"key": b"other"}] * 10)) == {"OK": 10}
+        assert watchers() == streams
     client.close()

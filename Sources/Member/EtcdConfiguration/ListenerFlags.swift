@@ -14,7 +14,7 @@ extension MemberConfiguration {
             "URLs to listen on for HTTP only; listen-client-urls then serve only gRPC."),
         .unsigned(
             "max-concurrent-streams", UInt64(UInt32.max), upTo: UInt64(UInt32.max),
-            "Maximum number of concurrent streams per client connection. The default means 16384."),
+            "Maximum number of concurrent streams per client connection. The default means a million."),
         .toggle("enable-grpc-gateway", true, "Serve the JSON gateway."),
         .choice(
             "grpc-gateway-errors", ["v1", "v2"], "v1",

@@ -16,7 +16,9 @@ package final class WatchHub {
     var table = WatcherTable()
     var streams: [WatchStream] = []
     /// Of all streams.
-    var pendingBytes = 0
+    private(set) var pendingBytes = 0
+    /// The streams that have some of those.
+    private var busyStreams = 0
     var freeStreams: [Int32] = []
     var streamSlots: [WatchStreamID: Int32] = [:]
     /// The synced watchers' index, those of the scans, and spare ones.
@@ -204,9 +206,19 @@ package final class WatchHub {
     func send(_ delivery: WatchDelivery, on stream: Int32) {
         output.append(delivery)
         eventsSent += UInt64(delivery.eventCount)
-        streams[Int(stream)].pendingBytes += delivery.byteCount
-        pendingBytes += delivery.byteCount
-        let limit = max(options.streamByteLimit, options.sharedByteLimit - pendingBytes)
-        if streams[Int(stream)].pendingBytes > limit { streams[Int(stream)].isBlocked = true }
+        setPendingBytes(streams[Int(stream)].pendingBytes + delivery.byteCount, of: stream)
+        let pending = streams[Int(stream)].pendingBytes
+        if pending > options.sharedByteLimit - pendingBytes, pending > allowance {
+            streams[Int(stream)].isBlocked = true
+        }
+    }
+
+    /// What a stream may have unwritten whatever the others have.
+    var allowance: Int { min(options.streamByteLimit, options.crowdByteLimit / max(1, busyStreams)) }
+
+    func setPendingBytes(_ count: Int, of stream: Int32) {
+        let before = exchange(&streams[Int(stream)].pendingBytes, with: count)
+        pendingBytes += count - before
+        busyStreams += count.signum() - before.signum()
     }
 }

@@ -31,7 +31,9 @@ extension WatchHub {
         guard let turn = nextTurn(through: through) else { return canContinue(through: through) }
         cancelCompacted(turn, compactedRevision: history.compactedRevision)
         if scans[turn].cursor <= through, indexes[scans[turn].index].members.count > 0 {
-            try read(turn, through: through, history: history, byteBudget: byteBudget)
+            // What is read goes out as one response.
+            let bytes = pendingBytes > options.crowdByteLimit ? min(byteBudget, allowance) : byteBudget
+            try read(turn, through: through, history: history, byteBudget: bytes)
         }
         nextScan = turn + 1
         if scans[turn].cursor > currentRevision || indexes[scans[turn].index].members.count == 0 { finish(turn) }

@@ -23,7 +23,7 @@ extension WatchHub {
         streams[Int(slot)].progressRequested = false
         if streams[Int(slot)].unfinished != nil { endResponse(on: slot) }
         for watcher in streams[Int(slot)].watchers.values.sorted() { drop(watcher) }
-        pendingBytes -= streams[Int(slot)].pendingBytes
+        setPendingBytes(0, of: slot)
         streams[Int(slot)] = WatchStream()
         freeStreams.append(slot)
     }
@@ -149,8 +149,8 @@ extension WatchHub {
     package func streamWritten(_ id: WatchStreamID, bytes: Int) {
         guard let stream = streamSlots[id] else { return }
         let pending = max(0, streams[Int(stream)].pendingBytes - max(0, bytes))
-        pendingBytes -= exchange(&streams[Int(stream)].pendingBytes, with: pending) - pending
-        guard streams[Int(stream)].isBlocked, pending <= options.streamByteLimit / 2 else { return }
+        setPendingBytes(pending, of: stream)
+        guard streams[Int(stream)].isBlocked, pending <= allowance / 2 else { return }
         streams[Int(stream)].isBlocked = false
         if streams[Int(stream)].unfinished != nil { continuing.append(stream) } else { release(stream) }
     }

@@ -13,6 +13,9 @@ package struct WatchOptions: Sendable {
     /// What all streams together may have unwritten beyond that, each at most half of what the others leave. A compaction cancels a
     /// watcher that is set aside, so that is for clients that are far behind, not for a burst on a long link.
     package var sharedByteLimit = 0
+    /// What the streams with unwritten bytes divide among them, if they are too many for ``streamByteLimit`` each. Events do not wait
+    /// for memory, so this keeps a crowd of slow watchers from taking that of other calls.
+    package var crowdByteLimit = 64 << 20
     /// When a revision brings a batch over this many bytes of events, the next revision begins a new response, so that
     /// a busy applier does not make one giant response.
     package var responseByteLimit = 1 << 20

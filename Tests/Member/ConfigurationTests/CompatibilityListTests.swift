@@ -25,7 +25,7 @@ import Testing
     /// What is different beyond that, and why.
     private static let differences: [String: String] = [
         "max-concurrent-streams":
-            "when not given, a client may have 16,384 streams on a connection instead of four billion",
+            "when not given, a client may have a million streams on a connection instead of four billion",
         "compaction-batch-limit": "when not given, a batch is 250 revisions, so that no write waits for one",
         "compaction-sleep-interval":
             "when not given, the pause is as long as the batch took, so compacting takes at most half of a core",

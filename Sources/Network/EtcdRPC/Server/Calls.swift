@@ -223,6 +223,14 @@ public struct StreamCall: Sendable {
         }
     }
 
+    /// Whether the queue is also no longer than `limit`. If not, the handler is told `writable` when that is worth asking again. Only on
+    /// `eventLoop`.
+    package func isWritable(upTo limit: Int) -> Bool {
+        guard case .stream(let stream) = carrier, stream.outbound.pendingBytes > limit else { return isWritable }
+        stream.producerWaits = true
+        return false
+    }
+
     /// Sends the response headers with `metadata`, before the first message.
     public func sendHeaders(_ metadata: Metadata = Metadata()) {
         carrier.onLoop(stream: { $0.sendHead(metadata) }, local: { $0.sendHead(metadata) })

@@ -167,7 +167,7 @@ final class WatchStreamHandler: StreamHandler, @unchecked Sendable {
     func finishDelivery() -> Int? {
         guard !isOver else { return nil }
         sendPacked()
-        return call.isWritable ? takeWritten() : nil
+        return takeWritten()
     }
 
     private func sendPacked() {
@@ -187,8 +187,10 @@ final class WatchStreamHandler: StreamHandler, @unchecked Sendable {
         packed.removeAll(keepingCapacity: true)
     }
 
+    /// A short queue counts as written. All those together must be bounded too.
     private func takeWritten() -> Int? {
-        guard unreported > 0 else { return nil }
+        let share = WatchService.unwrittenLimit / max(1, watch.openStreams.load(ordering: .relaxed))
+        guard unreported > 0, call.isWritable(upTo: share) else { return nil }
         defer { unreported = 0 }
         return unreported
     }

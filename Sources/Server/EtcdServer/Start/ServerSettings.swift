@@ -33,9 +33,9 @@ extension Server.Configuration {
         // In JSON, bytes take a third more, and there is some text around them.
         maximumHTTPBody = 2 * maximumMessageSize
         let grpc = configuration.grpc
-        // etcd's default means no limit, and so does zero; this server then applies its own.
+        // etcd's default means no limit, and so does zero. A million watch streams would take it over 30 GB.
         let streams = grpc.maximumConcurrentStreams
-        if streams != .max && streams != 0 { maximumConcurrentStreams = streams }
+        maximumConcurrentStreams = streams != .max && streams != 0 ? streams : 1_000_000
         minimumPingInterval =
             grpc.keepaliveMinimumMilliseconds > 0
             ? .milliseconds(grpc.keepaliveMinimumMilliseconds) : Self.standardPingInterval
