@@ -2,13 +2,16 @@
 
 import json
 import shutil
+import subprocess
 import urllib.request
 from pathlib import Path
 
 import pytest
 
+from harness import settings
 from harness.api import Failure
 from harness.cluster import OURS
+from harness.member import clean_environment
 from harness.waiting import wait_until
 from test_checksums import etcdutl
 from test_damage import MARK, damage
@@ -210,6 +213,22 @@ def test_a_compaction_does_not_hide_the_keys_of_another_cluster(cluster_with, si
     member.launch()
     assert_waits(member, state="undecided", relation="unknown")
     assert MARK in database(member).read_bytes()
+
+
+def test_a_members_own_file_takes_a_snapshot_after_a_crash_and_etcds_defragmentation(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS, snapshot_count=100, snapshot_catchup_entries=5)
+    leader, member = cluster.leader(), cluster.followers()[0]
+    member.put("deleted")
+    member.ask("Maintenance.Defragment")
+    member.put("not in the file")
+    member.kill()
+    subprocess.run([settings.ETCDCTL, "defrag", "--data-dir", member.data_dir], check=True, env=clean_environment())
+    leader.ask("KV.DeleteRange", key=b"deleted")
+    for _ in range(150):
+        revision = leader.put("other").header.revision
+    leader.ask("KV.Compact", revision=revision, physical=True)
+    member.start()
+    assert WAITS not in member.log() and set_aside(member) == []
 
 
 def test_a_wrong_store_and_its_copy_do_not_outvote_the_right_one(cluster_with):

@@ -264,3 +264,17 @@ def test_a_first_member_that_starts_empty_with_its_first_flags(cluster_with, com
     else:
         replace_as_advised(first, advised)
         wait_value(cluster.members, b"old")
+
+
+def test_a_first_member_that_starts_empty_beside_one_old_member(cluster_with) -> None:
+    cluster = cluster_with(OURS, strict_reconfig_check=False)
+    (first,), old, down = list(cluster.members), cluster.add(OURS), cluster.add(OURS)
+    assert first.id and old.id
+    old.put("key", "old")
+    down.kill()
+    first.kill()
+    shutil.rmtree(first.data_dir)
+    first.launch()
+    wait_until(lambda: "waits for a decision" in first.log(), "it to refuse clients")
+    _, report = choice(cluster, old, "snapshot save")
+    assert "Stop it" not in repr(report), report

@@ -168,6 +168,7 @@ package struct DataDirectory {
             clusterID: restored.clusterID)
         stateMachine.thresholds = surroundings.thresholds
         try restored.takeSentDatabase(stateMachine, backend: &backend)
+        let isOwnFile = restored.fits(backend)
         try restored.replaceMissingSnapshot(backend, in: snapshots, servesStoreV2: configuration.v2.isEnabled)
         if !isNew {
             if configuration.forcesNewCluster { try restored.refuseToForceIfRemoved(backend) }
@@ -189,7 +190,9 @@ package struct DataDirectory {
         if !isNew && configuration.forcesNewCluster { applier.leaveLogBehind(through: restored.hardState.commit) }
         try restored.checkLog()
         try restored.commitApplied(backend)
-        let history = try explaining("cannot read the database") { try historyFile.load(restored, applier) }
+        let history = try explaining("cannot read the database") {
+            try historyFile.load(restored, applier, isOwnFile: isOwnFile)
+        }
         if history.opponents.isEmpty {
             try explaining("cannot clear \(paths.member)") { try historyFile.decision.remove() }
         }

@@ -79,6 +79,13 @@ package struct RestoredLog {
         return index == first ? snapshot.metadata.term : entries[Int(index - first - 1)].term
     }
 
+    /// Whether `backend` lists this member and ends with one of these entries, as its own does after etcd or its tools have written it.
+    func fits(_ backend: Backend) -> Bool {
+        // etcd 3.4 stores no term.
+        guard let term = term(at: backend.consistentIndex), [0, term].contains(backend.term) else { return false }
+        return (try? backend.get(.members, Array(Identity.text(memberID).utf8))) != nil
+    }
+
     /// The members after the snapshot and all entries.
     var members: (voters: Set<UInt64>, learners: Set<UInt64>) { Self.members(after: snapshot, entries) }
 

@@ -318,6 +318,7 @@ package final class MemberCore {
             commitWatchdog.heard(from: message.from, index: message.index)
         }
         if message.type == .propose && keepsForLater(message) { return }
+        if confState.voters.count == 1, isLeader, history.ignores(message, members: applier.cluster) { return }
         guard history.follows(message) else { return }
         if message.type == .append, message.term >= term { announcedCommit = message.commit }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }

@@ -99,7 +99,7 @@ struct Comparisons {
         state = .pausing(out.order(.pause(facts.pause)))
     }
 
-    /// The only voter is its own majority, unless a leader of another history counts it as a member. That happens to the first member
+    /// The only voter is its own majority, unless another history counts it as a member. That happens to the first member
     /// of a cluster when it starts empty with its first flags.
     private mutating func standAlone(_ facts: Integrity.Facts, _ out: inout Outbox) {
         revision = facts.position.revision

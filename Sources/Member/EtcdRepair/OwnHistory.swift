@@ -1,5 +1,6 @@
 import EtcdDataDirectory
 import EtcdInvariants
+import EtcdMembership
 import EtcdRaftMessages
 
 /// What a running member knows about its own history. It follows every entry that is applied, and every snapshot of a leader.
@@ -19,7 +20,7 @@ package struct OwnHistory {
     private var labels: [Lineage] = []
     /// The leader that has shown another history.
     private var stranger: (id: UInt64, term: UInt64)?
-    /// That leader, if it was heard since the last change of the dispute.
+    /// Who counts the only voter as a member of another cluster with its ID, if that was heard since the last change of the dispute.
     package private(set) var claimant: UInt64?
 
     /// - Parameter records: the hash of leases, users and roles in the store, which has the entries up to `index`.
@@ -62,9 +63,20 @@ package struct OwnHistory {
         case .append, .heartbeat: break
         default: return true
         }
-        guard stranger?.id == message.from, stranger?.term == message.term else { return true }
-        claimant = message.from
-        return false
+        return stranger?.id != message.from || stranger?.term != message.term
+    }
+
+    /// Whether the only voter must keep `message` from Raft, since it does not know the sender. A leader shows that a majority has
+    /// gone on elsewhere. A lone member may be a leftover, unless it has more than this one, which began empty.
+    package mutating func ignores(_ message: Message, members cluster: @autoclosure () -> Cluster) -> Bool {
+        switch message.type {
+        case .append, .heartbeat, .snapshot, .preVote, .vote:
+            guard cluster().members[message.from] == nil else { return false }
+        default: return false
+        }
+        let hasMore = record.lineage.origin == Lineage.empty && message.index > record.lineage.through
+        if message.type == .heartbeat || message.type == .preVote && hasMore { claimant = message.from }
+        return true
     }
 
     package mutating func dispute(with opponents: Set<UInt64>) { (record.opponents, claimant) = (opponents, nil) }

@@ -203,7 +203,10 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
             let other = MemberState(id: 1, clusterID: 0xC2)
             $0.endpoints.append(EndpointFacts(url: "other:2379", isGiven: true, status: .success(other)))
         },
-        Case("a member that was removed still runs", ["critical members"], exit: 2) {
+        Case(
+            "a member that was removed still runs", ["critical members"], exit: 2,
+            commands: [save(9).replacing(/^\S+/, with: "old:2379")]
+        ) {
             let old = MemberState(id: 9, clusterID: 0xC1)
             $0.endpoints.append(EndpointFacts(url: "old:2379", isGiven: true, status: .success(old)))
         },

@@ -9,14 +9,14 @@ extension Examination {
 
     /// The member is a cluster of its own, and the leader of another one with the same ID has it on its list.
     private mutating func claim(on member: MemberView, _ standing: MemberStanding) {
-        let (name, serving) = (member.label, view.voters.filter { $0.isServing && $0.id != member.id })
+        let (name, others) = (member.label, view.voters.filter { $0.id != member.id })
         add(
             .critical, member,
             "\(described([member])) refuses clients: it has begun a cluster of its own, as after a start with an empty or a restored "
-                + "directory, and was claimed by a leader that has the old one. "
-                + (serving.isEmpty
-                    ? "Give the others as --endpoints to see theirs." : "The others: \(described(serving))."))
-        if !serving.isEmpty {
+                + "directory, and was claimed by a member of the old one. "
+                + (others.isEmpty
+                    ? "Give the others as --endpoints to see theirs." : "The others: \(described(others))."))
+        if others.contains(where: \.isServing) {
             offer(
                 member, "If their data is the right one, stop \(name), move its data directory aside, and replace it.",
                 replacement(of: member))

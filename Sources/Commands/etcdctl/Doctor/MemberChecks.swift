@@ -37,17 +37,17 @@ extension Examination {
         let advertised = view.members.flatMap(\.advertised).map(\.url)
         for endpoint in view.endpoints where endpoint.isGiven {
             switch endpoint.status {
-            case .success(let state) where !view.members.contains { $0.id == state.id } && endpoint.read?.value != nil:
-                add(
-                    .critical,
-                    "\(endpoint.url) is \(NumberText.hex(state.id)), which has a quorum although \(Self.names(view.members)) "
-                        + "\(view.members.count == 1 ? "does" : "do") not list it: there are two clusters with one ID, and nothing shows which is right. Examine each alone.",
-                    [writer.line(["doctor"], at: [endpoint.url])])
             case .success(let state) where !view.members.contains { $0.id == state.id }:
                 add(
                     .critical,
-                    "\(endpoint.url) is \(NumberText.hex(state.id)), which the cluster does not list: it was removed, "
-                        + "or is left from before a recovery. Stop it, since its clients see another store.")
+                    "\(endpoint.url) is \(NumberText.hex(state.id)) (revision \(state.revision)), which is not on the list of "
+                        + "\(described(view.members)), so its clients see another store. It was removed, or is left from before a "
+                        + "recovery, or they have begun anew by mistake and it has the only copy. Save it before you stop either side.",
+                    [
+                        writer.line(
+                            ["snapshot", "save", "\(NumberText.hex(state.id))-\(Int(facts.now)).db"], at: [endpoint.url]
+                        )
+                    ])
             case .failure(let obstacle) where !advertised.contains(endpoint.url) && !isUnderRepair(endpoint):
                 let level: Diagnosis.Level =
                     obstacle.kind == .access ? .unchecked : view.members.isEmpty ? .critical : .warning
@@ -212,7 +212,7 @@ extension Examination {
     mutating func lag() {
         let closed = view.members.filter { $0.listed.isLearner && $0.isServing && $0.status == nil }
         if !closed.isEmpty { add(.note, "Not known of \(Self.names(closed)): no user can log in at a learner.") }
-        let open = view.members.filter { member in !closed.contains { $0.id == member.id } }
+        let open = view.members.filter { member in !member.awaitsDecision && !closed.contains { $0.id == member.id } }
         for (member, behind) in known("status", among: open, { $0.endpoint?.entriesBehind }) where behind > 0 {
             add(
                 .warning, member,

@@ -132,7 +132,8 @@ package struct HistoryFile: Sendable {
     func load(_ log: RestoredLog) -> HistoryRecord { continuing(stored, log) }
 
     /// The same for a database that is open. At the first start after a restore, that is where the history begins.
-    func load(_ log: RestoredLog, _ applier: Applier) throws -> HistoryRecord {
+    /// - Parameter isOwnFile: ``RestoredLog/fits(_:)``, before this start has changed either.
+    func load(_ log: RestoredLog, _ applier: Applier, isOwnFile: Bool) throws -> HistoryRecord {
         var record = stored
         let (start, backend) = (log.snapshot.metadata, applier.backend)
         let isNewFile = backend.database.hasNewChecksums
@@ -145,10 +146,7 @@ package struct HistoryFile: Sendable {
             try? write(record)
         } else if isNewFile {
             record.confirmedRevision = backend.consistentIndex == 0 ? 0 : nil
-            // etcd or its tools have worked on this member's own file, which ends where its log does.
-            if record.isExchanged, backend.consistentIndex >= log.hardState.commit,
-                log.term(at: backend.consistentIndex) != nil
-            {
+            if record.isExchanged, isOwnFile {
                 record.isExchanged = false
                 try? write(record)
             }
