@@ -86,3 +86,24 @@ def test_watchers_that_fall_behind_keep_their_streams_and_harm_nobody(member_wit
         assert outcomes(at_once(client, "KV.Range", [{"key": b"other"}] * 10)) == {"OK": 10}
         assert watchers() == streams
     client.close()
+
+
+def test_an_event_with_all_values_of_the_store_holds_up_nobody(member_with):
+    client = Client((member := member_with(None, "--unsafe-no-fsync").start()).endpoint)
+    for start in range(0, 540, 20):
+        assert outcomes(at_once(client, "KV.Put", [{"key": b"w%d" % (start + n), "value": bytes(1 << 20)} for n in range(20)])) == {"OK": 20}
+    client.call("KV.Put", key=b"other", value=bytes(20_000))
+    create = api().messages.WatchRequest(create_request={"key": b"w", "range_end": b"x", "prev_kv": True}).SerializeToString()
+
+    def sent(name: str) -> float:
+        return metrics.scrape(f"http://{member.endpoint}")[f"etcd_debugging_mvcc_{name}_total"].value()
+
+    with socket.create_connection(("127.0.0.1", member.port)) as slow:
+        slow.sendall(PREFACE + frame(SETTINGS, 0, 0) + frame(HEADERS, END_HEADERS, 1, head(b"/etcdserverpb.Watch/Watch"))
+                     + frame(DATA, 0, 1, b"\0" + len(create).to_bytes(4, "big") + create))
+        wait_until(lambda: sent("watcher") == 1, "the watcher")
+        client.call("KV.DeleteRange", key=b"w", range_end=b"x")
+        wait_until(lambda: sent("events") == 540, "the event")
+        assert outcomes(at_once(client, "KV.Range", [{"key": b"other"}] * 10)) == {"OK": 10}
+        assert sent("watcher") == 1
+    client.close()

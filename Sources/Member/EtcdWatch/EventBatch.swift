@@ -23,6 +23,8 @@ struct EventBatch {
     private(set) var touched: [Int32] = []
     /// The bytes of key-value pairs in the batch.
     private(set) var byteCount = 0
+    /// The bytes of the previous pairs that were read for it. Beside a tombstone they are nearly all of an event.
+    private(set) var previousBytes = 0
     /// The last bodies assembled from several events, without and with previous pairs. Other watchers often want them, too.
     private var lastPlain: (events: [Int32], bytes: [UInt8])?
     private var lastWithPrevious: (events: [Int32], bytes: [UInt8])?
@@ -110,7 +112,7 @@ struct EventBatch {
         touched.removeAll(keepingCapacity: true)
         events.removeAll(keepingCapacity: true)
         cells.removeAll(keepingCapacity: true)
-        byteCount = 0
+        (byteCount, previousBytes) = (0, 0)
         (lastPlain, lastWithPrevious) = (nil, nil)
     }
 
@@ -136,11 +138,13 @@ struct EventBatch {
     }
 
     /// The pair that an event has replaced, which is read from the store once.
-    private mutating func previous(of event: Int32, in history: any WatchHistory) -> [UInt8]? {
+    @discardableResult
+    mutating func previous(of event: Int32, in history: any WatchHistory) -> [UInt8]? {
         if let known = events[Int(event)].previous { return known }
         let change = events[Int(event)].change
         let found = change.isCreate ? nil : history.previous(of: change.key, before: change.revision)
         events[Int(event)].previous = .some(found)
+        previousBytes += found?.count ?? 0
         return found
     }
 

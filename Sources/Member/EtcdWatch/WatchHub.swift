@@ -94,11 +94,9 @@ package final class WatchHub {
         }
         var last = currentRevision
         for change in changes[start...] {
-            if change.revision != last, batch.byteCount > options.responseByteLimit {
-                flush(revision: last, history: history)
-            }
+            if change.revision != last, isBatchFull { flush(revision: last, history: history) }
             last = change.revision
-            match(change, index: syncedIndex)
+            match(change, index: syncedIndex, history: history)
         }
         currentRevision = revision
         flush(revision: revision, history: history)
@@ -132,8 +130,10 @@ package final class WatchHub {
         return last == revision
     }
 
+    var isBatchFull: Bool { batch.byteCount + batch.previousBytes > options.responseByteLimit }
+
     /// Adds `change` to the batch for every watcher of an index that it concerns.
-    func match(_ change: WatchChange, index: Int) {
+    func match(_ change: WatchChange, index: Int, history: any WatchHistory) {
         chains.removeAll(keepingCapacity: true)
         indexes[index].appendChains(of: change.key, to: &chains)
         guard !chains.isEmpty else { return }
@@ -149,6 +149,10 @@ package final class WatchHub {
                     } else {
                         if event < 0 { event = batch.append(change) }
                         batch.add(event, to: slot, in: &table)
+                        // Fragments read theirs as they go.
+                        if table[slot].traits.intersection([.previousKeyValue, .fragments]) == .previousKeyValue {
+                            batch.previous(of: event, in: history)
+                        }
                     }
                 }
                 slot = next

@@ -23,7 +23,7 @@ extension WatchHub {
     ///   - history: The store's latest view. When it is behind the hub the scans stop at its end.
     ///   - byteBudget: About how many bytes of history to read.
     /// - Returns: Whether another step with the same view would make progress.
-    /// - Throws: What `history` throws, or a ``WatchHistoryError``; the step has then had no effect.
+    /// - Throws: What `history` throws, or a ``WatchHistoryError``; the step then ends after its last response.
     @discardableResult
     package func catchUpStep(history: any WatchHistory, byteBudget: Int = 1 << 20) throws -> Bool {
         let through = min(currentRevision, history.currentRevision)
@@ -88,10 +88,14 @@ extension WatchHub {
                 guard revision >= last, revision <= through else {
                     throw WatchHistoryError.disorder(revision: revision)
                 }
-                sub = revision == last ? sub + 1 : 0
-                last = revision
-                match(
-                    try WatchChange(isDelete: isDelete, revision: revision, sub: sub, stored: stored), index: index)
+                let change = try WatchChange(
+                    isDelete: isDelete, revision: revision, sub: revision == last ? sub + 1 : 0, stored: stored)
+                if revision != last, isBatchFull {
+                    flush(revision: currentRevision, history: history)
+                    scans[turn].cursor = revision
+                }
+                (last, sub) = (revision, change.sub)
+                match(change, index: index, history: history)
             }
             guard next > last else {
                 throw WatchHistoryError.noProgress(from: from, next: next)

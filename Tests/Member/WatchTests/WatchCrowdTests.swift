@@ -32,4 +32,24 @@ import Testing
         }
         #expect(events == 500 * count)
     }
+
+    /// Many clients take no message above 4 MiB, and one that resumes would get the same again.
+    @Test(arguments: [false, true])
+    func previousValuesCountForTheSizeOfAResponse(isSynced: Bool) throws {
+        var (options, store) = (WatchOptions(clusterID: 1, memberID: 1), TestStore())
+        options.responseByteLimit = 5_000
+        store.apply((0..<100).map { ("k\($0)", String(repeating: "v", count: 1_000)) })
+        let hub = WatchHub(options: options, currentRevision: store.currentRevision)
+        var request = WatchCreate(key: [0x6b], rangeEnd: [0x6c])
+        (request.previousKeyValue, request.startRevision) = (true, store.currentRevision + 1)
+        hub.openStream(WatchStreamID(0))
+        if isSynced { hub.create(request, on: WatchStreamID(0)) }
+        for key in 0..<100 { store.apply([("k\(key)", nil)]) }
+        hub.commit(revision: store.currentRevision, changes: store.posted(after: hub.currentRevision), history: store)
+        if !isSynced { hub.create(request, on: WatchStreamID(0)) }
+        while try hub.catchUpStep(history: store) {}
+        let responses = hub.drainOutput()
+        #expect(responses.map(\.eventCount).reduce(0, +) == 100)
+        #expect(responses.allSatisfy { $0.byteCount < 6_500 })
+    }
 }

@@ -27,8 +27,10 @@ final class SharedBodies: Sendable {
     init(in budget: SharedBudget) { self.budget = budget }
 
     func use(_ bytes: [UInt8], for connection: UInt64) -> Use {
+        // One event can have a whole store's values, and must not stop all other responses while it is read.
+        let counted = min(bytes.count, budget.limit / 4)
         entries.withLock {
-            $0[Self.address(of: bytes), default: Entry(claim: budget.adopt(bytes.count, for: connection))].uses += 1
+            $0[Self.address(of: bytes), default: Entry(claim: budget.adopt(counted, for: connection))].uses += 1
         }
         return Use(bytes, of: self)
     }
