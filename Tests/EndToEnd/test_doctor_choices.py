@@ -278,3 +278,28 @@ def test_a_first_member_that_starts_empty_beside_one_old_member(cluster_with) ->
     wait_until(lambda: "waits for a decision" in first.log(), "it to refuse clients")
     _, report = choice(cluster, old, "snapshot save")
     assert "Stop it" not in repr(report), report
+
+
+def test_a_first_member_that_has_begun_anew_hears_no_old_leader_while_it_starts(cluster_with) -> None:
+    """The leader is genuine, so its messages carry no lineage."""
+    cluster = cluster_with("3.5", strict_reconfig_check=False)
+    (first,), others = list(cluster.members), [cluster.add("3.5"), cluster.add("3.5")]
+    first.kill()
+    shutil.rmtree(first.data_dir)
+    for member in others:
+        member.kill()
+    first.kind = OURS
+    first.start()
+    first.put("key", "the only copy")
+    first.stop()
+    for member in others:
+        member.launch()
+    wait_value(others, None)
+    for _ in range(3):
+        first.launch()
+        wait_until(lambda: "waits for a decision" in first.log(), "it to refuse clients")
+        first.kill()
+    for member in others:
+        member.kill()
+    first.start("--force-new-cluster")
+    wait_value([first], b"the only copy")

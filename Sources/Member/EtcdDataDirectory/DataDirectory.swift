@@ -190,8 +190,13 @@ package struct DataDirectory {
         if !isNew && configuration.forcesNewCluster { applier.leaveLogBehind(through: restored.hardState.commit) }
         try restored.checkLog()
         try restored.commitApplied(backend)
-        let history = try explaining("cannot read the database") {
+        var history = try explaining("cannot read the database") {
             try historyFile.load(restored, applier, isOwnFile: isOwnFile)
+        }
+        // Whoever forces a new cluster has decided for this store.
+        if configuration.forcesNewCluster, !history.opponents.isEmpty {
+            history.opponents = []
+            try explaining("cannot end the dispute in \(paths.member)") { try historyFile.write(history) }
         }
         if history.opponents.isEmpty {
             try explaining("cannot clear \(paths.member)") { try historyFile.decision.remove() }

@@ -87,7 +87,7 @@ package struct RestoredLog {
     }
 
     /// The members after the snapshot and all entries.
-    var members: (voters: Set<UInt64>, learners: Set<UInt64>) { Self.members(after: snapshot, entries) }
+    package var members: (voters: Set<UInt64>, learners: Set<UInt64>) { Self.members(after: snapshot, entries) }
 
     /// The members after `snapshot` and `entries`, if no change among them is refused.
     static func members(

@@ -182,6 +182,12 @@ package final class MemberCore {
     var electedAt: Int64?
     /// When the last message from the leader arrived.
     var leaderHeardAt: Int64 = 0
+    /// What the log shows at the start, before it is applied: how far it is committed, and whether it ends with this member as the only voter.
+    package var start = (commit: UInt64(0), isOnlyVoter: false)
+    var isOnlyVoter: Bool {
+        appliedIndex < start.commit
+            ? start.isOnlyVoter : confState.voters.count == 1 && confState.voters.contains(settings.memberID)
+    }
     /// The commit index in the last append, which is ahead of this member's own while it catches up.
     private(set) var announcedCommit: UInt64 = 0
     /// Since when a peer has been connected without a break, on the clock of `now`; nil if it is not connected.
@@ -318,7 +324,7 @@ package final class MemberCore {
             commitWatchdog.heard(from: message.from, index: message.index)
         }
         if message.type == .propose && keepsForLater(message) { return }
-        if confState.voters.count == 1, isLeader, history.ignores(message, members: applier.cluster) { return }
+        if isOnlyVoter, history.ignores(message, members: applier.cluster) { return }
         guard history.follows(message) else { return }
         if message.type == .append, message.term >= term { announcedCommit = message.commit }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }

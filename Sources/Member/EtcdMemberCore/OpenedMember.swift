@@ -54,6 +54,9 @@ package struct OpenedMember {
         needs.thresholds = surroundings.thresholds.store
         var directory = try DataDirectory.open(configuration, needs, joining: joined, comparison: comparison)
         let core = try directory.makeCore(configuration, surroundings)
+        core.start = (
+            directory.restored.hardState.commit, directory.restored.members.voters == [directory.restored.memberID]
+        )
         // Raft has the entries now, and frees them when it can.
         directory.restored.entries = []
         return OpenedMember(core: core, directory: directory)

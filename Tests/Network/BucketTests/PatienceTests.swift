@@ -9,7 +9,9 @@ import Testing
         private let kind: ObjectStoreError.Kind
         private var calls = 0
 
-        init(failing: ClosedRange<Int>, _ kind: ObjectStoreError.Kind = .transient) { (self.failing, self.kind) = (failing, kind) }
+        init(failing: ClosedRange<Int>, _ kind: ObjectStoreError.Kind = .transient) {
+            (self.failing, self.kind) = (failing, kind)
+        }
 
         private final class Source: ByteSource {
             let store: FlakyStore

@@ -16,7 +16,9 @@ extension BackupArchive {
         let ends = try survey().ends
         guard let (line, base) = try newestBase(from: own, among: ends, cutoff: cutoff) else { return count }
         let passed = Ancestry(ends).lines(leadingTo: [line.opening, base])
-        let old = ends.filter { $0.line.number < line.number && $0.head != nil && passed.contains($0.line.opening.lineID) }
+        let old = ends.filter {
+            $0.line.number < line.number && $0.head != nil && passed.contains($0.line.opening.lineID)
+        }
         if !old.isEmpty { try readDatabase(base, of: line) { _ in } }
         for end in old { count += try remove(end.line.number) }
         return count

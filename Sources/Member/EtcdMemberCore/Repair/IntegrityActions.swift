@@ -63,6 +63,8 @@ extension MemberLoop {
     func follow(_ decision: Decision) {
         guard integrity.isDisputed else { return }
         if decision == .keep { return carryOut(integrity.keepStore()) }
+        // Nobody could give it a store, and it would end at every start.
+        guard !core.isOnlyVoter else { return }
         core.distrustStore(
             .differs, "its store differs from that of another member, and an operator has decided against it")
     }
