@@ -262,10 +262,13 @@ import Testing
         #expect(!frozen.serverChannel.isActive)
     }
 
-    @Test func aBodyThatManyStreamsSendCountsOnce() throws {
-        let (memory, event) = (ResponseMemory(limit: 1_000_000), [UInt8](repeating: 1, count: 400_000))
+    /// Ten bodies fit into the events' own memory.
+    @Test(arguments: [(1, 0), (10, 0), (11, 400_000)])
+    func aBodyThatManyStreamsSendCountsOnce(bodies: Int, counted: Int) throws {
+        let memory = ResponseMemory(limit: 1_000_000)
+        let events = (0..<bodies).map { [UInt8](repeating: UInt8($0), count: 400_000) }
         let method = Method.stream { call in
-            call.send(parts: [[1], event])
+            for event in events { call.send(parts: [[1], event]) }
             return Idle()
         }
         let clients = try (0..<3).map { _ in
@@ -278,7 +281,7 @@ import Testing
             for index in 0..<10 { try client.write(Frame.call("/t.T/Watch", stream: UInt32(2 * index + 1))) }
         }
         #expect(clients.map(\.channel.isActive) == [true, true, true])
-        #expect((400_000..<401_000).contains(memory.used))
+        #expect((counted..<counted + 3_000).contains(memory.used))
         for client in clients { client.channel.close(promise: nil) }
         for client in clients { client.loop.run() }
         #expect(memory.used == 0)
