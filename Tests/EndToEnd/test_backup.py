@@ -284,7 +284,8 @@ def test_changes_keep_their_dates_across_a_restart_while_the_store_is_away(backi
     (directory / "away").rename(directory / "backup")
     backed_up(member.start())
     for revision, moment in list(moments.items())[:-1]:
-        assert f"at revision {revision} " in succeeds("backup", "restore", url, "--data-dir", directory / str(revision), "--at-time", moment)
+        said = succeeds("backup", "restore", url, "--data-dir", directory / str(revision), "--at-time", moment)
+        assert f"at revision {revision} " in said
 
 
 def test_a_member_serves_before_its_key_is_there(member_with, url, directory):
@@ -294,9 +295,10 @@ def test_a_member_serves_before_its_key_is_there(member_with, url, directory):
     shutil.copy(KEY, directory / "key.new")
     (directory / "key.new").rename(directory / "key")
     backed_up(member)
-    [verdict] = json.loads(succeeds("backup", "verify", url, "--key-file", KEY, "--scratch-dir", directory, "-w", "json"))
+    verify = ["backup", "verify", url, "--key-file", KEY, "--scratch-dir", directory]
+    [verdict] = json.loads(succeeds(*verify, "-w", "json"))
     assert (verdict["toRevision"], verdict["problems"]) == (2, [])
-    assert "older than --max-age" in utl("backup", "verify", url, "--key-file", KEY, "--scratch-dir", directory, "--max-age", "1ms").stdout
+    assert "older than --max-age" in utl(*verify, "--max-age", "1ms").stdout
 
 
 def test_no_token_of_a_login_is_in_the_backup(backing_up, directory):
@@ -393,7 +395,8 @@ def test_another_cluster_at_the_url_hides_nothing_of_a_line(with_standby, backin
     with_standby.stop()
     backing_up(*flags).stop()
     assert "line 1 at revision 4 " in succeeds("backup", "restore", url, "--dry-run", "--line", 1)
-    assert "restored line 1 at revision 4 " in succeeds("backup", "restore", url, "--data-dir", directory / "standby", "--line", 1)
+    assert "restored line 1 at revision 4 " in succeeds(
+        "backup", "restore", url, "--data-dir", directory / "standby", "--line", 1)
     max((directory / "backup/000001/log").iterdir()).write_bytes(b"damaged")
     assert "choose one with --line" in utl("backup", "restore", url, "--dry-run", "--key-file", KEY).stderr
 

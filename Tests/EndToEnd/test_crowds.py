@@ -91,7 +91,8 @@ def test_watchers_that_fall_behind_keep_their_streams_and_harm_nobody(member_wit
 def test_an_event_with_all_values_of_the_store_holds_up_nobody(member_with):
     client = Client((member := member_with(None, "--unsafe-no-fsync").start()).endpoint)
     for start in range(0, 540, 20):
-        assert outcomes(at_once(client, "KV.Put", [{"key": b"w%d" % (start + n), "value": bytes(1 << 20)} for n in range(20)])) == {"OK": 20}
+        puts = [{"key": b"w%d" % (start + number), "value": bytes(1 << 20)} for number in range(20)]
+        assert outcomes(at_once(client, "KV.Put", puts)) == {"OK": 20}
     client.call("KV.Put", key=b"other", value=bytes(20_000))
     create = api().messages.WatchRequest(create_request={"key": b"w", "range_end": b"x", "prev_kv": True}).SerializeToString()
 

@@ -194,7 +194,8 @@ def test_a_database_of_another_cluster_is_not_replaced(cluster_with, missed):
 
 
 @pytest.mark.parametrize("situation", ["in its log", "before its snapshot", "needs a snapshot"])
-def test_a_compaction_does_not_hide_the_keys_of_another_cluster(cluster_with, situation):
+@pytest.mark.parametrize("with_checksums", [False, True])
+def test_a_compaction_does_not_hide_the_keys_of_another_cluster(cluster_with, situation, with_checksums):
     (other,) = filled(cluster_with, OURS).members
     other.stop()
     options = {} if situation == "in its log" else {"snapshot_count": 100, "snapshot_catchup_entries": 5}
@@ -210,6 +211,8 @@ def test_a_compaction_does_not_hide_the_keys_of_another_cluster(cluster_with, si
     if member.process is not None:
         member.stop()
     shutil.copy(database(other), database(member))
+    if with_checksums:
+        shutil.copy(other.data_dir / "member/checksums", member.data_dir / "member")
     member.launch()
     assert_waits(member, state="undecided", relation="unknown")
     assert MARK in database(member).read_bytes()

@@ -143,7 +143,7 @@ package struct DamagedDirectory {
         let isCorrupt = damage.kind == .corrupt
         let foreignPut =
             isCorrupt ? successor.firstDifference(from: view, since: 0) : successor.firstForeignPut(in: view)
-        let isOwn = isCorrupt ? !history.isExchanged : history.isConfirmed
+        let isOwn = restored.owns(own) != false && (isCorrupt ? !history.isExchanged : history.isConfirmed)
         let isCovered = foreignPut == nil && (isOwn || successor.knowsAllKeys(of: view))
         if isCovered { return true }
         // First the room that the mark needs.

@@ -168,7 +168,7 @@ package struct DataDirectory {
             clusterID: restored.clusterID)
         stateMachine.thresholds = surroundings.thresholds
         try restored.takeSentDatabase(stateMachine, backend: &backend)
-        let isOwnFile = restored.fits(backend)
+        let isOwnFile = restored.owns(backend)
         try restored.replaceMissingSnapshot(backend, in: snapshots, servesStoreV2: configuration.v2.isEnabled)
         if !isNew {
             if configuration.forcesNewCluster { try restored.refuseToForceIfRemoved(backend) }

@@ -79,11 +79,17 @@ package struct RestoredLog {
         return index == first ? snapshot.metadata.term : entries[Int(index - first - 1)].term
     }
 
-    /// Whether `backend` lists this member and ends with one of these entries, as its own does after etcd or its tools have written it.
-    func fits(_ backend: Backend) -> Bool {
-        // etcd 3.4 stores no term.
-        guard let term = term(at: backend.consistentIndex), [0, term].contains(backend.term) else { return false }
-        return (try? backend.get(.members, Array(Identity.text(memberID).utf8))) != nil
+    /// Whether `backend` is this member's own, whatever its checksums say; nil if nothing shows that. Its own lists it from the entry on
+    /// that added it, and ends with one of these entries.
+    func owns(_ backend: Backend) -> Bool? {
+        let index = backend.consistentIndex
+        guard let listed = try? backend.all(.members) else { return nil }
+        guard listed.contains(where: { $0.key.elementsEqual(Identity.text(memberID).utf8) }) else {
+            let (voters, learners) = Self.members(after: snapshot, Array(entries.prefix { $0.index <= index }))
+            // etcd 3.4 stores no term, and its restore stores no new members.
+            return backend.term > 0 && voters.union(learners).contains(memberID) ? false : nil
+        }
+        return term(at: index).flatMap { [0, $0].contains(backend.term) ? true : nil }
     }
 
     /// The members after the snapshot and all entries.

@@ -28,8 +28,10 @@ struct Comparisons {
     var dispute = Dispute([])
     /// New checksums vouch for earlier damage too, and a copy of that would outvote the member that is right.
     private(set) var isUnverified = false
-    /// False if differences in keys are left to etcd's checks.
-    private let judges: Bool
+    /// Whether this member has the flags for etcd's checks.
+    let raisesAlarms: Bool
+    /// False while differences in keys are left to those checks, which only a leader makes.
+    private var judges: Bool
     private var state = State.idle
     private var whole: Comparison?
     private var generation = 0
@@ -49,8 +51,8 @@ struct Comparisons {
     /// each new revision.
     private var overruled: Set<UInt64> = []
 
-    init(judges: Bool) {
-        self.judges = judges
+    init(raisesAlarms: Bool) {
+        (self.raisesAlarms, judges) = (raisesAlarms, !raisesAlarms)
         if !judges { wholeIsDue = .max }
     }
 
@@ -124,6 +126,10 @@ struct Comparisons {
         new comparison: Comparison, at earlier: Integrity.Facts, _ facts: Integrity.Facts, _ out: inout Outbox
     ) {
         let poll = comparison.poll
+        let leaderChecks = facts.isLeader ? true : poll.reports[facts.leader]?.raisesAlarms
+        if raisesAlarms, let leaderChecks, judges == leaderChecks {
+            (judges, wholeIsDue) = leaderChecks ? (false, .max) : (true, .min)
+        }
         // A voter that needs a snapshot has nothing to compare before it gets one.
         if poll.reports.values.allSatisfy({ $0.index < facts.firstIndex - 1 }) { isUnverified = false }
         let verdict = conclude(comparison, facts, &out)

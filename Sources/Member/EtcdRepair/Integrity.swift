@@ -125,11 +125,14 @@ package struct Integrity {
     package init(_ settings: CorruptionChecks) {
         self.settings = settings
         // Whoever sets these flags wants the alarm, which a member that repairs itself would forestall.
-        comparisons = Comparisons(judges: settings.periodMilliseconds == 0 && !settings.compactions)
+        comparisons = Comparisons(raisesAlarms: settings.periodMilliseconds != 0 || settings.compactions)
     }
 
     /// Whether the store may be wrong, so that clients must go to other members.
     package var refusesClients: Bool { comparisons.dispute.refusesClients }
+
+    /// Whether this member makes etcd's checks when it leads.
+    package var raisesAlarms: Bool { comparisons.raisesAlarms }
 
     /// Whether a snapshot must wait. A copy of a disputed store would decide by chance.
     package var isDisputed: Bool { comparisons.dispute.isOpen }

@@ -16,6 +16,7 @@ private struct Scene {
     var peers: [Peer]
     var peersOpponents: Set<UInt64> = []
     var differsInNewRevisions = false
+    var peersRaiseAlarms: Bool?
     var facts = Integrity.Facts(memberID: 1, position: HistoryReport(index: 10, revision: 5, isConfirmed: true))
     private var integrity: Integrity
     private var due: [(time: Int64, ticket: Ticket, work: Integrity.Work)] = []
@@ -75,7 +76,7 @@ private struct Scene {
                 base: span.after ?? -1, hash: span.after == nil || differsInNewRevisions ? hash : 7)
             var report = HistoryReport(
                 index: 10, revision: 5, digest: digest, lineage: lineage, isConfirmed: isConfirmed)
-            report.opponents = peersOpponents
+            (report.opponents, report.raisesAlarms) = (peersOpponents, peersRaiseAlarms)
             return .history(report)
         case .hash(let member, _, _):
             switch peers[Int(member - 2)] {
@@ -172,6 +173,14 @@ private struct Scene {
     @Test func whatEtcdsCheckCannotSeeIsJudgedBesideIt() {
         var scene = Scene(.ours(hash: 7, Lineage(".x")), .ours(hash: 7, Lineage(".x")), period: 6_000)
         #expect(scene.pass(seconds: 10) == ["2: stop"])
+    }
+
+    @Test func keysAreLeftToEtcdsCheckOnlyWhileTheLeaderMakesIt() {
+        var scene = Scene(.ours(hash: 8), .ours(hash: 8), period: 6_000)
+        scene.peersRaiseAlarms = true
+        #expect(scene.pass(seconds: 60) == [])
+        scene.peersRaiseAlarms = false
+        #expect(scene.pass(seconds: 10) == ["62: stop"])
     }
 
     @Test func twoAgainstTwoIsADispute() {

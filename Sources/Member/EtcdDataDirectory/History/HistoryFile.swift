@@ -132,8 +132,8 @@ package struct HistoryFile: Sendable {
     func load(_ log: RestoredLog) -> HistoryRecord { continuing(stored, log) }
 
     /// The same for a database that is open. At the first start after a restore, that is where the history begins.
-    /// - Parameter isOwnFile: ``RestoredLog/fits(_:)``, before this start has changed either.
-    func load(_ log: RestoredLog, _ applier: Applier, isOwnFile: Bool) throws -> HistoryRecord {
+    /// - Parameter isOwnFile: ``RestoredLog/owns(_:)``, before this start has changed either.
+    func load(_ log: RestoredLog, _ applier: Applier, isOwnFile: Bool?) throws -> HistoryRecord {
         var record = stored
         let (start, backend) = (log.snapshot.metadata, applier.backend)
         let isNewFile = backend.database.hasNewChecksums
@@ -144,9 +144,12 @@ package struct HistoryFile: Sendable {
             record = HistoryRecord(Lineage(origin: try Self.origin(of: applier), through: start.index))
             record.confirmedRevision = 0
             try? write(record)
+        } else if isOwnFile == false {
+            (record.confirmedRevision, record.isExchanged) = (nil, true)
+            try? write(record)
         } else if isNewFile {
             record.confirmedRevision = backend.consistentIndex == 0 ? 0 : nil
-            if record.isExchanged, isOwnFile {
+            if record.isExchanged, isOwnFile == true {
                 record.isExchanged = false
                 try? write(record)
             }

@@ -46,6 +46,7 @@ extension MemberLoop {
     func report(_ span: HistorySpan, _ reply: @escaping MemberRequest.Reply<HistoryReport?>) {
         var report = core.position(recordsAt: span.index)
         report.opponents = core.history.record.opponents
+        report.raisesAlarms = integrity.raisesAlarms
         report.member = core.settings.memberID
         order(.digest(span)) { [unowned self] outcome in
             if case .digest(let digest) = outcome { report.digest = digest }
