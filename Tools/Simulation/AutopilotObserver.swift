@@ -9,9 +9,9 @@ struct AutopilotMemory {
     var isDefragmenting = false
     var defragmentedAt: Int64?
     /// The terms in which it gave its clients' requests to Raft, by their ids.
-    var handed: [UInt64: UInt64] = [:]
-    /// The terms of which it has applied an entry, with its ticks since then.
-    var ticks: [(term: UInt64, count: Int64, firstCommit: Int64)] = []
+    var handed: [UInt64: (term: UInt64, leader: UInt64)] = [:]
+    /// The terms of which it has applied an entry, with its ticks since then, and the former leaders that were connected then.
+    var ticks: [(term: UInt64, count: Int64, firstCommit: Int64, connected: Set<UInt64>)] = []
 }
 
 /// When a member last told the leader of each term that it was healthy, that it had room, and that no defragmentation was due, in
@@ -43,7 +43,10 @@ extension MemberProcess {
     /// Judges what the autopilot has done in a turn.
     func followAutopilot(_ orders: MemberLoop.Orders) {
         if core.hasAppliedInTerm, autopilot.ticks.last?.term != core.term {
-            autopilot.ticks.append((core.term, 0, now - core.followedSince))
+            let connected = Set(autopilot.handed.values.map(\.leader)).filter {
+                $0 != core.settings.memberID && core.peerActiveSince($0) != nil
+            }
+            autopilot.ticks.append((core.term, 0, now - core.followedSince, connected))
         }
         if orders.hasTicked { for index in autopilot.ticks.indices { autopilot.ticks[index].count += 1 } }
         for note in orders.notes {
@@ -114,7 +117,7 @@ extension MemberProcess {
     /// Notes the requests that leave for a leader, or for this leader's log.
     func noteHanded(_ dispatch: MemberLoop.Dispatch) {
         // A leader that hands over is not lost: it passes its requests on.
-        if core.isTransferTerm { autopilot.handed = autopilot.handed.mapValues { _ in core.term } }
+        if core.isTransferTerm { autopilot.handed = autopilot.handed.mapValues { _ in (core.term, core.leader) } }
         for index in dispatch.messages.indices where dispatch.messages[index].type == .propose {
             noteHanded(dispatch.messages[index].entries)
         }
@@ -126,16 +129,17 @@ extension MemberProcess {
             entry.data.withUnsafeBytes { bytes in
                 // A compaction may be waited for without a limit.
                 guard let request = try? RaftRequestView(bytes), request.kind != .compaction else { return }
-                autopilot.handed[request.id] = core.term
+                autopilot.handed[request.id] = (core.term, core.leader)
             }
         }
     }
 
     /// A request that was with an earlier leader is answered within a second after a later one has committed, and twice
-    /// the time that this took.
+    /// the time that this took, unless that leader was still connected then.
     func judgeWait(of id: UInt64, _ reply: Reply) {
-        guard let term = autopilot.handed.removeValue(forKey: id),
-            let (_, ticks, firstCommit) = autopilot.ticks.first(where: { $0.term > term })
+        guard let (term, leader) = autopilot.handed.removeValue(forKey: id),
+            let (_, ticks, firstCommit, connected) = autopilot.ticks.first(where: { $0.term > term }),
+            leader != 0, !connected.contains(leader)
         else { return }
         if reply == .failure(.timeoutDueToLeaderFailure) { world.recorder.note(.failedOver, machine.number, id) }
         world.recorder.check(

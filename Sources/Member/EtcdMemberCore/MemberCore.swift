@@ -268,9 +268,6 @@ package final class MemberCore {
     /// Whether a leadership transfer began the current term.
     package var isTransferTerm: Bool { transferTerm == term }
 
-    /// Whether a leadership transfer is between two leaders. Unlike after a leader's loss, the next one is about to be there.
-    var awaitsTransferee: Bool { leader == 0 && isTransferTerm }
-
     /// Whether Raft accepts proposals now.
     var takesProposals: Bool { leader != 0 && (!isLeader || raft.basicStatus.leadTransferee == 0) }
 

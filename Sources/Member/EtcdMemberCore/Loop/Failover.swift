@@ -5,11 +5,15 @@ import EtcdMembership
 /// The requests that were with a leader whose term is over.
 ///
 /// Once an entry of a later term is applied, all that the old leader got into the log is applied too. What is still unanswered then
-/// is almost certainly lost. Not certainly: a forwarded proposal carries no term, and may yet reach the new leader. So it is never
-/// proposed again, and its error is a timeout, which leaves the outcome open.
+/// is almost certainly lost, if the connection to that leader has broken. Not certainly: a forwarded proposal carries no term, and may
+/// yet reach the new leader. So it is never proposed again, and its error is a timeout, which leaves the outcome open.
 struct Failover {
+    /// Another member that leads, and since when it was connected then.
+    fileprivate typealias Link = (leader: UInt64, since: Int64?)
+
     fileprivate struct Stranded {
         var term: UInt64
+        var link: Link?
         var requests: Set<UInt64>
         var errands: [UInt64]
         /// Set when an entry of a later term is applied.
@@ -17,6 +21,7 @@ struct Failover {
     }
 
     fileprivate(set) var term: UInt64 = 0
+    fileprivate var link: Link?
     /// The oldest first.
     fileprivate var stranded: [Stranded] = []
     /// What the leader is being asked, by the errands' tickets.
@@ -35,6 +40,11 @@ extension MemberLoop {
 
     /// To be called before anything is proposed, so that what goes to the new leader is told from what went to the old one.
     func noteTerm() {
+        defer {
+            if failover.link == nil, core.leader != 0, !core.isLeader {
+                failover.link = (core.leader, core.peerActiveSince(core.leader))
+            }
+        }
         guard core.term != failover.term else { return }
         var waiting = requestsWithRaft
         let asked = Set(failover.questions.keys)
@@ -47,7 +57,8 @@ extension MemberLoop {
         // A leader that hands over passes them on, which takes as long as its links and the next one's queue need.
         if core.isTransferTerm { waiting = [] }
         failover.stranded.append(
-            Failover.Stranded(term: failover.term, requests: waiting, errands: asked.sorted()))
+            Failover.Stranded(
+                term: failover.term, link: failover.link.take(), requests: waiting, errands: asked.sorted()))
         failover.stranded.removeAll { $0.requests.isEmpty && $0.errands.isEmpty }
         failover.term = core.term
         if requests.waitsForAlarm { core.proposeSpaceAlarmAgain(now: now) }
@@ -63,8 +74,12 @@ extension MemberLoop {
         }
         while now >= failover.deadline {
             let stranded = failover.stranded.removeFirst()
-            let lost = stranded.requests.intersection(requestsWithRaft)
+            var lost = stranded.requests.intersection(requestsWithRaft)
                 .subtracting(output.outcomes.map(\.requestID) + output.requestsWithoutTimeout)
+            // A leader that was only paused or slow passes its clients' writes on when it learns of its successor.
+            if let (leader, since) = stranded.link, since != nil, core.peerActiveSince(leader) == since {
+                lost.subtract(requests.unapplied)
+            }
             let error = EtcdError.timeoutDueToLeaderFailure
             for id in lost.sorted() {
                 if core.membershipChanges.finish(id) {

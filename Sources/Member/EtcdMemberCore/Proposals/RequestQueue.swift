@@ -78,12 +78,12 @@ struct RequestQueue {
 
     mutating func add(_ batch: MemberLoop.Proposals) { backlog.append(batch) }
 
-    /// Lets the proposals that another member has forwarded take turns with this leader's own, or wait for its successor. Returns false if Raft is to have
+    /// Lets the proposals that another member has forwarded take turns with this leader's own, or wait for a leader. Returns false if Raft is to have
     /// them at once: a membership change must stay next to its marker, and a follower of etcd knows no window, so there may be more
     /// than this queue should hold.
     mutating func add(forwarded message: Message, to core: MemberCore, now: Int64) -> Bool {
         let bounds = queue.window.bounds
-        guard core.isLeader || core.awaitsTransferee, queue.queuedBytes < 4 * bounds.maximum,
+        guard core.isLeader || core.leader == 0, queue.queuedBytes < 4 * bounds.maximum,
             message.entries.allSatisfy({ $0.type == .normal && !$0.data.isEmpty })
         else { return false }
         let deadline = now + core.settings.requestTimeout

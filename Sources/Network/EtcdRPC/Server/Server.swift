@@ -222,6 +222,9 @@ public final class Server: Sendable {
         return address
     }
 
+    /// What a listener without gRPC may take beyond the limit. A liveness probe that is shut out would restart the server.
+    private static let probeConnections = 16
+
     /// Puts the handlers on an accepted connection.
     func setUp(
         _ channel: any Channel, tls: TLSListener? = nil, for endpoint: Endpoint? = nil, plain: Endpoint? = nil
@@ -230,8 +233,11 @@ public final class Server: Sendable {
             throw Status(.internal, "the event loop is not one of the server's")
         }
         let peer = Self.describe(channel.remoteAddress)
+        let spare = (endpoint ?? self.endpoint).servesGRPC ? 0 : Self.probeConnections
         let isWelcome = state.withLockedValue { state in
-            if state.isShuttingDown || state.connections.count >= configuration.maximumConnections { return false }
+            if state.isShuttingDown || state.connections.count - spare >= configuration.maximumConnections {
+                return false
+            }
             state.connections[ObjectIdentifier(channel)] = channel
             return true
         }
