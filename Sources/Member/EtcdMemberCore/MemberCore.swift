@@ -546,19 +546,20 @@ package final class MemberCore {
         for message in votes { send(message) }
     }
 
-    /// Notices a change of leader. Reads that the previous one has not confirmed fail, so that their clients can try another
-    /// member. A follower takes them to the new leader instead if that comes by a transfer.
+    /// Notices a change of leader. The oldest reads that the previous one has not confirmed fail, so that their clients can try
+    /// another member. A follower takes them to the new leader too if that comes by a transfer.
     private func noteLeader(now: Int64) {
         let current = (leader: leader, term: term)
         guard followed != current else { return }
-        let keepsReads = isTransferTerm && followed.leader != settings.memberID
+        let keepsReads = followed.leader == 0 || isTransferTerm && followed.leader != settings.memberID
         followed = current
         followedSince = now
         hasNewLeader = true
         if isLeader { electedAt = now }
         membershipChanges.noteLeaderLost()
-        if keepsReads { return reads.askAgain() }
-        for token in reads.takeAsked() { output.failedReads.append((token, .leaderChanged)) }
+        reads.askAgain()
+        guard !keepsReads else { return }
+        for token in reads.takeOldestRound() { output.failedReads.append((token, .leaderChanged)) }
     }
 
     private func send(_ message: Message) {

@@ -2,8 +2,8 @@
 /// (Raft thesis, section 6.4).
 ///
 /// All reads that arrive before a round is asked for share that round. Each question has a higher context than the last, and its
-/// response, however late, confirms every round that was asked for up to then, and none that came after. If the leader is lost, its
-/// rounds fail at once, and their clients can try again, here or at another member.
+/// response, however late, confirms every round that was asked for up to then, and none that came after. If the leader is lost, the
+/// oldest round fails at once, as the only one does in etcd, and the others go to the next leader.
 struct ReadQueue {
     /// While rounds are unanswered, the leader is asked again after this many milliseconds, as in etcd.
     private static let retryInterval: Int64 = 500
@@ -83,12 +83,11 @@ struct ReadQueue {
     /// The leader may not know what was asked so far, so it is asked at once.
     mutating func askAgain() { askedAt = nil }
 
-    /// Takes out the reads that the leader has not confirmed, because it is lost. Those that it has confirmed remain
-    /// valid.
-    mutating func takeAsked() -> [UInt64] {
-        defer { rounds.removeAll() }
-        failedRounds += UInt64(rounds.count)
-        return rounds.flatMap(\.tokens)
+    /// Takes out the oldest reads that the leader has not confirmed, because it is lost.
+    mutating func takeOldestRound() -> [UInt64] {
+        guard !rounds.isEmpty else { return [] }
+        failedRounds += 1
+        return rounds.removeFirst().tokens
     }
 
     /// The reads whose entries are applied.

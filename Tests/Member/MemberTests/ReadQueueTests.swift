@@ -39,7 +39,7 @@ import Testing
             case "late":
                 let applied = UInt64(numbers.count > 1 ? numbers[1] : 0)
                 result = "\(queue.takeUnapplied(now: numbers[0], applied: applied, timeout: Self.timeout))"
-            case "lose": result = "\(queue.takeAsked())"
+            case "lose": result = "\(queue.takeOldestRound())"
             case "commit": queue.askAgain()
             case "counts": result = "\(queue.slowRounds) \(queue.failedRounds)"
             case "empty": result = "\(queue.isEmpty)"
@@ -171,6 +171,20 @@ import Testing
             confirm 1 at 4
             applied 4: [3, 4]
             empty: true
+            """)
+    }
+
+    @Test func laterRoundsGoToTheNextLeader() throws {
+        try check(
+            """
+            add 1
+            ask 0: [1]
+            add 2
+            ask 10: [2]
+            lose: [1]
+            ask 510: [3]
+            confirm 3 at 5
+            applied 5: [2]
             """)
     }
 

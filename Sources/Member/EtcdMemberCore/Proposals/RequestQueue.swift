@@ -46,6 +46,8 @@ struct RequestQueue {
     private var backendFullSince: Int64?
     /// Whether this member has been transferring its leadership since Raft last took proposals.
     private var wasTransferring = false
+    /// When Raft was last offered proposals, and until when a leader offers none.
+    private var (offeredAt, resumesAt): (Int64?, Int64) = (nil, .min)
 
     init(pace: MemberLoop.Pace) {
         queue = ProposalQueue(
@@ -158,6 +160,16 @@ struct RequestQueue {
         return gathers
     }
 
+    /// A leader that was paused may have a successor, and what it appends before it has read that one's heartbeat is lost.
+    private mutating func mayBeDeposed(_ core: MemberCore, now: Int64) -> Bool {
+        let timeout = core.settings.electionMilliseconds
+        if now - (offeredAt ?? now) >= timeout {
+            resumesAt = now + timeout / Int64(max(1, core.settings.electionTicks))
+        }
+        offeredAt = now
+        return now < resumesAt && core.isLeader && core.confState.voters.count > 1
+    }
+
     /// Gives Raft what has room. The timeouts of the others keep running. It does not touch the state machine. With
     /// `isLastChance` it gives Raft all.
     mutating func propose(to core: MemberCore, now: Int64, stamp: Int64, isLastChance: Bool = false) {
@@ -173,7 +185,10 @@ struct RequestQueue {
         let isLastChance = isLastChance || wasTransferring && core.takesProposals
         wasTransferring = !core.takesProposals && (wasTransferring || core.isLeader)
         queue.fill(ignoringRoom: isLastChance)
-        guard !queue.batch.isEmpty, core.takesProposals, isLastChance || !gathers(core, now: now) else { return }
+        let waits = mayBeDeposed(core, now: now)
+        guard !queue.batch.isEmpty, core.takesProposals, isLastChance || !waits && !gathers(core, now: now) else {
+            return
+        }
         for item in queue.batch where item.stamp != stamp { if let id = item.id { proposed[id]?.proposed = stamp } }
         let firstIndex = core.raft.basicStatus.lastIndex + 1
         let (data, isBusy) = (queue.batch.map(\.data), queue.isBusy)
