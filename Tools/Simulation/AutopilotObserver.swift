@@ -10,7 +10,7 @@ struct AutopilotMemory {
     var defragmentedAt: Int64?
     /// The terms in which it gave its clients' requests to Raft, by their ids.
     var handed: [UInt64: (term: UInt64, leader: UInt64)] = [:]
-    /// The terms of which it has applied an entry, with its ticks since then, and the former leaders that were connected then.
+    /// The terms of which it has applied an entry, with its ticks since then, and the members whose connections may have lasted until then.
     var ticks: [(term: UInt64, count: Int64, firstCommit: Int64, connected: Set<UInt64>)] = []
 }
 
@@ -43,9 +43,7 @@ extension MemberProcess {
     /// Judges what the autopilot has done in a turn.
     func followAutopilot(_ orders: MemberLoop.Orders) {
         if core.hasAppliedInTerm, autopilot.ticks.last?.term != core.term {
-            let connected = Set(autopilot.handed.values.map(\.leader)).filter {
-                $0 != core.settings.memberID && core.peerActiveSince($0) != nil
-            }
+            let connected = Set(world.machines.filter { $0.process != nil && $0 !== machine }.map(\.memberID))
             autopilot.ticks.append((core.term, 0, now - core.followedSince, connected))
         }
         if orders.hasTicked { for index in autopilot.ticks.indices { autopilot.ticks[index].count += 1 } }
@@ -135,7 +133,7 @@ extension MemberProcess {
     }
 
     /// A request that was with an earlier leader is answered within a second after a later one has committed, and twice
-    /// the time that this took, unless that leader was still connected then.
+    /// the time that this took, unless that leader still ran then.
     func judgeWait(of id: UInt64, _ reply: Reply) {
         guard let (term, leader) = autopilot.handed.removeValue(forKey: id),
             let (_, ticks, firstCommit, connected) = autopilot.ticks.first(where: { $0.term > term }),

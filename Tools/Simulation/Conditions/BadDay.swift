@@ -157,7 +157,11 @@ final class BadDay {
 
     private func strike(_ disturbance: LastingConditions.Disturbance, for length: Int64) {
         world.recorder.note(.disturbed, 0, UInt64(length), 0, 0, "\(disturbance)")
-        if disturbance != .slowRead { progress.holdUp(for: length) }
+        // A leader that was paused for so long first listens for a successor, until the second tick at most.
+        let isLong = disturbance == .pause && length >= SimulationSettings.electionTimeout * 8 / 10
+        if disturbance != .slowRead {
+            progress.holdUp(for: length + (isLong ? SimulationSettings.electionTimeout / 5 : 0))
+        }
         for machine in world.members {
             // They do not all come back in the same instant.
             let own = length - random.within(0...20_000)
