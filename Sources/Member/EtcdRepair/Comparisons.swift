@@ -51,6 +51,9 @@ struct Comparisons {
     /// each new revision.
     private var overruled: Set<UInt64> = []
 
+    /// The hashes of passwords that last differed, this member's first, and in how many comparisons.
+    private var passwords: (hashes: [UInt64], times: Int) = ([], 0)
+
     init(raisesAlarms: Bool) {
         (self.raisesAlarms, judges) = (raisesAlarms, !raisesAlarms)
         if !judges { wholeIsDue = .max }
@@ -126,6 +129,7 @@ struct Comparisons {
         new comparison: Comparison, at earlier: Integrity.Facts, _ facts: Integrity.Facts, _ out: inout Outbox
     ) {
         let poll = comparison.poll
+        comparePasswords(poll, &out)
         let leaderChecks = facts.isLeader ? true : poll.reports[facts.leader]?.raisesAlarms
         if raisesAlarms, let leaderChecks, judges == leaderChecks {
             (judges, wholeIsDue) = leaderChecks ? (false, .max) : (true, .min)
@@ -183,6 +187,16 @@ struct Comparisons {
         } else if verdict == .agreed, facts.mustChooseOrigin {
             out.add(.chooseOrigin)
         }
+    }
+
+    /// A difference is only told: members of etcd 3.4 each salt a password themselves. One that is seen once may be a change under way.
+    private mutating func comparePasswords(_ poll: HashPoll, _ out: inout Outbox) {
+        guard let own = poll.own.passwords,
+            let member = poll.agreeing.first(where: { poll.reports[$0]?.passwords ?? own != own }),
+            let theirs = poll.reports[member]?.passwords
+        else { return }
+        passwords = ([own, theirs], passwords.hashes == [own, theirs] ? passwords.times + 1 : 1)
+        if passwords.times == 2 { out.note(.otherPasswords(than: member)) }
     }
 
     /// Whose lineage to take if the stores are equal. A member that does not know its origin takes any that has one. Otherwise it takes

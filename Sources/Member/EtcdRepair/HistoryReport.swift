@@ -16,6 +16,8 @@ package struct HistoryReport: Codable, Equatable, Sendable {
     package var member: UInt64?
     /// The members with which it is in a dispute. Nil from an earlier release.
     package var opponents: Set<UInt64>?
+    /// The hash of its stored passwords. Nil from an earlier release.
+    package var passwords: UInt64?
     /// See ``Integrity/raisesAlarms``. Nil from an earlier release.
     package var raisesAlarms: Bool?
 

@@ -17,6 +17,7 @@ private struct Scene {
     var peersOpponents: Set<UInt64> = []
     var differsInNewRevisions = false
     var peersRaiseAlarms: Bool?
+    var peersPasswords: UInt64?
     var facts = Integrity.Facts(memberID: 1, position: HistoryReport(index: 10, revision: 5, isConfirmed: true))
     private var integrity: Integrity
     private var due: [(time: Int64, ticket: Ticket, work: Integrity.Work)] = []
@@ -77,6 +78,7 @@ private struct Scene {
             var report = HistoryReport(
                 index: 10, revision: 5, digest: digest, lineage: lineage, isConfirmed: isConfirmed)
             (report.opponents, report.raisesAlarms) = (peersOpponents, peersRaiseAlarms)
+            report.passwords = peersPasswords
             return .history(report)
         case .hash(let member, _, _):
             switch peers[Int(member - 2)] {
@@ -97,6 +99,7 @@ private struct Scene {
             case .stop: (line, facts.isDamaged) = ("stop", true)
             case .dispute(let opponents): line = "dispute \(opponents.sorted())"
             case .note(.refusesClients(let refuses)): line = refuses ? "refuse clients" : "serve clients"
+            case .note(.otherPasswords(let member)): line = "other passwords than \(member)"
             case .adopt(let lineage):
                 facts.position.lineage?.adopt(lineage)
                 line = "adopt origin \(lineage.origin ?? 0)"
@@ -181,6 +184,14 @@ private struct Scene {
         #expect(scene.pass(seconds: 60) == [])
         scene.peersRaiseAlarms = false
         #expect(scene.pass(seconds: 10) == ["62: stop"])
+    }
+
+    @Test func otherPasswordsAreToldOnce() {
+        var scene = Scene(.ours(hash: 7), .ours(hash: 7))
+        (scene.facts.position.passwords, scene.peersPasswords) = (1, 1)
+        #expect(scene.pass(seconds: 60) == [])
+        scene.peersPasswords = 2
+        #expect(scene.pass(seconds: 600) == ["65: other passwords than 2"])
     }
 
     @Test func twoAgainstTwoIsADispute() {

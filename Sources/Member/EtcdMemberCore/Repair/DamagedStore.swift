@@ -1,6 +1,7 @@
 import EtcdApplier
 import EtcdAuth
 import EtcdBackend
+import EtcdChecksum
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
@@ -82,10 +83,12 @@ extension MemberCore {
     /// After a start the database is ahead of the applied index.
     func position(recordsAt asked: UInt64? = nil) -> HistoryReport {
         let index = max(appliedIndex, applier.backend.consistentIndex)
-        return HistoryReport(
+        var report = HistoryReport(
             index: index, revision: applier.store.currentRevision,
             records: asked ?? index <= index ? history.records(at: asked ?? index) : nil,
             lineage: history.record.lineage, isConfirmed: history.record.isConfirmed)
+        report.passwords = recordsDigest.passwords
+        return report
     }
 
     func integrityFacts(now: Int64, pause: Int64) -> Integrity.Facts {
@@ -132,9 +135,15 @@ extension MemberCore {
 /// The hash of leases, users and roles. It is asked for after every entry, and users and roles rarely change.
 struct RecordsDigest {
     private var auth: (state: AuthState, digest: UInt64)?
+    private(set) var passwords: UInt64 = 0
 
     mutating func value(of applier: Applier) -> UInt64 {
-        if auth?.state !== applier.auth.state { auth = (applier.auth.state, applier.auth.state.digest) }
+        let state = applier.auth.state
+        if auth?.state !== state {
+            auth = (state, state.digest)
+            let hashes = state.userNames.compactMap { state.user(String(decoding: $0, as: UTF8.self))?.passwordHash }
+            passwords = UInt64(hashes.reduce(0) { CRC32C.update($0, $1) })
+        }
         return applier.lessor.digest ^ (auth?.digest ?? 0)
     }
 }

@@ -93,6 +93,14 @@ extension MemberThread {
                     "advice":
                         "bring back the members that are down; `etcdctl doctor` shows both sides, and the command for each choice",
                 ])
+        case .otherPasswords(let member):
+            logger.warning(
+                "this member's stored passwords differ from another member's",
+                metadata: [
+                    "remote-peer-id": .string(Identity.text(member)),
+                    "advice":
+                        "set them again with `etcdctl user passwd`; those that were set through etcd 3.4 may differ in their salt alone",
+                ])
         case .donates(let member):
             logger.info(
                 "sending the store to a damaged member, since a majority has the same",
