@@ -158,9 +158,9 @@ final class BadDay {
     private func strike(_ disturbance: LastingConditions.Disturbance, for length: Int64) {
         world.recorder.note(.disturbed, 0, UInt64(length), 0, 0, "\(disturbance)")
         // A leader that was paused for so long first listens for a successor, until the second tick at most.
-        let isLong = disturbance == .pause && length >= SimulationSettings.electionTimeout * 8 / 10
+        let isLong = disturbance == .pause && length >= conditions.electionTimeout - 2 * conditions.heartbeat
         if disturbance != .slowRead {
-            progress.holdUp(for: length + (isLong ? SimulationSettings.electionTimeout / 5 : 0))
+            progress.holdUp(for: length + (isLong ? 2 * conditions.heartbeat : 0))
         }
         for machine in world.members {
             // They do not all come back in the same instant.
