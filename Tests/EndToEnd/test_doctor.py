@@ -225,6 +225,22 @@ def test_two_against_two_are_all_saved_and_none_is_replaced(cluster_with, direct
     assert sorted(b"the wrong value" in file.read_bytes() for file in directory.glob("*.db")) == [False, False, True, True]
 
 
+@pytest.mark.parametrize("aspect, changes", [
+    ("keys", ["put key 1", "put key 2"]), ("revision", ["put key 1", "get key"]), ("leases", ["lease grant 99", "get key"])])
+def test_servers_with_one_member_id_are_compared(member_with, directory, aspect, changes):
+    same = ["--name=same", "--initial-advertise-peer-urls=http://127.0.0.1:1", "--initial-cluster=same=http://127.0.0.1:1"]
+    twins = [member_with(None, *same) for _ in changes]
+    for twin, change in zip(twins, changes, strict=True):
+        twin.start()
+        assert etcdctl([twin.endpoint], *change.split()).returncode == 0
+    report = Report([twin.endpoint for twin in twins])
+    assert report.faults == {"hashes"} and f"both have the ID of same, and differ in their {aspect}" in repr(report), report
+    typed(report.commands("hashes"), directory)
+    assert len(list(directory.glob("*.db"))) == 2
+    report = Report([twins[0].endpoint, f"localhost:{twins[0].port}"])
+    assert report.code == 0, report
+
+
 @pytest.mark.parametrize("kind", [OURS, "3.5"])
 def test_tls_and_a_user_who_is_not_root(directory, kind):
     authority = Authority(directory / "ca")

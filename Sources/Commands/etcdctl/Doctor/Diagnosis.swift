@@ -97,7 +97,8 @@ struct Examination {
     mutating func add(_ level: Diagnosis.Level, _ member: MemberView? = nil, _ text: String, _ commands: [String] = [])
     {
         // Dropping history, changing members or moving the leader could destroy the right data, or spread the wrong one.
-        let waits = check != .hashes && !commands.isEmpty && !(stores.sides.isEmpty && view.undecided.isEmpty)
+        let differ = !stores.sides.isEmpty || facts.aliases.contains { !StoreComparison($0.facts).sides.isEmpty }
+        let waits = check != .hashes && !commands.isEmpty && (differ || !view.undecided.isEmpty)
         let text = waits ? "\(text) But first mend the difference between the members' data." : text
         findings.append(
             .init(check: check, level: level, member: member?.id, text: text, commands: waits ? [] : commands))

@@ -6,6 +6,7 @@ extension Examination {
     mutating func hashes() {
         let sides = stores.sides.map { ids in view.members.filter { ids.contains($0.id) } }
         if !sides.isEmpty { report(sides) }
+        for alias in facts.aliases { examine(alias) }
         let learners = view.members.filter(\.listed.isLearner)
         let unhashed =
             learners.isEmpty ? "" : " Learners tell no hash: the keys of \(Self.names(learners)) are unknown."
@@ -14,6 +15,30 @@ extension Examination {
         conclude(
             "All voters have the same keys at revision \(stores[.keys].revision), and the same leases, users and roles."
                 + unhashed)
+    }
+
+    private mutating func examine(_ alias: Alias) {
+        guard let member = view.members.first(where: { $0.id == alias.member }) else { return }
+        let stores = StoreComparison(alias.facts)
+        let both = alias.urls.enumerated().map { place, url in
+            url + Self.described([alias.facts.extents[UInt64(place)]].compactMap(\.self), writtenAt: nil)
+        }
+        let lead = "\(both.joined(separator: " and ")) both have the ID of \(member.label)"
+        guard stores.differences.isEmpty else {
+            return add(
+                .critical, member,
+                "\(lead), and differ in their \(stores.differences.map(\.rawValue).joined(separator: ", ")). They are two "
+                    + "servers, started with the same flags or from copies of one directory. Save both before you stop either.",
+                alias.urls.map { url in
+                    let place = view.endpoints.firstIndex { $0.url == url } ?? 0
+                    return writer.line(["snapshot", "save", "\(place + 1)-\(savedFile(of: member))"], at: [url])
+                })
+        }
+        let reasons = StoreAspect.allCases.flatMap { stores[$0].missing.sorted { $0.key > $1.key }.map(\.value) }
+        // A load balancer has no store of its own.
+        let isBalancer = alias.urls.contains { reasons.contains(Obstacle.otherMember(at: $0).reason) }
+        guard let reason = reasons.first, !isBalancer else { return }
+        add(.unchecked, member, "\(lead), and their stores could not be compared: \(reason).")
     }
 
     private mutating func report(_ sides: [[MemberView]]) {

@@ -14,10 +14,22 @@ struct ClusterFacts: Sendable {
     var lists: [StoreAspect: [[UInt64: Observed<Set<String>>]]] = [:]
     /// What each member had at the last of those attempts.
     var extents: [UInt64: StoreExtent] = [:]
+    /// The endpoints that give the ID of a member which has responded at another, too.
+    var aliases: [Alias] = []
     /// By a description of where each is used.
     var certificates: [String: Observed<CertificatePeriod>] = [:]
     /// The time on this machine, in seconds since 1970.
     var now = 0.0
+}
+
+/// A second endpoint with one member ID. Servers that were started with the same flags, or from copies of one directory, have the
+/// same IDs too, so only its store shows that it is that member.
+struct Alias: Sendable {
+    var member: UInt64
+    /// The member's endpoint, and then the other.
+    var urls: [String]
+    /// The comparison of the two, with their places in ``urls`` for IDs.
+    var facts = ClusterFacts()
 }
 
 /// A peer URL at which something has answered.

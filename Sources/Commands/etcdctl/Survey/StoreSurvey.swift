@@ -2,20 +2,40 @@
 extension Surveyor {
     /// A member that responds.
     private struct Source: Sendable {
+        /// What the facts call it.
         var id: UInt64
+        var member: UInt64
         var url: String
         var isLearner: Bool
         /// Whether it is worth waiting for.
         var isServing: Bool
+
+        init(_ view: MemberView, at endpoint: EndpointFacts, as id: UInt64) {
+            (self.id, member, url, isLearner) = (id, view.id, endpoint.url, view.listed.isLearner)
+            isServing = isLearner ? view.isServing : endpoint.read?.value != nil
+        }
     }
 
-    /// Asks the members about their stores, until the comparison is settled or `timeout` is over.
+    /// Asks the members about their stores, until each comparison is settled or has taken `timeout`.
     func addStores(to facts: inout ClusterFacts, timeout: Duration) async {
-        let sources = ClusterView(facts).members.compactMap { member in
-            member.endpoint.map {
-                Source(id: member.id, url: $0.url, isLearner: member.listed.isLearner, isServing: member.isServing)
-            }
+        let view = ClusterView(facts)
+        let sources = view.members.compactMap { member in member.endpoint.map { Source(member, at: $0, as: member.id) }
         }
+        await compare(sources, into: &facts, timeout: timeout)
+        let pairs = view.endpoints.compactMap { endpoint -> [Source]? in
+            guard let member = view.members.first(where: { $0.id == endpoint.status.value?.id }),
+                let usual = member.endpoint, usual.url != endpoint.url
+            else { return nil }
+            return [Source(member, at: usual, as: 0), Source(member, at: endpoint, as: 1)]
+        }
+        facts.aliases = await each(pairs) { pair in
+            var alias = Alias(member: pair[0].member, urls: pair.map(\.url))
+            await compare(pair, into: &alias.facts, timeout: timeout)
+            return alias
+        }
+    }
+
+    private func compare(_ sources: [Source], into facts: inout ClusterFacts, timeout: Duration) async {
         guard sources.count > 1 else { return }
         let aspects = sources.count { !$0.isLearner } > 1 ? StoreAspect.allCases : [.revision]
         let deadline = ContinuousClock.now + timeout
@@ -26,7 +46,7 @@ extension Surveyor {
             guard !open.isEmpty, ContinuousClock.now < deadline, await Self.rest() else { break }
         } while true
         guard !StoreComparison(facts).sides.isEmpty else { return }
-        for (id, count) in await each(sources, { ($0.id, await calls.keyCount($0.url, of: $0.id).value) }) {
+        for (id, count) in await each(sources, { ($0.id, await calls.keyCount($0.url, of: $0.member).value) }) {
             facts.extents[id]?.keys = count
         }
     }
@@ -51,8 +71,9 @@ extension Surveyor {
         for aspect in aspects where aspect == .leases || aspect == .users {
             let lists = await byMember(voters) { voter -> Observed<Set<String>> in
                 if let obstacle = revisions[voter.id]?.failure { return .failure(obstacle) }
-                if aspect == .leases { return await calls.leases(voter.url, of: voter.id) }
-                return await calls.usersAndRoles(voter.url, of: voter.id, until: max(deadline, .now + calls.timeout))
+                if aspect == .leases { return await calls.leases(voter.url, of: voter.member) }
+                return await calls.usersAndRoles(
+                    voter.url, of: voter.member, until: max(deadline, .now + calls.timeout))
             }
             facts.lists[aspect, default: []].append(lists)
         }
@@ -75,7 +96,7 @@ extension Surveyor {
             // busy cluster the latest is not the same for long, so attempts take turns.
             let isLatest = attempt % 2 == 1 && known.allSatisfy { $0 <= common }
             let timeout = max(deadline - .now, calls.timeout)
-            return await calls.hash(voter.url, of: voter.id, at: isLatest ? 0 : common, timeout: timeout)
+            return await calls.hash(voter.url, of: voter.member, at: isLatest ? 0 : common, timeout: timeout)
         }
     }
 
@@ -99,7 +120,7 @@ extension Surveyor {
 
     private func status(of source: Source) async -> Observed<MemberState> {
         await calls.status(source.url).flatMap {
-            $0.id == source.id ? .success($0) : .failure(.otherMember(at: source.url))
+            $0.id == source.member ? .success($0) : .failure(.otherMember(at: source.url))
         }
     }
 
