@@ -16,7 +16,7 @@ from days.verdict import worse  # noqa: E402
 
 SKIPPED = 77
 # Days that etcd gets through with time to spare, so that a busy machine changes no count.
-SEEDS = {"busy followers": 45, "stalls": 383, "pauses": 14, "far apart": 58, "locks": 77, "lists": 82, "large puts": 32}
+SEEDS = {"slow quorum": 45, "stalls": 383, "pauses": 14, "far apart": 58, "locks": 77, "lists": 82, "large puts": 32}
 
 
 @pytest.mark.ours_only

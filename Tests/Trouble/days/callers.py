@@ -11,6 +11,7 @@ from typing import Any
 from days.day import MEGABYTE, Day
 from days.rpc import Channel
 from days.tally import Tally
+from days.watcher import Watcher
 from days.wire import field, fields
 
 SMALL_VALUE = bytes(200)
@@ -48,6 +49,7 @@ CALLS = {
     "get": ("KV/Range", lambda caller: field(1, f"small/{caller % 4}")),
     "list": ("KV/Range", lambda caller: prefix("listed")),
     "lock": ("KV/Txn", lock),
+    "watched put": ("KV/Put", lambda caller: put("watched", bytes(2000))),
     "large put": ("KV/Put", lambda caller: LARGE_PUT),
 }
 
@@ -70,11 +72,13 @@ class Callers:
         self._loaded = endpoints[1:] if day.spares_leader else endpoints
         self._tasks: set[asyncio.Task[Any]] = set()
         self._end: asyncio.Future[None] = asyncio.Future()
+        self._watchers = [(place, Watcher(channel)) for place, channel in map(self._route, range(day.watchers))]
 
     async def prepare(self) -> None:
         day, channel = self._day, self._endpoints[0].lone
         await asyncio.gather(*(
             one.call("KV/Range", field(1, "small/0")) for endpoint in self._endpoints for one in endpoint.shared))
+        await asyncio.gather(*(watcher.create("watched") for _, watcher in self._watchers))
         for _ in range(day.history):
             await channel.call("KV/Put", put("history", bytes(MEGABYTE)))
         await channel.call("KV/Put", put("history"))
@@ -101,6 +105,8 @@ class Callers:
         if day.rate:
             self._spawn(self._trickle("put", day.rate))
             self._spawn(self._trickle("get", day.rate / 2))
+        if day.watchers:
+            self._spawn(self._put_watched())
         self._spawn(self._crowd())
         self._spawn(self._large_puts())
 
@@ -144,6 +150,14 @@ class Callers:
             due += dice.expovariate(rate)
             if (wait := due - time.monotonic()) > 0:
                 await asyncio.sleep(wait)
+
+    async def _put_watched(self) -> None:
+        while not self._end.done():
+            if response := await self._call("watched put", "watched put", *self._route(0)):
+                revision = fields(fields(response)[1])[3]
+                await asyncio.gather(*(
+                    self.tallies[f"event at {place}"].count(watcher.reach(revision)) for place, watcher in self._watchers))
+            await asyncio.sleep(PAUSE)
 
     async def _crowd(self) -> None:
         day = self._day

@@ -20,7 +20,7 @@ class Day:
 
     # What each sync takes, on all disks.
     sync: float = 0.005
-    # Whose syncs take longer, and by how much: "leader", "follower" or nobody's.
+    # Whose syncs take longer, and by how much: "leader", "follower", "quorum" (all followers) or nobody's.
     slow_disk: str = ""
     slower_by: float = 0
     # Start and length of each time in which no disk ends a sync, and in which no member runs.
@@ -49,6 +49,8 @@ class Day:
     history: int = 0
     # Leases that are renewed, each on its own stream. A tenth as many are abandoned.
     leases: int = 0
+    # Watchers of a key that is put twice a second, each on its own stream.
+    watchers: int = 0
 
     def __str__(self) -> str:
         def lengths(name: str, spans: list[tuple[float, float]]) -> str:
@@ -63,7 +65,7 @@ class Day:
             self.busy_callers and f"{self.busy_callers * self.members} busy callers",
             self.crowd and f"crowd of {self.crowd} ({' '.join(self.crowd_calls)})",
             self.large_puts and f"{self.large_puts} large puts", self.history and f"{self.history} MB of history",
-            self.leases and f"{self.leases} leases",
+            self.leases and f"{self.leases} leases", self.watchers and f"{self.watchers} watchers",
         ]
         return ", ".join(str(part) for part in parts if part)
 
@@ -97,6 +99,10 @@ def draw(seed: int) -> Day:
                 day.large_puts_at = round(dice.uniform(2, 6), 1)
             case "leases":
                 day.leases = dice.choice([50, 500, 500])
+    if dice.random() < 0.3:
+        day.watchers = dice.choice([10, 300])
+    if day.sync >= 0.2 and not day.slow_disk and dice.random() < 0.4:
+        day.sync, day.slow_disk, day.slower_by = 0.005, "quorum", day.sync
     return day
 
 

@@ -67,8 +67,8 @@ class Machines:
     def slow_down(self, day: Day, leader: Machine) -> None:
         for machine in self.all:
             machine.disk.sync.value = day.sync
-        if day.slow_disk:
-            slow = leader if day.slow_disk == "leader" else next(machine for machine in self.all if machine is not leader)
+        followers = [machine for machine in self.all if machine is not leader]
+        for slow in {"": [], "leader": [leader], "follower": followers[:1], "quorum": followers}[day.slow_disk]:
             slow.disk.sync.value += day.slower_by
         self.network.apply({link: {"delay": day.round_trip / 2, "rate": day.bandwidth} for link in self.network.links()})
 

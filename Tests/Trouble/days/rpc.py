@@ -8,6 +8,7 @@ import asyncio
 import collections
 import ssl
 import struct
+from collections.abc import Callable
 from functools import cache, lru_cache
 from typing import Any
 from urllib.parse import unquote
@@ -51,6 +52,8 @@ class Stream:
         self.received = bytearray()
         self.response: asyncio.Future[bytes] | None = None
         self.ending: str | None = None
+        # Gets the messages that nobody waits for.
+        self.unasked: Callable[[bytes], None] = lambda message: None
 
     async def ask(self, request: bytes) -> bytes:
         """Sends a message and waits for the next response."""
@@ -66,10 +69,13 @@ class Stream:
             deadline.cancel()
 
     def deliver(self) -> None:
-        is_whole = len(self.received) == 5 + int.from_bytes(self.received[1:5], "big")
-        if is_whole and self.response and not self.response.done():
-            self.response.set_result(bytes(self.received[5:]))
-            self.received.clear()
+        while len(self.received) >= (end := 5 + int.from_bytes(self.received[1:5], "big")):
+            message = bytes(self.received[5:end])
+            del self.received[:end]
+            if self.response and not self.response.done():
+                self.response.set_result(message)
+            else:
+                self.unasked(message)
 
     def end(self, reason: str) -> None:
         self.ending = reason

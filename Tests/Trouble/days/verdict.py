@@ -23,7 +23,8 @@ def figures(day: Day, result: Result) -> dict[str, float]:
 
 def worse(day: Day, ours: list[Result], etcd: list[Result], judges_gaps: bool = True) -> list[str]:
     """The figures in which ours is worse, each with what the runs of both had. Without a run, etcd counts as faultless."""
-    found, least_for_gaps = [], ELECTION_TIMEOUT + 2 * (day.round_trip + day.sync)
+    sync = day.sync + (day.slower_by if day.slow_disk == "quorum" else 0)
+    found, least_for_gaps = [], ELECTION_TIMEOUT + 2 * (day.round_trip + sync)
     for name in figures(day, ours[0]):
         own, others = ([figures(day, result).get(name, 0) for result in results] or [0] for results in (ours, etcd))
         is_gap = name.startswith("gap")

@@ -1,6 +1,6 @@
 import EtcdMemberCore
 
-/// What a cluster has to live with for a whole run, all members alike. Times are in microseconds.
+/// What a cluster has to live with for a whole run. Times are in microseconds.
 struct LastingConditions {
     /// What strikes again and again, one at a time.
     enum Disturbance: CaseIterable {
@@ -30,6 +30,8 @@ struct LastingConditions {
     let stallsLeader: Bool
     /// Whether that is only the disk of its `db`.
     let sparesLog: Bool
+    /// Whether the first leader's disk stays quick, so that only its quorum is slow.
+    let sparesLeader: Bool
     /// Whether large values are written as fast as the cluster takes them.
     let hasFlood: Bool
     let segmentSize: Int
@@ -49,6 +51,7 @@ struct LastingConditions {
         longestDisturbance = disturbances.isEmpty ? 0 : random.pick([1, 3, 6]) * electionTimeout / 2
         stallsLeader = random.one(in: 4)
         sparesLog = random.one(in: 3)
+        sparesLeader = !stallsLeader && random.one(in: hasFlood ? 2 : 4)
     }
 
     /// The default as long as it will do, and then the round trip, as the manual advises.
@@ -86,6 +89,7 @@ extension LastingConditions: CustomStringConvertible {
         if let bandwidth { parts.append("links of \(bandwidth / 1_000) kB/s") }
         parts += disturbances.map { "\($0) up to \(longestDisturbance / 1_000) ms" }
         if stallsLeader { parts.append("a leader's \(sparesLog ? "db" : "disk") that stalls") }
+        if sparesLeader { parts.append("a leader with a quick disk") }
         if hasFlood { parts.append("a flood") }
         return parts.joined(separator: ", ")
     }

@@ -50,9 +50,11 @@ struct ProgressBounds {
         loneWrite + wait(behind: backlog.small) + wait(beside: backlog.large)
     }
 
-    /// Values of a flood go four at a time at least.
+    /// Values of a flood go four at a time at least, or as many as a usual disk writes in the quickest sync. A peer's sync is
+    /// timed in heartbeat intervals.
     func largeWrite(_ backlog: Backlog) -> Int64 {
-        smallWrite(backlog) + Int64(backlog.large / (4 * window)) * loneWrite + queueing(backlog.large)
+        let batch = max(4, Int((sync * 3 / 4 - 2 * conditions.heartbeat) / 10_000)) * window
+        return smallWrite(backlog) + Int64(backlog.large / batch) * loneWrite + queueing(backlog.large)
     }
 
     /// A read waits for a round that is under way and then for its own: to the leader, from there to a quorum, and back. Then its
