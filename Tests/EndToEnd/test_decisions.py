@@ -368,15 +368,29 @@ def test_members_that_are_restored_beside_their_old_logs_do_not_outvote_the_righ
     assert set_aside(right) == []
 
 
-def test_members_that_join_a_forced_cluster_get_its_store_and_not_its_log(cluster_with):
-    cluster = filled(cluster_with, OURS)
-    (member,) = cluster.members
+@pytest.mark.parametrize("how", ["forced", "copied", "kept"])
+def test_members_that_join_get_a_chosen_store_and_not_its_log(cluster_with, how):
+    cluster = filled(cluster_with, *[OURS] * (2 if how == "kept" else 1))
+    member, opponent = cluster.members[0], cluster.members[-1].id
     member.stop()
-    other_value(database(member))
-    member.start("--force-new-cluster")
-    reconnect(member)
-    chosen = member.get("k20")
+    if how == "copied":
+        (other,) = filled(cluster_with, OURS).members
+        other.stop()
+        other_value(database(other))
+        shutil.copy(database(other), database(member))
+    else:
+        other_value(database(member))
+    member.launch(*["--force-new-cluster"] * (how == "forced"))
+    if how == "kept":
+        wait_until(lambda: WAITS in member.log(), "the dispute")
+        reconnect(member)
+        wait_until(lambda: not isinstance(member.call("Cluster.MemberRemove", ID=opponent), Failure), "the removal", interval=0.5)
+        cluster.members.pop().close()
+    chosen = serves(member)
     assert chosen.startswith(MARK.upper().decode())
+    member.stop()
+    member.start()
+    reconnect(member)
     cluster.add(OURS)
     assert [serves(one) for one in cluster.members] == [chosen] * 2
 

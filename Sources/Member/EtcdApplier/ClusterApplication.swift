@@ -115,17 +115,9 @@ extension Applier {
         return snapshotAwaitedAt != nil || (storageVersion ?? .minimum) > version
     }
 
-    /// Makes joining members get a snapshot in place of the entries up to `index`.
-    package func leaveLogBehind(through index: UInt64) {
-        clusterForms.leaveBehind(through: index)
-        snapshotAwaitedAt = index
-    }
-
     /// Records that a snapshot at `index` is saved, so that entries up to there will not be read again.
     package func snapshotSaved(at index: UInt64) {
-        guard let version = cluster.version, index >= max(snapshotAwaitedAt ?? 0, clusterForms.lastUnreadable) else {
-            return
-        }
+        guard let version = cluster.version, index >= snapshotAwaitedAt ?? 0 else { return }
         snapshotAwaitedAt = nil
         guard let storageVersion, storageVersion > version else { return }
         setStorageVersion(version >= .storageVersions ? version : nil)

@@ -45,14 +45,8 @@ package struct ClusterForms: Sendable {
             } else {
                 version < .clusterRequests ? lastOwn : 0
             }
-        return leaveBehind(through: last)
-    }
-
-    /// Returns whether that withholds further entries from joining members.
-    @discardableResult
-    mutating func leaveBehind(through index: UInt64) -> Bool {
-        guard index > lastUnreadable else { return false }
-        lastUnreadable = index
+        guard last > lastUnreadable else { return false }
+        lastUnreadable = last
         return true
     }
 }

@@ -186,17 +186,15 @@ package struct DataDirectory {
             try stateMachine.open(backend, snapshot: restored.snapshot)
         }
         if let note = SavedState.note(onLeftovers: applier.store) { restored.notes.append(note) }
-        // The operator has chosen this database, which need not be what the log makes.
-        if !isNew && configuration.forcesNewCluster { applier.leaveLogBehind(through: restored.hardState.commit) }
         try restored.checkLog()
         try restored.commitApplied(backend)
         var history = try explaining("cannot read the database") {
             try historyFile.load(restored, applier, isOwnFile: isOwnFile)
         }
         // Whoever forces a new cluster has decided for this store.
-        if configuration.forcesNewCluster, !history.opponents.isEmpty {
-            history.opponents = []
-            try explaining("cannot end the dispute in \(paths.member)") { try historyFile.write(history) }
+        if configuration.forcesNewCluster, !isNew {
+            (history.opponents, history.isChosen) = ([], true)
+            try explaining("cannot record the new cluster in \(paths.member)") { try historyFile.write(history) }
         }
         if history.opponents.isEmpty {
             try explaining("cannot clear \(paths.member)") { try historyFile.decision.remove() }

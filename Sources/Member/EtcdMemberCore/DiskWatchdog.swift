@@ -51,6 +51,11 @@ struct DiskWatchdog {
     /// The ticks for which writes have waited while none finished.
     private var silence: Int { outstanding.first.map { ticks - max($0.orderedAt.tick, lastFinish.tick) } ?? 0 }
 
+    var isWriting: Bool { !outstanding.isEmpty }
+
+    /// The whole heartbeat intervals that the present write has taken.
+    var presentWrite: Int { max(0, silence - 1) }
+
     /// Whether no write has finished for an election timeout. A disk that is slow but makes progress is not stalled.
     var isStalled: Bool { silence >= electionTicks }
 

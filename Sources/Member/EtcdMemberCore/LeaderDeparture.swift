@@ -8,8 +8,7 @@ extension MemberCore {
     /// The process of the member `peer` seems to have exited. Returns whether that was the leader, which now counts as
     /// gone. A leader heard from within a heartbeat interval is still alive; only the connection to it is blocked.
     package func processEnded(of peer: UInt64, now: Int64) -> Bool {
-        let heartbeat = settings.electionMilliseconds / Int64(settings.electionTicks)
-        guard peer == leader, now - leaderHeardAt > heartbeat else { return false }
+        guard peer == leader, now - leaderHeardAt > settings.heartbeatMilliseconds else { return false }
         leaderIsGone(peer)
         return true
     }

@@ -17,95 +17,6 @@ import EtcdRepair
 /// writes, calls ``process(now:)``, and carries out what that returns. Nothing here waits, so a whole cluster of cores
 /// can run in one thread.
 package final class MemberCore {
-    /// What the owner has to do, in the order of the fields.
-    package struct Output {
-        /// Raft's orders to write to the log, in order. When one is durable, pass it to ``MemberCore/appended(_:)``.
-        package var appends: [Message] = []
-        /// Messages for other members; they need not wait for the writes.
-        package var messages: [Message] = []
-        /// Snapshots for other members. They describe the state at the backend's last commit, so the owner takes a
-        /// ``Backend/snapshot()`` to send with them before it begins another commit. It reports the result of each with
-        /// ``MemberCore/reportSnapshot(to:succeeded:)``.
-        package var snapshotsToSend: [Message] = []
-        /// Results of requests, by the ids that they were proposed under.
-        package var outcomes: [Applier.Outcome] = []
-        /// Requests that are applied and now wait for a compaction to finish, however long that takes.
-        package var requestsWithoutTimeout: [UInt64] = []
-        /// Reads that may be answered from the published view.
-        package var readyReads: [UInt64] = []
-        /// Reads that failed, and why.
-        package var failedReads: [(token: UInt64, error: EtcdError)] = []
-        /// Applied changes of the store, for the watchers.
-        package var commits: [Commit] = []
-        /// How many operations of each kind were applied.
-        package var counts = OperationCounts()
-        /// Changes of the list of members that were applied.
-        package var membership: [Cluster.Effect] = []
-        /// Results of membership changes, by the ids that they were proposed under.
-        package var changes: [MembershipChangeResult] = []
-        /// Leadership transfers that ended; `error` is nil for a successful one.
-        package var handovers: [(token: UInt64, error: EtcdError?)] = []
-        /// Set when this member was removed from the cluster, and stops.
-        package var removedSelf = false
-        /// Set when this member won or lost the leadership, or follows another leader than before.
-        package var leaderChanged = false
-        /// Set when a client or a snapshot for another member waits for the backend to be committed.
-        package var wantsCommit = false
-        /// Set when a leader's snapshot has replaced the state machine. The published view shows the new one;
-        /// ``membership`` says how the list of members differs from the one before.
-        package var restored = false
-        /// The state machine that it has replaced. Freeing a large one takes long.
-        package var replaced: RestoredState?
-        /// The store before each compaction, to be hashed at the revision of the compaction; see ``Settings``.
-        package var compactedViews: [(view: StoreView, revision: Int64)] = []
-        /// Events on the log's disk.
-        package var diskNotices: [DiskNotice] = []
-        /// Set when this member must stop, and why: its log or database is damaged, or has an entry that it cannot
-        /// follow.
-        package var refusal: StartError?
-
-        /// Returns ``commits`` and empties it.
-        package mutating func takeCommits() -> [Commit] {
-            defer { commits = [] }
-            return commits
-        }
-    }
-
-    /// A member's settings, fixed while it runs.
-    package struct Settings: Sendable {
-        package var memberID: UInt64
-        package var electionMilliseconds: Int64
-        /// The election timeout in heartbeat intervals.
-        package var electionTicks: Int
-        /// How long a request may wait for the cluster: five seconds and two elections, as in etcd.
-        package var requestTimeout: Int64 { 5_000 + 2 * electionMilliseconds }
-        /// The size of the backend file at which writes are refused; negative for no limit.
-        package var quotaBytes: Int64
-        /// Whether membership changes that would put the quorum at risk are refused.
-        package var strictReconfigurationCheck = true
-        /// Whether the remaining TTL of long leases is recorded in the log; nil leaves it to the cluster's version.
-        package var leaseCheckpoints: Bool?
-        /// Whether ``Output/compactedViews`` is filled, so that members can compare their hashes of compactions.
-        package var keepsCompactedViews = false
-        /// How many learners the cluster may have; the same on all members.
-        package var maximumLearners = Cluster.defaultMaximumLearners
-        /// How many entries before a snapshot stay in memory, so that a follower which is a little late gets entries
-        /// and not the whole database.
-        package var catchUpEntries: UInt64
-        var snapshotBytes = MemberCore.snapshotBytes
-
-        package init(
-            memberID: UInt64, electionMilliseconds: Int64, electionTicks: Int, quotaBytes: Int64,
-            catchUpEntries: UInt64 = 5_000
-        ) {
-            self.memberID = memberID
-            self.electionTicks = electionTicks
-            self.electionMilliseconds = electionMilliseconds
-            self.quotaBytes = quotaBytes
-            self.catchUpEntries = catchUpEntries
-        }
-    }
-
     /// A request that waits for a leader.
     private struct Held {
         var id: UInt64
@@ -199,6 +110,7 @@ package final class MemberCore {
     var lastEmptyIndex: UInt64 = 0
     var handovers: [LeadershipHandover] = []
     var watchdog: DiskWatchdog
+    var peerWrites = PeerWrites()
     var commitWatchdog: CommitWatchdog
     var diskSupervision = DiskSupervision()
     var output = Output()
@@ -325,8 +237,12 @@ package final class MemberCore {
         guard history.follows(message) else { return }
         if message.type == .append, message.term >= term { announcedCommit = message.commit }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }
+        let committedBefore = committedIndex
         // A message that does not fit the state is dropped, as a network may drop it.
         guard (try? raft.step(message)) != nil else { return }
+        if message.from != settings.memberID, confState.voters.contains(message.from) {
+            peerWrites.heard(message, wasAwaited: committedIndex > committedBefore, tick: watchdog.ticks)
+        }
     }
 
     /// What `message` ordered to append is on disk.
@@ -555,6 +471,7 @@ package final class MemberCore {
         followed = current
         followedSince = now
         hasNewLeader = true
+        peerWrites = PeerWrites()
         if isLeader { electedAt = now }
         membershipChanges.noteLeaderLost()
         reads.askAgain()
@@ -568,7 +485,10 @@ package final class MemberCore {
         if message.type == .preVote || message.type == .append && raft.isProbing(message.to) {
             message.context = history.record.lineage.encoded
         }
-        if message.type == .heartbeatResponse { message.index = commitWatchdog.durableIndex }
+        if message.type == .heartbeatResponse {
+            message.index = commitWatchdog.durableIndex
+            if watchdog.isWriting { PeerWrites.markAsWriting(&message) }
+        }
         if message.type == .vote || message.type == .preVoteResponse && !message.reject {
             watchdog.awaitElection(term: message.term, isCandidate: message.type == .vote)
         }
@@ -594,6 +514,7 @@ package final class MemberCore {
             if !responses.isEmpty { route(responses) }
         }
         dropUnneededEntries()
+        keepLogFromJoiners()
     }
 
     /// Returns whether the whole entry is applied.

@@ -60,9 +60,19 @@ extension MemberCore {
         // Raft knows that entries are applied once none of them waits.
         guard bytesSinceDrop > bytesKeptAlone, committed.first == nil, isOnlyMember else { return }
         bytesSinceDrop = 0
+        dropEntries(through: min(appliedIndex, transfers.neededFrom))
+    }
+
+    /// A member that joins must get a store that was chosen, and not make another from the log. Without the first entry it gets a
+    /// snapshot, while members that only lag still get entries.
+    func keepLogFromJoiners() {
+        if history.record.isChosen, log.firstIndex == 1, raft.basicStatus.applied > 0 { dropEntries(through: 1) }
+    }
+
+    private func dropEntries(through index: UInt64) {
         // Raft needs only the index of this snapshot: what a member gets is made when it is sent (`SnapshotTransfers`).
-        guard (try? log.createSnapshot(at: appliedIndex, confState: confState, data: [])) != nil else { return }
-        try? log.compact(to: min(appliedIndex, transfers.neededFrom))
+        _ = try? log.createSnapshot(at: appliedIndex, confState: confState, data: [])
+        try? log.compact(to: index)
     }
 
     /// `snapshot` is saved. Drops the entries far enough before it, except those that a member receiving a snapshot

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdRaftMessages
 import EtcdWireFormat
 import Testing
 
@@ -189,6 +190,27 @@ import Testing
             for flight in queue.launched { queue.land(flight, now: now) }
         }
         #expect(sent.suffix(10).count { $0 < 10_000_000 } <= 2, "\(sent)")
+    }
+
+    /// What a follower sends in each tick: nothing (.), a heartbeat response (h), one while it writes (w), or the response that
+    /// commits (a). And the window after it, in MiB.
+    @Test(arguments: [
+        ("h..........a..........a", 100), ("hwwwwwwwwwwawwwwwwwwwwa", 100), ("h..........a......", 50),
+        // A long or thin link, a hiccup, and a disk that has recovered.
+        ("hhhhhhhhhhhahhhhhhhhhha", 4), ("ha..........ah", 4), ("h..........a..........aha", 4),
+    ])
+    func theSyncsOfTheQuorumOpenTheWindow(transcript: String, size: Int) {
+        var (writes, window) = (PeerWrites(), ProposalWindow(.init(minimum: 1 << 20, maximum: 256 << 20)))
+        for (tick, letter) in transcript.enumerated() {
+            var message = Message(type: letter == "a" ? .appendResponse : .heartbeatResponse, to: 1)
+            if letter == "w" { PeerWrites.markAsWriting(&message) }
+            if letter != "." { writes.heard(message, wasAwaited: letter == "a", tick: tick) }
+            if let ticks = writes.takeLastWrite() {
+                window.noteWrite(of: .peer, bytes: 0, milliseconds: 100 * Int64(ticks))
+            }
+            window.notePresentWrites(own: 0, peer: 100 * Int64(writes.presentWrite(tick: tick)))
+        }
+        #expect(window.size == size << 20)
     }
 
     /// A leader's log in milliseconds: one link, and then a disk that syncs what has arrived.

@@ -14,7 +14,9 @@ import EtcdWriteAheadLog
 package struct HistoryRecord: Equatable, Sendable {
     package var lineage: Lineage
     /// The members whose stores differ from this one, while no majority shows which is right.
-    package var opponents: Set<UInt64> = []
+    package var opponents: Set<UInt64> = [] {
+        didSet { isChosen = isChosen || !opponents.isEmpty }
+    }
     /// The last revision at which a majority had the same store. Nil for a store that has come from another member or through another
     /// program, until enough others have confirmed it: a copy is no second opinion on its original.
     package var confirmedRevision: Int64? {
@@ -22,6 +24,8 @@ package struct HistoryRecord: Equatable, Sendable {
     }
     /// Whether another file has taken the place of `db` since the last confirmation. It may be anybody's, whatever the lineage says.
     package var isExchanged = false
+    /// Whether the store need not be what the log makes: it was disputed, put in the place of another, or made a new cluster.
+    package var isChosen = false
 
     /// The record of a store that is not confirmed.
     package init(_ lineage: Lineage) { self.lineage = lineage }
@@ -31,8 +35,8 @@ package struct HistoryRecord: Equatable, Sendable {
 
 /// The file `member/history`: a ``HistoryRecord`` as of the last snapshot or later. The WAL has the rest.
 ///
-/// It is a protobuf message with the lineage in field 1, the opponents in 2, the confirmed revision in 3 and whether `db` was
-/// exchanged in 4, and then its CRC-32C in four bytes, little-endian.
+/// It is a protobuf message with the lineage in field 1, the opponents in 2, the confirmed revision in 3, whether `db` was
+/// exchanged in 4 and whether it was chosen in 5, and then its CRC-32C in four bytes, little-endian.
 package struct HistoryFile: Sendable {
     private let disk: any Disk
     private let member: String
@@ -64,7 +68,7 @@ package struct HistoryFile: Sendable {
             var lineage: Lineage?
             var opponents: [UInt64] = []
             var confirmed: Int64?
-            var isExchanged = false
+            var (isExchanged, isChosen) = (false, false)
             var reader = WireReader(body)
             while let tag = try reader.next() {
                 switch tag.field {
@@ -72,10 +76,12 @@ package struct HistoryFile: Sendable {
                 case 2: try reader.appendVarints(tag, to: &opponents)
                 case 3: confirmed = Int64(exactly: try reader.varint(tag))
                 case 4: isExchanged = try reader.bool(tag)
+                case 5: isChosen = try reader.bool(tag)
                 default: try reader.skip(tag)
                 }
             }
             var record = lineage.map(HistoryRecord.init)
+            record?.isChosen = isChosen
             record?.opponents = Set(opponents)
             record?.isExchanged = isExchanged
             record?.confirmedRevision = confirmed
@@ -89,6 +95,7 @@ package struct HistoryFile: Sendable {
         for opponent in record.opponents.sorted() { writer.alwaysVarint(2, opponent) }
         if let revision = record.confirmedRevision { writer.alwaysVarint(3, UInt64(clamping: revision)) }
         writer.bool(4, record.isExchanged)
+        writer.bool(5, record.isChosen)
         try file.write(Self.sealed(writer.bytes))
         try unconfirmed.remove()
     }
@@ -154,6 +161,7 @@ package struct HistoryFile: Sendable {
                 try? write(record)
             }
         }
+        if record.isExchanged { record.isChosen = true }
         return continuing(record, log)
     }
 

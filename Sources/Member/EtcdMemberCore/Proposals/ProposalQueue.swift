@@ -100,6 +100,8 @@ struct ProposalQueue {
 
     init(_ bounds: ProposalWindow.Bounds) { window = ProposalWindow(bounds) }
 
+    var bytesInFlight: Int { taken.wrappedSum() - batchBytes }
+
     /// Whether entries wait for room.
     var isHeldBack: Bool { queuedBytes > 0 }
 

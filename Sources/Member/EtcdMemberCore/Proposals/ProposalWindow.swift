@@ -10,6 +10,12 @@ struct ProposalWindow {
         var maximum: Int
     }
 
+    /// The logs whose syncs proposals wait for.
+    enum Log: Int {
+        case own
+        case peer
+    }
+
     /// The bytes in flight may add this many milliseconds to a latency, or twice that of a light load if that is more. It is also
     /// long enough for a batch to make its sync and its messages count for little.
     static let tolerance: Int64 = 20
@@ -25,10 +31,10 @@ struct ProposalWindow {
     private var base: Int64 = 0
     /// The heaviest load that took too long, until it is known whether its bytes were the reason, and when it ended.
     private var suspect: (bytes: Int, latency: Int64, end: Int64)?
-    /// How long the last two syncs of this member's log took, in milliseconds.
-    private var syncs: (last: Int64, before: Int64) = (0, 0)
+    /// By log, how long the last two syncs took and the present one has taken so far, in milliseconds.
+    private var syncs = (before: SIMD2<Int64>(), last: SIMD2<Int64>(), present: SIMD2<Int64>())
     /// One slow sync is a hiccup, and no reason to fill a thin link.
-    private var sync: Int64 { min(syncs.last, syncs.before) }
+    private var sync: Int64 { pointwiseMin(syncs.last, pointwiseMax(syncs.before, syncs.present)).max() }
 
     init(_ bounds: Bounds) {
         self.bounds = bounds
@@ -40,11 +46,16 @@ struct ProposalWindow {
         min(bounds.maximum, max(bounds.minimum, measured, Int(sync) * bounds.minimum / Self.diskTime.usual))
     }
 
-    /// This member's log took `milliseconds` to write and sync `bytes`.
-    mutating func noteWrite(bytes: Int, milliseconds: Int64) {
+    /// `log` took `milliseconds` to write and sync at most `bytes`.
+    mutating func noteWrite(of log: Log = .own, bytes: Int, milliseconds: Int64) {
         let writing = Int64(bytes * Self.diskTime.slowest / bounds.minimum)
-        syncs = (max(0, min(milliseconds, max(syncs.last, milliseconds - writing))), syncs.last)
+        let last = syncs.last[log.rawValue]
+        syncs.before[log.rawValue] = last
+        syncs.last[log.rawValue] = max(0, min(milliseconds, max(last, milliseconds - writing)))
     }
+
+    /// The writes that are under way have taken so many milliseconds.
+    mutating func notePresentWrites(own: Int64, peer: Int64) { syncs.present = SIMD2(own, peer) }
 
     /// A proposal took `latency` milliseconds, with `bytes` in flight including its own. `isLight` if the window could not have let
     /// fewer through.

@@ -162,9 +162,8 @@ struct RequestQueue {
 
     /// A leader that was paused may have a successor, and what it appends before it has read that one's heartbeat is lost.
     private mutating func mayBeDeposed(_ core: MemberCore, now: Int64) -> Bool {
-        let timeout = core.settings.electionMilliseconds
-        if now - (offeredAt ?? now) >= timeout {
-            resumesAt = now + timeout / Int64(max(1, core.settings.electionTicks))
+        if now - (offeredAt ?? now) >= core.settings.electionMilliseconds {
+            resumesAt = now + core.settings.heartbeatMilliseconds
         }
         offeredAt = now
         return now < resumesAt && core.isLeader && core.confState.voters.count > 1
@@ -177,9 +176,7 @@ struct RequestQueue {
             destination = (core.leader, core.term)
             forgetFlights()
         }
-        if let write = core.watchdog.takeLastWrite() {
-            queue.window.noteWrite(bytes: write.bytes, milliseconds: write.milliseconds)
-        }
+        noteWrites(core)
         landCommitted(upTo: core.committedIndex, now: now)
         // However a transfer ends, this member may be stopped or removed next.
         let isLastChance = isLastChance || wasTransferring && core.takesProposals
@@ -205,6 +202,19 @@ struct RequestQueue {
             if let lastID = flight.lastID { proposed[lastID]?.flight = lastFlight }
             if isBusy { core.askForReceipt(of: lastFlight) }
         }
+    }
+
+    private mutating func noteWrites(_ core: MemberCore) {
+        let tick = core.settings.heartbeatMilliseconds
+        if let write = core.watchdog.takeLastWrite() {
+            queue.window.noteWrite(bytes: write.bytes, milliseconds: write.milliseconds)
+        }
+        if let ticks = core.peerWrites.takeLastWrite() {
+            queue.window.noteWrite(of: .peer, bytes: queue.bytesInFlight, milliseconds: Int64(ticks) * tick)
+        }
+        queue.window.notePresentWrites(
+            own: Int64(core.watchdog.presentWrite) * tick,
+            peer: Int64(core.peerWrites.presentWrite(tick: core.watchdog.ticks)) * tick)
     }
 
     /// To be called in each heartbeat interval, since flights and receipts may be lost.

@@ -1,0 +1,39 @@
+import EtcdMembership
+
+extension MemberCore {
+    /// A member's settings, fixed while it runs.
+    package struct Settings: Sendable {
+        package var memberID: UInt64
+        package var electionMilliseconds: Int64
+        /// The election timeout in heartbeat intervals.
+        package var electionTicks: Int
+        var heartbeatMilliseconds: Int64 { electionMilliseconds / Int64(max(1, electionTicks)) }
+        /// How long a request may wait for the cluster: five seconds and two elections, as in etcd.
+        package var requestTimeout: Int64 { 5_000 + 2 * electionMilliseconds }
+        /// The size of the backend file at which writes are refused; negative for no limit.
+        package var quotaBytes: Int64
+        /// Whether membership changes that would put the quorum at risk are refused.
+        package var strictReconfigurationCheck = true
+        /// Whether the remaining TTL of long leases is recorded in the log; nil leaves it to the cluster's version.
+        package var leaseCheckpoints: Bool?
+        /// Whether ``Output/compactedViews`` is filled, so that members can compare their hashes of compactions.
+        package var keepsCompactedViews = false
+        /// How many learners the cluster may have; the same on all members.
+        package var maximumLearners = Cluster.defaultMaximumLearners
+        /// How many entries before a snapshot stay in memory, so that a follower which is a little late gets entries
+        /// and not the whole database.
+        package var catchUpEntries: UInt64
+        var snapshotBytes = MemberCore.snapshotBytes
+
+        package init(
+            memberID: UInt64, electionMilliseconds: Int64, electionTicks: Int, quotaBytes: Int64,
+            catchUpEntries: UInt64 = 5_000
+        ) {
+            self.memberID = memberID
+            self.electionTicks = electionTicks
+            self.electionMilliseconds = electionMilliseconds
+            self.quotaBytes = quotaBytes
+            self.catchUpEntries = catchUpEntries
+        }
+    }
+}

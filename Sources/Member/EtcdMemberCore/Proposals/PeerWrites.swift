@@ -1,0 +1,43 @@
+import EtcdRaftMessages
+
+/// Times the log writes of the peer that this member's proposals wait for: the leader, or the follower that completes its quorum.
+///
+/// A member of etcd sends nothing while it syncs, and ours mark the heartbeat responses that they send meanwhile. A long or thin link
+/// only delays the others, so a gap between them is a write. It counts ticks, of which a process that was paused has missed none.
+struct PeerWrites {
+    private struct Peer {
+        var id: UInt64
+        var heardAt: Int
+        /// The gap that ended then, until it is taken for a write.
+        var gap: Int?
+    }
+
+    private var peers: [Peer] = []
+    private var awaited: UInt64?
+    private var lastWrite: Int?
+
+    /// Raft does not use this field of a heartbeat response, here or in etcd.
+    static func markAsWriting(_ heartbeatResponse: inout Message) { heartbeatResponse.rejectHint = 1 }
+
+    /// A voter has sent `message`. `wasAwaited` if proposals have advanced by it.
+    mutating func heard(_ message: Message, wasAwaited: Bool, tick: Int) {
+        guard message.type != .propose, message.type != .readIndex,
+            message.type != .heartbeatResponse || message.rejectHint == 0
+        else { return }
+        guard let place = peers.firstIndex(where: { $0.id == message.from }) else {
+            return peers.append(Peer(id: message.from, heardAt: tick))
+        }
+        if tick > peers[place].heardAt {
+            peers[place] = Peer(id: message.from, heardAt: tick, gap: tick - peers[place].heardAt - 1)
+        }
+        guard wasAwaited else { return }
+        awaited = message.from
+        lastWrite = peers[place].gap.take() ?? lastWrite
+    }
+
+    /// The ticks that the last write took, once.
+    mutating func takeLastWrite() -> Int? { lastWrite.take() }
+
+    /// The ticks that the present one has taken so far.
+    func presentWrite(tick: Int) -> Int { peers.first { $0.id == awaited }.map { max(0, tick - $0.heardAt - 1) } ?? 0 }
+}
