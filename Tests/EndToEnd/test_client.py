@@ -24,10 +24,12 @@ from harness.waiting import halt, wait_until
 # Taking history away would disturb the others.
 ALONE = "CompactionScenarios"
 
+pytestmark = pytest.mark.debug_build
+
 
 def scenarios(endpoints: list[str], *selection: str, before: Sequence[str] = (), **variables: str) -> subprocess.Popen[str]:
     """Starts the selected scenarios against a cluster, by the command `before` if there is one."""
-    assert settings.SCENARIOS.exists(), "build the scenarios first: swift build --product swift-etcdPackageTests"
+    assert settings.SCENARIOS.exists(), "build the scenarios first: Scripts/debug build --product swift-etcdPackageTests"
     environment = clean_environment() | {"ETCD_ENDPOINTS": ",".join(endpoints), "NO_COLOR": "1"} | variables
     environment["PATH"] = os.environ["PATH"]
     return subprocess.Popen(

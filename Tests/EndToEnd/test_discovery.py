@@ -390,6 +390,7 @@ def test_a_surplus_node_becomes_a_proxy(ours, make, kind):
 
 
 @pytest.mark.parametrize("secure", (False, True), ids=("plain", "over TLS"))
+@pytest.mark.debug_build
 def test_service_records(directory, secure):
     """Three members, and then etcdctl, the client library and the gateway, know a domain alone. The DNS is a stub, in a network and with a resolv.conf of its own.
 

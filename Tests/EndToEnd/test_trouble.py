@@ -38,7 +38,8 @@ def test_nothing_is_lost_in_trouble(directory: Path, members: str):
 
 
 @pytest.mark.ours_only
-@pytest.mark.skipif(not DEBUG_BUILD.exists(), reason="swift build --product etcd makes the debug build")
+@pytest.mark.skipif(not DEBUG_BUILD.exists(), reason="Scripts/debug build --product etcd makes the debug build")
+@pytest.mark.debug_build
 def test_no_thread_touches_what_another_holds(directory: Path):
     """The debug build checks that, and ends if one does. The members have several event loops."""
     trouble(directory, str(DEBUG_BUILD), "25", "--keys", "3000", "--clients", "4", "--slowness", "10")

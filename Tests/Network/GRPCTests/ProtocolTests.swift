@@ -57,22 +57,23 @@ import Testing
     }
 
     /// Which request heads are served, and which end in a reset of their stream (RFC 9113, section 8).
-    @Test(arguments: [
-        // etcdctl dials endpoints that are written as URLs under the URL's own text.
-        ("authority that is a URL", [(":path", "/p"), (":authority", "http://127.0.0.1:2379")], true),
-        ("no authority", [(":path", "/p")], true),
-        ("control character in a value", [(":path", "/p"), ("x", "a\u{1}")], false),
-        ("te of trailers", [(":path", "/p"), ("te", "trailers")], true),
-        ("no path", [("x", "y")], false),
-        ("empty path", [(":path", "")], false),
-        ("path twice", [(":path", "/p"), (":path", "/q")], false),
-        ("pseudo-header behind a field", [("x", "y"), (":path", "/p")], false),
-        ("unknown pseudo-header", [(":path", "/p"), (":nope", "y")], false),
-        ("upper case", [(":path", "/p"), ("X", "y")], false),
-        ("field of an HTTP/1.1 connection", [(":path", "/p"), ("connection", "close")], false),
-        ("te of something else", [(":path", "/p"), ("te", "gzip")], false),
-        ("control character in the path", [(":path", "/p\u{1}")], false),
-    ])
+    @Test(
+        arguments: [
+            // etcdctl dials endpoints that are written as URLs under the URL's own text.
+            ("authority that is a URL", [(":path", "/p"), (":authority", "http://127.0.0.1:2379")], true),
+            ("no authority", [(":path", "/p")], true),
+            ("control character in a value", [(":path", "/p"), ("x", "a\u{1}")], false),
+            ("te of trailers", [(":path", "/p"), ("te", "trailers")], true),
+            ("no path", [("x", "y")], false),
+            ("empty path", [(":path", "")], false),
+            ("path twice", [(":path", "/p"), (":path", "/q")], false),
+            ("pseudo-header behind a field", [("x", "y"), (":path", "/p")], false),
+            ("unknown pseudo-header", [(":path", "/p"), (":nope", "y")], false),
+            ("upper case", [(":path", "/p"), ("X", "y")], false),
+            ("field of an HTTP/1.1 connection", [(":path", "/p"), ("connection", "close")], false),
+            ("te of something else", [(":path", "/p"), ("te", "gzip")], false),
+            ("control character in the path", [(":path", "/p\u{1}")], false),
+        ] as [(String, [(String, String)], Bool)])
     func headsAreChecked(what: String, fields: [(String, String)], isServed: Bool) throws {
         let client = try RawClient(methods: Self.echo, http: Self.http)
         try client.open()
