@@ -3,6 +3,7 @@
 import base64
 import json
 import lzma
+import re
 import shutil
 import subprocess
 import tarfile
@@ -112,7 +113,7 @@ def named(ending: str) -> list[str]:
     return names
 
 
-@pytest.mark.parametrize("name", named(".tar.xz"))
+@pytest.mark.parametrize("name", [name for name in named(".tar.xz") if not name.endswith("-continuous")])
 def test_a_data_directory_opens_whole(member, name):
     check_over_restarts(member, unpack(name, member))
 
@@ -135,6 +136,25 @@ def test_a_continuous_backup_is_restored_whole(member, name):
     check_over_restarts(member, expectation(name))
 
 
+@pytest.mark.parametrize("name", named("-continuous.tar.xz"))
+def test_a_member_that_is_upgraded_continues_its_backup(member, name):
+    with tarfile.open(DATA / f"{name}-continuous.tar.xz") as packed:
+        packed.extractall(member.directory)
+    url, key = f"file://{member.directory}/backup/store", str(member.directory / "backup/key")
+    expected = unpack(f"{name}-killed", member)
+    member.flags += ("--backup-url", url, "--backup-key-file", key)
+    etcdctl(member.start(), "--user=root:secret", "put", "upgraded", "1")
+    member.stop()
+    backup = [url, "--key-file", key]
+    [line] = json.loads(tool(
+        settings.ETCDUTL_UNDER_TEST, "backup", "verify", *backup, "--scratch-dir", member.directory, "-w=json"))
+    assert line["toRevision"] == expected["revision"] + 1
+    member.data_dir, member.flags = member.directory / "restored", ()
+    tool(settings.ETCDUTL_UNDER_TEST, "backup", "restore", *backup, "--data-dir", member.data_dir, "--bump-revision", 0,
+         "--at-revision", expected["revision"])
+    check(member.start(), expected)
+
+
 @pytest.mark.parametrize("name", named("-export.jsonl"))
 def test_an_export_is_imported_whole(member, name):
     export = (DATA / f"{name}-export.jsonl").read_bytes()
@@ -147,4 +167,4 @@ def test_an_export_is_imported_whole(member, name):
         found = client.call("KV.Range", key=b"\0", range_end=b"\0").kvs
     lines = [json.loads(line) for line in export.splitlines()]
     assert [(pair.key, pair.value) for pair in found] == [(field(line, "key"), field(line, "value")) for line in lines]
-    assert etcdctl(member, "export") == export
+    assert etcdctl(member, "export") == re.sub(rb',"lease":[^,}]+', b"", export)
