@@ -10,6 +10,11 @@ struct DiskWatchdog {
         var index: UInt64?
         /// The ticks for which a quorum did not have its entries.
         var uncommittedTicks = 0
+        /// Those of them that went into the quorum's disks, and not into the distance.
+        var diskTicks = 0
+
+        /// A sync may begin and end within ticks that do not show it.
+        var quorumTicks: Int { min(uncommittedTicks, diskTicks + 1) }
     }
 
     /// Tells the writes that need a sync from those that have only a commit index.
@@ -59,8 +64,13 @@ struct DiskWatchdog {
     /// Whether no write has finished for an election timeout. A disk that is slow but makes progress is not stalled.
     var isStalled: Bool { silence >= electionTicks }
 
-    /// Whether a write has taken more than a whole heartbeat interval, and is not hopeless yet.
-    var isInSlowWrite: Bool { silence > 1 && silence <= Self.maximumElectionDelay * electionTicks }
+    /// Whether a write has taken more than a whole heartbeat interval, and is not hopeless yet: this member's own, or by its last
+    /// one that of the peer which it waits for.
+    func isInSlowWrite(_ peer: PeerWrites) -> Bool {
+        let (longest, peerTicks) = (Self.maximumElectionDelay * electionTicks, peer.presentWrite(tick: ticks))
+        return silence > 1 && silence <= longest
+            || peerTicks > 0 && peerTicks <= min(longest, Self.outpacedFactor * peer.lastWrite)
+    }
 
     mutating func ordered(_ order: Message, now: Int64) {
         guard filters.ordered.needsSync(order) else { return }
@@ -108,18 +118,19 @@ struct DiskWatchdog {
 
     /// A heartbeat interval has passed. Returns whether it went into waiting for a disk, and so does not count toward an election:
     /// a member whose writes are not done could not write its vote either.
-    mutating func tick(committed: UInt64) -> Bool {
+    mutating func tick(committed: UInt64, isQuorumWriting: Bool = true) -> Bool {
         ticks += 1
         // How long the oldest committed write has been so, and how long the quorum takes by the newest evidence.
         var (lead, lastCommit, nextCommit) = (0, 0, 0)
         for place in outstanding.indices {
             guard let index = outstanding[place].index else { continue }
             if index <= committed {
-                lastCommit = outstanding[place].uncommittedTicks
-                lead = max(lead, ticks - outstanding[place].orderedAt.tick - lastCommit)
+                lastCommit = outstanding[place].quorumTicks
+                lead = max(lead, ticks - outstanding[place].orderedAt.tick - outstanding[place].uncommittedTicks)
             } else {
                 outstanding[place].uncommittedTicks += 1
-                nextCommit = max(nextCommit, outstanding[place].uncommittedTicks)
+                if isQuorumWriting { outstanding[place].diskTicks += 1 }
+                nextCommit = max(nextCommit, outstanding[place].quorumTicks)
             }
         }
         let quorumTicks = max(lastCommit, nextCommit) + 1

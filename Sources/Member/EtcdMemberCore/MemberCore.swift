@@ -201,10 +201,12 @@ package final class MemberCore {
 
     /// One heartbeat interval has passed.
     package func tick() {
-        let awaitsDisks = watchdog.tick(committed: committedIndex)
+        let awaitsDisks = watchdog.tick(
+            committed: committedIndex,
+            isQuorumWriting: 2 * peerWrites.freeVoters(tick: watchdog.ticks) <= confState.voters.count)
         if isLeader {
-            // Followers of etcd answer no heartbeat while they sync, which takes them about as long as it takes here.
-            if watchdog.isInSlowWrite || watchdog.awaitsTransferee { raft.beat() } else { raft.tick() }
+            // Followers of etcd answer no heartbeat while they sync.
+            if watchdog.isInSlowWrite(peerWrites) || watchdog.awaitsTransferee { raft.beat() } else { raft.tick() }
         } else if !awaitsDisks {
             raft.tick()
         }

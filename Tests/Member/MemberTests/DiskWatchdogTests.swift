@@ -58,6 +58,15 @@ import Testing
         #expect(watchdog.ticks == sharedTicks + 10)
     }
 
+    @Test(arguments: [0, 3, 6, 12]) func distanceDoesNotExcuseAStalledDisk(roundTrip: Int) {
+        var watchdog = DiskWatchdog(electionTicks: 10)
+        watchdog.ordered(append(1), now: 0)
+        while !watchdog.isOutpaced, watchdog.ticks < 1_000 {
+            _ = watchdog.tick(committed: watchdog.ticks < roundTrip ? 0 : 1, isQuorumWriting: false)
+        }
+        #expect(watchdog.ticks == roundTrip + 10)
+    }
+
     @Test func aPauseIsNoStall() {
         var watchdog = DiskWatchdog(electionTicks: 10)
         watchdog.ordered(append(1), now: 0)

@@ -76,8 +76,11 @@ class Callers:
 
     async def prepare(self) -> None:
         day, channel = self._day, self._endpoints[0].lone
-        await asyncio.gather(*(
-            one.call("KV/Range", field(1, "small/0")) for endpoint in self._endpoints for one in endpoint.shared))
+        # Hundreds of TLS handshakes may outlast a call's deadline on a busy machine.
+        for may_fail in (True, True, False):
+            await asyncio.gather(*(
+                one.call("KV/Range", field(1, "small/0")) for endpoint in self._endpoints for one in endpoint.shared),
+                return_exceptions=may_fail)
         await asyncio.gather(*(watcher.create("watched") for _, watcher in self._watchers))
         for _ in range(day.history):
             await channel.call("KV/Put", put("history", bytes(MEGABYTE)))

@@ -14,7 +14,9 @@ struct PeerWrites {
 
     private var peers: [Peer] = []
     private var awaited: UInt64?
-    private var lastWrite: Int?
+    /// The ticks that its last write took, and whether that is news.
+    private(set) var lastWrite = 0
+    private var isNew = false
 
     /// Raft does not use this field of a heartbeat response, here or in etcd.
     static func markAsWriting(_ heartbeatResponse: inout Message) { heartbeatResponse.rejectHint = 1 }
@@ -32,11 +34,14 @@ struct PeerWrites {
         }
         guard wasAwaited else { return }
         awaited = message.from
-        lastWrite = peers[place].gap.take() ?? lastWrite
+        if let gap = peers[place].gap.take() { (lastWrite, isNew) = (gap, true) }
     }
 
     /// The ticks that the last write took, once.
-    mutating func takeLastWrite() -> Int? { lastWrite.take() }
+    mutating func takeLastWrite() -> Int? { exchange(&isNew, with: false) ? lastWrite : nil }
+
+    /// How many voters have shown since `tick` began that they are not held up by a write.
+    func freeVoters(tick: Int) -> Int { peers.count { $0.heardAt == tick } }
 
     /// The ticks that the present one has taken so far.
     func presentWrite(tick: Int) -> Int { peers.first { $0.id == awaited }.map { max(0, tick - $0.heardAt - 1) } ?? 0 }
