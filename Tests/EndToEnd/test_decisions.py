@@ -15,6 +15,7 @@ from harness.member import clean_environment
 from harness.waiting import wait_until
 from test_checksums import etcdutl
 from test_damage import MARK, damage
+from test_doctor import Report, etcdctl
 from test_repair import REPAIRED, database, filled, injure, other_value, reconnect, set_aside, status_of, value_of
 
 pytestmark = pytest.mark.ours_only
@@ -318,6 +319,55 @@ def test_a_difference_in_users_is_found(cluster_with):
     assert "leases, users or roles" in member.log()
 
 
+def test_a_difference_in_auth_revisions_is_found(cluster_with):
+    """Members would refuse different writes. A mixed cluster of etcd 3.4 and 3.5 can end so."""
+    cluster = cluster_with("3.5", "3.5", "3.5", bcrypt_cost=4)
+    odd = cluster.members[0]
+    for command in ("user add root:r", "user grant-role root root", "auth enable"):
+        assert etcdctl([odd.endpoint], *command.split()).returncode == 0
+    odd.stop()
+    name = b"authRevision" + bytes(7)
+    database(odd).write_bytes(database(odd).read_bytes().replace(name + b"\x03", name + b"\x02"))
+    odd.start()
+    assert f"differ in their users and roles: {odd.name} " in repr(Report(cluster.endpoints(), "--user=root:r"))
+    for member in cluster.members:
+        member.stop()
+    for member in cluster.members:
+        member.kind = OURS
+        member.launch()
+    wait_until(lambda: "leases, users or roles" in odd.log(), "the member to find the difference")
+
+
+def test_an_old_database_with_the_same_keys_is_not_replaced(cluster_with):
+    cluster = filled(cluster_with, OURS, OURS, OURS)
+    member = cluster.members[0]
+    names = [pair.key.decode() for pair in member.ask("KV.Range", key=b"k", range_end=b"l", sort_target="MOD").kvs]
+    old = backup_of(member)
+    cluster.kill_all()
+    for one in cluster.members:
+        shutil.rmtree(one.data_dir)
+    cluster.start()
+    reconnect(member)
+    for name in names * 2:
+        member.put(name, "default")
+    member.stop()
+    shutil.copy(old, database(member))
+    member.launch()
+    assert_waits(member, state="undecided")
+
+
+def test_a_learner_compares_its_store_when_the_only_voter_has_started(cluster_with):
+    cluster = filled(cluster_with, OURS)
+    voter, learner = cluster.members[0], cluster.add(OURS, learner=True, start=False)
+    learner.launch()
+    wait_until(lambda: not isinstance(learner.call("KV.Range", key=b"k20", serializable=True), Failure), "the learner to serve")
+    wait_until(lambda: value_of(learner, "swift_etcd_hash_comparisons_total", result="agreed") > 2, "its first comparisons")
+    voter.stop()
+    other_value(database(voter))
+    voter.start()
+    wait_until(lambda: WAITS in learner.log(), "the learner to wait")
+
+
 def test_backups_of_one_state_form_a_cluster_however_they_are_compacted(cluster_with):
     (source,) = filled(cluster_with, OURS).members
     revisions = [source.put("k20", value).header.revision for value in ("first", "second", "third")]
@@ -368,7 +418,7 @@ def test_members_that_are_restored_beside_their_old_logs_do_not_outvote_the_righ
     assert set_aside(right) == []
 
 
-@pytest.mark.parametrize("how", ["forced", "copied", "kept"])
+@pytest.mark.parametrize("how", ["forced", "copied", "from an earlier life", "kept"])
 def test_members_that_join_get_a_chosen_store_and_not_its_log(cluster_with, how):
     cluster = filled(cluster_with, *[OURS] * (2 if how == "kept" else 1))
     member, opponent = cluster.members[0], cluster.members[-1].id
@@ -380,15 +430,31 @@ def test_members_that_join_get_a_chosen_store_and_not_its_log(cluster_with, how)
         shutil.copy(database(other), database(member))
     else:
         other_value(database(member))
+    if how == "from an earlier life":
+        earlier = shutil.copy(database(member), member.directory)
+        shutil.rmtree(member.data_dir)
+        member.start()
+        reconnect(member)
+        for _ in range(70):
+            member.put("other")
+        member.stop()
+        shutil.copy(earlier, database(member))
     member.launch(*["--force-new-cluster"] * (how == "forced"))
     if how == "kept":
         wait_until(lambda: WAITS in member.log(), "the dispute")
         reconnect(member)
         wait_until(lambda: not isinstance(member.call("Cluster.MemberRemove", ID=opponent), Failure), "the removal", interval=0.5)
-        cluster.members.pop().close()
+        removed = cluster.members.pop()
+        removed.close()
+        shutil.rmtree(removed.data_dir)
     chosen = serves(member)
     assert chosen.startswith(MARK.upper().decode())
     member.stop()
+    aside = database(member).rename(member.directory / "aside")
+    member.launch()
+    wait_until(lambda: not member.is_running, "the member to refuse its log's store")
+    member.kill()
+    aside.rename(database(member))
     member.start()
     reconnect(member)
     cluster.add(OURS)
@@ -454,3 +520,14 @@ def test_an_update_that_the_cluster_lacks_outlasts_its_compaction(cluster_with, 
         member.launch()
         wait_until(lambda: WAITS in member.log(), "the member to wait again")
     assert b"the only copy" in database(member).read_bytes()
+
+
+def test_etcdctl_writes_through_a_proxy_that_also_leads_to_a_member_under_repair(cluster_with, proxy_to):
+    pair = filled(cluster_with, OURS, OURS)
+    waiting, (serving,) = pair.members[0], cluster_with(OURS).members
+    waiting.stop()
+    database(waiting).write_bytes(b"x" * 20_000)
+    waiting.launch()
+    wait_until(lambda: "the repair is waiting" in waiting.log(), "the repair")
+    gateway = proxy_to("gateway", [waiting.endpoint, serving.endpoint], binary=settings.GENUINE)
+    assert [etcdctl([gateway.endpoint], "put", "key", "1").stdout for _ in range(4)] == ["OK\n"] * 4

@@ -233,6 +233,17 @@ def test_a_store_of_another_cluster_at_a_members_address_is_shown(outvoted: Clus
     assert "(revision 2, 1 key, " in repr(report) and not report.commands("members"), report
 
 
+def test_a_member_that_waits_beside_another_cluster_is_shown(outvoted: Cluster, cluster_with) -> None:
+    first, *others = outvoted.members
+    first.launch()
+    choice(outvoted, first, "--give-way")
+    for member in others:
+        member.kill()
+    report = Report([first.endpoint, *cluster_with(OURS).endpoints()])
+    assert report.code == 2 and f"{first.endpoint} waits {first.id:x}" in repr(report) and "1 key" in repr(report), report
+    assert "waits for a decision" in repr(Report([first.endpoint]))
+
+
 def test_a_waiting_member_whose_client_url_is_out_of_reach_is_not_replaced(outvoted: Cluster) -> None:
     first, *others = outvoted.members
     first.launch(f"--listen-client-urls=http://127.0.0.1:{free_port()}")

@@ -141,8 +141,10 @@ package struct DamagedDirectory {
         let view = own.view()
         // What still reads in a corrupt file may be right. A whole one is known to differ, and unless confirmed may be anybody's.
         let isCorrupt = damage.kind == .corrupt
+        // Another value is damage only in the file that this member has written.
         let foreignPut =
-            isCorrupt ? successor.firstDifference(from: view, since: 0) : successor.firstForeignPut(in: view)
+            isCorrupt || history.isExchanged || history.isRewritten
+            ? successor.firstDifference(from: view, since: 0) : successor.firstForeignPut(in: view)
         let isOwn = restored.owns(own) != false && (isCorrupt ? !history.isExchanged : history.isConfirmed)
         let isCovered = foreignPut == nil && (isOwn || successor.knowsAllKeys(of: view))
         if isCovered { return true }

@@ -40,6 +40,8 @@ package struct DataDirectory {
         package var disk: any Disk
         /// Called once when another process holds the database, with the path of the lock.
         package var waitingForLock: (String) -> Void
+        /// Milliseconds since 1970, which tell this start from others.
+        package var unixMilliseconds: UInt64 = 0
         /// How the write-ahead log is kept; a simulated disk wants smaller segments.
         package var logOptions = WriteAheadLog.Options()
         package var thresholds = StoreThresholds()
@@ -170,6 +172,9 @@ package struct DataDirectory {
         try restored.takeSentDatabase(stateMachine, backend: &backend)
         let isOwnFile = restored.owns(backend)
         try restored.replaceMissingSnapshot(backend, in: snapshots, servesStoreV2: configuration.v2.isEnabled)
+        let forcing = Lineage.Forcing(
+            id: restored.memberID ^ surroundings.unixMilliseconds,
+            index: max(restored.hardState.commit, backend.consistentIndex))
         if !isNew {
             if configuration.forcesNewCluster { try restored.refuseToForceIfRemoved(backend) }
             try restored.coverApplied(backend, snapshots, isForced: configuration.forcesNewCluster)
@@ -193,8 +198,18 @@ package struct DataDirectory {
         }
         // Whoever forces a new cluster has decided for this store.
         if configuration.forcesNewCluster, !isNew {
-            (history.opponents, history.isChosen) = ([], true)
-            try explaining("cannot record the new cluster in \(paths.member)") { try historyFile.write(history) }
+            (history.opponents, history.isChosen) = ([], backend.consistentIndex > 0)
+            history.lineage.forcing = forcing
+            try explaining("cannot record the new cluster in \(paths.member)") {
+                // A member with a full disk must start, to get its space back. The record is saved again with its next change.
+                do { try historyFile.write(history) } catch let error as DiskError where error.isOutOfSpace { return }
+            }
+        }
+        if history.isChosen, backend.consistentIndex == 0, restored.snapshot.isEmpty {
+            throw StartError(
+                "the database \(paths.database) is missing or empty, and the log may make another store than the one that was in its "
+                    + "place: put it back, restore a backup, or take the log's store with --force-new-cluster",
+                isDatabaseCorrupt: true)
         }
         if history.opponents.isEmpty {
             try explaining("cannot clear \(paths.member)") { try historyFile.decision.remove() }

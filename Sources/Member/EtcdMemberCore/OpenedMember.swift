@@ -50,6 +50,7 @@ package struct OpenedMember {
         try refuseMarked(configuration, surroundings)
         var needs = DataDirectory.Surroundings(
             disk: surroundings.disk, waitingForLock: surroundings.waitingForLock)
+        needs.unixMilliseconds = surroundings.unixMilliseconds
         needs.logOptions = surroundings.logOptions
         needs.thresholds = surroundings.thresholds.store
         var directory = try DataDirectory.open(configuration, needs, joining: joined, comparison: comparison)

@@ -35,6 +35,8 @@ struct Comparisons {
     private var state = State.idle
     private var whole: Comparison?
     private var generation = 0
+    /// On a learner of the only voter, that one's last term.
+    private var termOfOnlyVoter: UInt64?
     /// Revisions up to here need no comparison of their own.
     private var revision: Int64 = 0
     private var undecided = 0
@@ -82,6 +84,9 @@ struct Comparisons {
         switch state {
         case .pausing(ticket):
             dispute.follow(facts, &out)
+            // The only voter compares nothing after its start, so its learners do.
+            let term = !facts.isVoter && facts.otherVoters.count == 1 ? facts.position.lineage?.terms.last?.number : nil
+            if exchange(&termOfOnlyVoter, with: term) != term, judges { wholeIsDue = .min }
             guard !facts.otherVoters.isEmpty else { return standAlone(facts, &out) }
             state = .leading(out.order(.pause(facts.pause / Self.lead)), facts)
         case .leading(ticket, let earlier):
@@ -208,7 +213,9 @@ struct Comparisons {
         for member in members {
             guard let theirs = poll.reports[member]?.wellFormedLineage, theirs.origin != nil else { continue }
             let common = own.at(min(own.through, theirs.through))
-            let isStranger = theirs.origin != own.origin || theirs.relation(to: common) != .continues
+            let isStranger =
+                theirs.origin != own.origin || theirs.forcing != own.forcing
+                || theirs.relation(to: common) != .continues
             if own.origin == nil || member == facts.leader && isStranger { return (member, theirs) }
         }
         return nil

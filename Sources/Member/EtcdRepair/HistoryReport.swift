@@ -21,6 +21,12 @@ package struct HistoryReport: Codable, Equatable, Sendable {
     /// See ``Integrity/raisesAlarms``. Nil from an earlier release.
     package var raisesAlarms: Bool?
 
+    /// Earlier builds hashed `records` without the auth revision, and must not be contradicted for that.
+    private enum CodingKeys: String, CodingKey {
+        case index, revision, digest, lineage, isConfirmed, member, opponents, passwords, raisesAlarms
+        case records = "records2"
+    }
+
     package init(
         index: UInt64, revision: Int64, digest: HistoryDigest? = nil, records: UInt64? = nil, lineage: Lineage? = nil,
         isConfirmed: Bool? = nil

@@ -38,6 +38,8 @@ package struct StoreRepair {
     private static let rereadPeriods = 16...4_096
 
     package private(set) var directory: DamagedDirectory
+    /// Why a person has to decide, by the last leader that has answered.
+    package private(set) var undecided: Lineage.Relation?
     private var request: StoreRequest
     private var pause: Int64
     /// The leader as it was named last. It may have joined after the end of this member's log.
@@ -69,6 +71,11 @@ package struct StoreRepair {
     /// Takes the answer to the last step, nil if there was none.
     package mutating func take(_ offer: StoreOffer?) -> Obstacle? {
         let obstacle = follow(offer)
+        if case .undecided(let relation) = obstacle {
+            undecided = relation
+        } else if misses == 0 || request.isDecided {
+            undecided = nil
+        }
         if obstacle != nil { reread.left -= 1 }
         guard obstacle != .removed, reread.left <= 0 || directory.decision == .keep else { return obstacle }
         reread.period = min(2 * reread.period, Self.rereadPeriods.upperBound)

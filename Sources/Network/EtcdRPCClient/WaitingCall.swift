@@ -20,14 +20,14 @@ package final class WaitingCall: CallObserver {
     private let descriptor: Int32
     private let deadline: ContinuousClock.Instant
 
-    /// Makes the call at an address that needs no name server. The outcome is that of ``CallObserver/finished(_:)``; nil if there is no
-    /// connection to `address`.
+    /// Makes the call at an address that needs no name server. The outcome is that of ``CallObserver/finished(_:)``; nil if no
+    /// server at `address` has got it.
     package static func make(
         _ method: EtcdMethod, _ request: [UInt8], address: String, port: Int, userAgent: String, within limit: Duration
     ) -> (outcome: CallOutcome, reply: [UInt8]?)? {
         guard let call = WaitingCall(address, port, deadline: .now + limit) else { return nil }
         defer { close(call.descriptor) }
-        return (call.run(method, request, authority: "\(address):\(port)", userAgent), call.reply)
+        return call.run(method, request, authority: "\(address):\(port)", userAgent).map { ($0, call.reply) }
     }
 
     private init?(_ address: String, _ port: Int, deadline: ContinuousClock.Instant) {
@@ -73,13 +73,17 @@ package final class WaitingCall: CallObserver {
         }
     }
 
-    private func run(_ method: EtcdMethod, _ request: [UInt8], authority: String, _ userAgent: String) -> CallOutcome {
+    private func run(_ method: EtcdMethod, _ request: [UInt8], authority: String, _ userAgent: String) -> CallOutcome? {
         let session = ClientSession(scheme: "http", authority: authority, userAgent: userAgent)
         let call = RemoteCall(observer: self)
-        session.open(call, path: method.path)
-        session.send(request, on: call, isLast: true)
+        var isSent = false
         var input = ByteBufferAllocator().buffer(capacity: 64 << 10)
         while outcome == nil {
+            // Only after the server's SETTINGS: a proxy takes a connection whether a member serves behind it or not.
+            if session.isReady, !exchange(&isSent, with: true) {
+                session.open(call, path: method.path)
+                session.send(request, on: call, isLast: true)
+            }
             if let output = session.takeOutput() {
                 guard write(output) else { break }
                 session.reuse(output)
@@ -94,6 +98,7 @@ package final class WaitingCall: CallObserver {
         }
         if let outcome { return outcome }
         let isLate = deadline <= .now
+        guard isSent || isLate else { return nil }
         return .failed(
             isLate
                 ? EtcdError(.deadlineExceeded, "context deadline exceeded")

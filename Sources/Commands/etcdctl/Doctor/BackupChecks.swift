@@ -5,10 +5,18 @@ extension Examination {
 
     mutating func backup() {
         let backups = view.members.compactMap { member in member.metrics?.backup.map { (member: member, state: $0) } }
-        guard let age = backups.map(\.state.age).min(), let revision = backups.map(\.state.revision).max()
+        // Only writers read files back. One that is cut off from the store does not matter while another writes.
+        guard let age = backups.filter(\.state.isOnDuty).map(\.state.age).min() ?? backups.map(\.state.age).min(),
+            let revision = backups.map(\.state.revision).max()
         else { return }
         let writer = backups.first { $0.state.isOnDuty }.map { "\($0.member.label) writes it." }
         let restorable = revision > 0 ? "Restorable up to revision \(revision)." : "Nothing is restorable yet."
+        if backups.contains(where: { $0.state.holes > 0 }) {
+            add(
+                .warning,
+                "Files of the backup are gone or damaged, so some earlier moments cannot be restored. The writer's log says which."
+            )
+        }
         guard age > Self.backupTolerance else {
             return add(revision > 0 ? .ok : .note, "\(restorable) \(writer ?? "No member writes it at the moment.")")
         }

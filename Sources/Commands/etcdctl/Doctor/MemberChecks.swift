@@ -34,6 +34,21 @@ extension Examination {
                     + "Clients that have both endpoints see two different stores: correct their list.",
                 [writer.line(["doctor"], at: [stranger.url])])
         }
+        // These give no status, so only what they tell of their stores shows whose they are.
+        for other in facts.standings where other.hasWithdrawn {
+            guard
+                !view.members.contains(where: {
+                    $0.standing.map { $0.hasWithdrawn && ($0.member, $0.cluster) == (other.member, other.cluster) }
+                        ?? false
+                })
+            else { continue }
+            add(
+                .critical,
+                "At \(other.url ?? "an endpoint") waits \(other.member) of cluster \(other.cluster)"
+                    + Self.described([other.contents].compactMap(\.self), writtenAt: other.writtenAt)
+                    + ", which is none of \(described(view.members)). Its store in \(other.dataDirectory) may be the only copy of its "
+                    + "keys: look at it with etcdutl export.")
+        }
         let advertised = view.members.flatMap(\.advertised).map(\.url)
         for endpoint in view.endpoints where endpoint.isGiven {
             switch endpoint.status {

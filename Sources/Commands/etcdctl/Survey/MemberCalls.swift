@@ -109,7 +109,7 @@ final class MemberCalls: Sendable {
 
     /// An item for each user, role, role of a user and permission of a role. No call tells passwords.
     func usersAndRoles(
-        _ url: String, of member: UInt64, until deadline: ContinuousClock.Instant
+        _ url: String, of member: UInt64, withStatus: Bool, until deadline: ContinuousClock.Instant
     ) async -> Observed<Set<String>> {
         var items: Set<String> = []
         func add<List, Entry>(
@@ -135,6 +135,11 @@ final class MemberCalls: Sendable {
             try await add(
                 "role", (.roleList, Fields.AuthRoleListResponse.roles),
                 (.roleGet, Fields.AuthRoleGetRequest.role, Fields.AuthRoleGetResponse.perm), gone: .roleNotFound)
+            guard withStatus else { return .success(items) }
+            let status = await own(Fields.AuthStatusResponse.self, url, of: member, .authStatus) {
+                $0.flag(.enabled) ? "auth revision \($0.number(.authRevision))" : "no auth"
+            }
+            items.insert(try status.get())
             return .success(items)
         } catch {
             return .failure(error)

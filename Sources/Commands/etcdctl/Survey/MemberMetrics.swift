@@ -42,6 +42,7 @@ struct MemberMetrics: Equatable, Sendable {
         var age = 0.0
         var revision = 0
         var isOnDuty = false
+        var holes = 0
     }
 }
 
@@ -83,6 +84,7 @@ extension MemberMetrics {
         case "etcd_mvcc_range_total", "etcd_debugging_mvcc_range_total": ranges = sample.value
         case "swift_etcd_backup_age_seconds": changeBackup { $0.age = sample.value }
         case "swift_etcd_backup_revision": changeBackup { $0.revision = whole }
+        case "swift_etcd_backup_holes": changeBackup { $0.holes = whole }
         case "swift_etcd_backup_on_duty": changeBackup { $0.isOnDuty = whole > 0 }
         default: break
         }

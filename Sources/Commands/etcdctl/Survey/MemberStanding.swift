@@ -9,6 +9,8 @@
 struct MemberStanding: Decodable, Equatable, Sendable {
     static let path = "/swift-etcd/v1/standing"
 
+    /// Where it was asked.
+    var url: String?
     var state: String
     /// IDs are in hexadecimal.
     var member: String

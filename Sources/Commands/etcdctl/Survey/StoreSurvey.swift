@@ -68,12 +68,21 @@ extension Surveyor {
         if aspects.contains(.keys) {
             facts.hashes.append(await hashes(voters, revisions, highest, attempt: facts.hashes.count, deadline))
         }
+        // etcd sends that call through the log, where it would end a member of 3.4.
+        let view = ClusterView(facts)
+        let withStatus =
+            view.isListed
+            && view.members.allSatisfy { member in
+                member.state.map {
+                    [3, 4].lexicographicallyPrecedes($0.version.split(separator: ".").prefix(2).compactMap { Int($0) })
+                } ?? false
+            }
         for aspect in aspects where aspect == .leases || aspect == .users {
             let lists = await byMember(voters) { voter -> Observed<Set<String>> in
                 if let obstacle = revisions[voter.id]?.failure { return .failure(obstacle) }
                 if aspect == .leases { return await calls.leases(voter.url, of: voter.member) }
                 return await calls.usersAndRoles(
-                    voter.url, of: voter.member, until: max(deadline, .now + calls.timeout))
+                    voter.url, of: voter.member, withStatus: withStatus, until: max(deadline, .now + calls.timeout))
             }
             facts.lists[aspect, default: []].append(lists)
         }

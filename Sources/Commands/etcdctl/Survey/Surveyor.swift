@@ -44,7 +44,11 @@ struct Surveyor: Sendable {
         facts.endpoints = await each(view.endpoints) { await examine($0, committed: committed) } + view.strangers
         for (id, port) in await atPeerURLs { facts.peerPorts[id] = port }
         let ours = facts.metrics.filter { $0.value.value.map { $0.isSwiftEtcd || $0.isUnderRepair } ?? false }
-        facts.standings = await each(ours.keys.sorted()) { await calls.standing($0) }.compactMap(\.self)
+        facts.standings = await each(ours.keys.sorted()) { url in
+            var standing = await calls.standing(url)
+            standing?.url = url
+            return standing
+        }.compactMap(\.self)
         return facts
     }
 

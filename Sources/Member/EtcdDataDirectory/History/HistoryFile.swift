@@ -20,10 +20,12 @@ package struct HistoryRecord: Equatable, Sendable {
     /// The last revision at which a majority had the same store. Nil for a store that has come from another member or through another
     /// program, until enough others have confirmed it: a copy is no second opinion on its original.
     package var confirmedRevision: Int64? {
-        didSet { if confirmedRevision != nil { isExchanged = false } }
+        didSet { if confirmedRevision != nil { (isExchanged, isRewritten) = (false, false) } }
     }
     /// Whether another file has taken the place of `db` since the last confirmation. It may be anybody's, whatever the lineage says.
     package var isExchanged = false
+    /// The same, also if the file looks like this member's: another program has written it, or it is from an earlier life.
+    package var isRewritten = false
     /// Whether the store need not be what the log makes: it was disputed, put in the place of another, or made a new cluster.
     package var isChosen = false
 
@@ -36,7 +38,7 @@ package struct HistoryRecord: Equatable, Sendable {
 /// The file `member/history`: a ``HistoryRecord`` as of the last snapshot or later. The WAL has the rest.
 ///
 /// It is a protobuf message with the lineage in field 1, the opponents in 2, the confirmed revision in 3, whether `db` was
-/// exchanged in 4 and whether it was chosen in 5, and then its CRC-32C in four bytes, little-endian.
+/// exchanged in 4, chosen in 5 and rewritten in 6, and then its CRC-32C in four bytes, little-endian.
 package struct HistoryFile: Sendable {
     private let disk: any Disk
     private let member: String
@@ -68,7 +70,7 @@ package struct HistoryFile: Sendable {
             var lineage: Lineage?
             var opponents: [UInt64] = []
             var confirmed: Int64?
-            var (isExchanged, isChosen) = (false, false)
+            var (isExchanged, isChosen, isRewritten) = (false, false, false)
             var reader = WireReader(body)
             while let tag = try reader.next() {
                 switch tag.field {
@@ -77,11 +79,13 @@ package struct HistoryFile: Sendable {
                 case 3: confirmed = Int64(exactly: try reader.varint(tag))
                 case 4: isExchanged = try reader.bool(tag)
                 case 5: isChosen = try reader.bool(tag)
+                case 6: isRewritten = try reader.bool(tag)
                 default: try reader.skip(tag)
                 }
             }
             var record = lineage.map(HistoryRecord.init)
             record?.isChosen = isChosen
+            record?.isRewritten = isRewritten
             record?.opponents = Set(opponents)
             record?.isExchanged = isExchanged
             record?.confirmedRevision = confirmed
@@ -96,6 +100,7 @@ package struct HistoryFile: Sendable {
         if let revision = record.confirmedRevision { writer.alwaysVarint(3, UInt64(clamping: revision)) }
         writer.bool(4, record.isExchanged)
         writer.bool(5, record.isChosen)
+        writer.bool(6, record.isRewritten)
         try file.write(Self.sealed(writer.bytes))
         try unconfirmed.remove()
     }
@@ -144,6 +149,10 @@ package struct HistoryFile: Sendable {
         var record = stored
         let (start, backend) = (log.snapshot.metadata, applier.backend)
         let isNewFile = backend.database.hasNewChecksums
+        // Also a file that looks like its own: IDs and terms recur in every life of a member.
+        if backend.consistentIndex > 0, record.isExchanged || isOwnFile == false {
+            (record.isChosen, record.isRewritten) = (true, true)
+        }
         // Only a restore leaves a snapshot in term 1, which has no leader. etcd 3.4 applies leases without raising its consistent index.
         if start.term == 1, log.entries.allSatisfy({ $0.term == 1 }), backend.consistentIndex <= start.index,
             isNewFile || record.lineage.origin == nil
@@ -161,7 +170,6 @@ package struct HistoryFile: Sendable {
                 try? write(record)
             }
         }
-        if record.isExchanged { record.isChosen = true }
         return continuing(record, log)
     }
 
@@ -195,6 +203,7 @@ package struct HistoryFile: Sendable {
         var record = stored
         if record.lineage.origin == nil, let entries = entriesFromBeginning(of: log) {
             record.lineage = Lineage(origin: Lineage.empty)
+            record.lineage.forcing = stored.lineage.forcing
             for entry in entries { record.lineage.note(entry) }
         }
         // A leader's snapshot may have come since the record was written.

@@ -18,6 +18,13 @@ package struct Lineage: Codable, Equatable, Sendable {
         package var fingerprint: UInt32
     }
 
+    /// A start with `--force-new-cluster`, which leaves no trace of its own in the log.
+    package struct Forcing: Codable, Equatable, Sendable {
+        package var id: UInt64
+        /// The last entry from before it.
+        package var index: UInt64
+    }
+
     /// How a store relates to that of a member which would give way to it.
     package enum Relation: String, Codable, Sendable {
         /// It began the same, and has applied every entry that the member has.
@@ -51,6 +58,8 @@ package struct Lineage: Codable, Equatable, Sendable {
     package private(set) var origin: UInt64?
     /// Whether a leader has made up the origin. Members share such a one only after their stores were found equal.
     package private(set) var isOriginChosen = false
+    /// The last one. The old cluster may go on beside this, so a backup tells the two apart.
+    package var forcing: Forcing?
     /// The first and the newest, in order.
     package private(set) var terms: [Term] = []
     /// The last entry that is accounted for.
@@ -198,6 +207,10 @@ extension Lineage {
             }
         }
         writer.varint(5, lastUnseen)
+        if let forcing {
+            writer.alwaysVarint(6, forcing.id)
+            writer.varint(7, forcing.index)
+        }
         return writer.bytes
     }
 
@@ -213,6 +226,10 @@ extension Lineage {
                 case 3: through = try reader.varint(tag)
                 case 4: try reader.appendVarints(tag, to: &numbers)
                 case 5: lastUnseen = try reader.varint(tag)
+                case 6: forcing = Forcing(id: try reader.varint(tag), index: 0)
+                case 7:
+                    let index = try reader.varint(tag)
+                    forcing?.index = index
                 default: try reader.skip(tag)
                 }
             }

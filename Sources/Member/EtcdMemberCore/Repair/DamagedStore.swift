@@ -140,7 +140,8 @@ struct RecordsDigest {
     mutating func value(of applier: Applier) -> UInt64 {
         let state = applier.auth.state
         if auth?.state !== state {
-            auth = (state, state.digest)
+            // Members with other auth revisions refuse other entries.
+            auth = (state, state.digest &+ (state.isEnabled ? state.revision : 0))
             let hashes = state.userNames.compactMap { state.user(String(decoding: $0, as: UTF8.self))?.passwordHash }
             passwords = UInt64(hashes.reduce(0) { CRC32C.update($0, $1) })
         }

@@ -152,7 +152,7 @@ struct RepairRun {
                 step.request, at: RepairProtocol.storePath, of: step.urls, cluster: repair.directory.clusterID,
                 through: peers, timeout: .milliseconds(timeout))
             let obstacle = repair.take(offer)
-            let relation: Lineage.Relation? = if case .undecided(let relation) = obstacle { relation } else { nil }
+            let relation = repair.undecided
             arrival.relation.withLock { $0 = relation }
             metrics.isUndecided.store(relation != nil, ordering: .relaxed)
             guard let obstacle else { continue }
