@@ -47,6 +47,9 @@ package struct ObjectStoreURL: Sendable, Equatable, CustomStringConvertible {
         place = .bucket(authority, prefix: segments.map { $0 + "/" }.joined())
     }
 
+    /// Nil for a bucket.
+    package var directory: String? { if case .directory(let path) = place { path } else { nil } }
+
     package var description: String {
         switch place {
         case .directory(let path): "file://" + path.replacing("%", with: "%25").replacing("?", with: "%3F")

@@ -188,6 +188,51 @@ struct S3FailureTests {
         #expect(requests.map { $0["authorization"]?.contains("=new/") } == [false, true])
     }
 
+    @Test func theRoleOfAnInstanceIsFetchedAgainWhenItsSessionIsRefused() async throws {
+        let service = try await blocking {
+            try ScriptedServer(
+                ["one", "two"].flatMap { token -> [Step] in
+                    let json =
+                        #"{"Code": "Success", "AccessKeyId": "id", "SecretAccessKey": "s", "Token": "\#(token)"}"#
+                    return [.respond(200, "t=="), .respond(200, "etcd\n"), .respond(200, json)]
+                })
+        }
+        let requests = try await play(
+            [deleted, error(400, "ExpiredToken"), deleted],
+            environment: [
+                "AWS_EC2_METADATA_DISABLED": "false",
+                "AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://127.0.0.1:\(service.port)",
+            ]
+        ) { store, _ throws in for name in ["a", "b"] { try store.delete(name) } }
+        #expect(requests.map { $0["x-amz-security-token"] } == ["one", "one", "two"])
+        let roles = "GET /latest/meta-data/iam/security-credentials/"
+        #expect(service.requests.prefix(3).map(\.line) == ["PUT /latest/api/token", roles, roles + "etcd"])
+        #expect(service.requests[2]["x-aws-ec2-metadata-token"] == "t==")
+    }
+
+    @Test func onlyRequestsThatBeginAnObjectAskForEncryption() async throws {
+        let environment = keys.merging(["AWS_S3_SSE_KMS_KEY_ID": "alias/etcd"]) { $1 }
+        let requests = try await play([taken, .respond(200), begun, part, completed], environment: environment) {
+            store, _ throws in
+            _ = try store.create("a", [1])
+            let upload = try MultipartUpload(store.client, key: "b")
+            try upload.add([1])
+            _ = try upload.complete()
+        }
+        #expect(requests.map { $0["x-amz-server-side-encryption"] } == ["aws:kms", "aws:kms", "aws:kms", nil, nil])
+        #expect(requests[1]["authorization"]?.contains("x-amz-server-side-encryption-aws-kms-key-id") == true)
+    }
+
+    @Test func aProxyGetsTheWholeURLOfAPlainRequest() async throws {
+        let proxy = try await blocking { try ScriptedServer([deleted]) }
+        let environment = ["AWS_ENDPOINT_URL_S3": "http://s3.invalid", "http_proxy": "u:p@127.0.0.1:\(proxy.port)"]
+        try await play([], environment: environment.merging(keys) { $1 }) { store, _ throws in try store.delete("a") }
+        #expect(
+            proxy.requests.map { [$0.line, $0["proxy-authorization"]] } == [
+                ["DELETE http://s3.invalid/b/p/a", "Basic dTpw"]
+            ])
+    }
+
     @Test func aWebIdentityIsExchangedAgainWhenItsSessionIsRefused() async throws {
         func session(_ token: String) -> Step {
             let keys =

@@ -73,12 +73,36 @@ struct SettingsTests {
             (keys.merging(["AWS_SESSION_TOKEN": "hunter2\r\nx: y"]) { $1 }, nil, "without spaces"),
             (keys.merging(["AWS_ENDPOINT_URL": "https://id:hunter2@host"]) { $1 }, nil, "AWS_ENDPOINT_URL must be"),
             (keys.merging(["AWS_REGION": "a.example/"]) { $1 }, nil, "the region must"),
+            (keys.merging(["AWS_S3_SSE_KMS_KEY_ID": "a\r\nb: c"]) { $1 }, nil, "AWS_S3_SSE must"),
         ]
         for (environment, config, words) in table {
             let text =
                 #expect(throws: ObjectStoreError.self) { try settings(environment, config: config) }?.description ?? ""
             #expect(text.contains(words) && !text.contains("hunter2"), "\(text)")
         }
+    }
+
+    @Test func anInstanceIsAskedOnlyOnRequestAndWithoutOtherKeys() throws {
+        let mock = ["AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://127.0.0.1:1"]
+        let asked = mock.merging(["AWS_EC2_METADATA_DISABLED": "false"]) { $1 }
+        #expect(throws: ObjectStoreError.self) { try settings(mock) }
+        #expect(try settings(asked).identity == .instance(Endpoint(isSecure: false, host: "127.0.0.1", port: 1)))
+        #expect(try settings(asked.merging(keys) { $1 }).identity == settings(keys).identity)
+    }
+
+    @Test(arguments: [
+        ("", "a.example", true), ("", "localhost", false), ("", "127.0.0.2", false), ("", "[::1]", false),
+        ("*", "a", false),
+        ("b, Example", "a.example", false), ("example", "example", false), (".example", "example", true),
+        ("*.example", "a.example", false), ("ample", "a.example", true), ("a:443", "a", false), ("a:9000", "a", true),
+        ("192.0.2.0/25", "192.0.2.127", false), ("192.0.2.0/25", "192.0.2.128", true),
+        ("2001:db8::/32", "[2001:db8::1]", false),
+        ("192.0.2.0/-1,/, ,", "192.0.2.0", true),
+    ])
+    func exceptionsToTheProxy(list: String, host: String, isProxied: Bool) throws {
+        let proxies = Proxies(["https_proxy": "proxy:3128", "NO_PROXY": list])
+        let found = try proxies.proxy(for: Endpoint("https://" + host, setting: ""))
+        #expect(found?.endpoint.authority == (isProxied ? "proxy:3128" : nil))
     }
 
     @Test func endpoints() throws {

@@ -46,6 +46,7 @@ final class DirectoryStore: ObjectStore {
         }
         // Where there are no locks, its age protects it.
         flock(file.descriptor, LOCK_EX | LOCK_NB)
+        if let owner { fchown(file.descriptor, owner.st_uid, owner.st_gid) }
         return DirectoryUpload(self, name: name, file: file)
     }
 
@@ -91,14 +92,17 @@ final class DirectoryStore: ObjectStore {
     /// Refuses `count` more bytes for `file` if a member needs the room.
     func checkRoom(for count: Int, in file: OpenFile) throws(ObjectStoreError) {
         var (own, space) = (stat(), statvfs())
-        guard !spared.isEmpty, fstat(file.descriptor, &own) == 0, fstatvfs(file.descriptor, &space) == 0,
+        guard count > 0, !spared.isEmpty, fstat(file.descriptor, &own) == 0, fstatvfs(file.descriptor, &space) == 0,
             Int(clamping: space.f_bavail) * Int(clamping: space.f_frsize) - count < Self.reserve,
-            let shared = spared.first(where: { (try? OpenFile.status($0))?.st_dev == own.st_dev })
+            spared.contains(where: { (try? OpenFile.status($0))?.st_dev == own.st_dev })
         else { return }
         throw ObjectStoreError(
             .transient,
-            "\(root) leaves the last \(Self.reserve >> 20) MiB of its disk to \(shared): make room, or move the backup")
+            "\(root) leaves the last \(Self.reserve >> 20) MiB of its disk to members: make room, or move the backup")
     }
+
+    /// Whom root gives what it creates, so that a member can still read its backup; nil for other users.
+    var owner: stat? { geteuid() == 0 ? try? OpenFile.status(root) : nil }
 
     func checkCancellation() throws(ObjectStoreError) {
         if state.withLock({ $0.isCancelled }) { throw .cancelled }
@@ -168,6 +172,7 @@ final class DirectoryStore: ObjectStore {
                     guard code == ENOENT else { throw .system("create", path, code) }
                     throw ObjectStoreError(.permanent, "the parent of \(root) does not exist: create or mount it")
                 }
+                if let owner { lchown(path, owner.st_uid, owner.st_gid) }
                 try OpenFile.syncDirectory(path + "/..")
             }
         }

@@ -67,7 +67,9 @@ final class DirectoryUpload: ObjectUpload {
             case ENOENT:
                 guard try OpenFile.status(file.path) != nil else { throw .system("find", file.path, ENOENT) }
                 for folder in store.folders(of: name).dropFirst() {
-                    guard mkdir(folder, 0o700) == 0 || [EEXIST, ENOENT].contains(errno) else {
+                    if mkdir(folder, 0o700) == 0 {
+                        if let owner = store.owner { lchown(folder, owner.st_uid, owner.st_gid) }
+                    } else if ![EEXIST, ENOENT].contains(errno) {
                         throw .system("create", folder)
                     }
                 }

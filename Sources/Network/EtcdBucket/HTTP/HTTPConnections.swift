@@ -15,6 +15,8 @@ struct HTTPFailure: Error {
         self.mayHaveArrived = mayHaveArrived
         if cause is CancellationError {
             error = .cancelled
+        } else if let known = cause as? ObjectStoreError {
+            error = known
         } else if let failure = ClientTLS.Failure(cause) {
             // A connection that is cut during the handshake is a TLS error, too.
             let isSetting = cause is TLSError || failure.description.contains("x509")
@@ -58,9 +60,11 @@ final class HTTPConnections: Sendable {
     private let tls = ClientTLS()
     private let caBundle: String?
     private let timeout: Duration
+    private let proxies: Proxies
     private let idle = Mutex<[Connection]>([])
 
-    init(caBundle: String?, timeout: Duration) {
+    init(caBundle: String?, timeout: Duration, proxies: Proxies = Proxies()) {
+        self.proxies = proxies
         self.caBundle = caBundle
         self.timeout = timeout
     }
@@ -72,14 +76,20 @@ final class HTTPConnections: Sendable {
         _ head: HTTPRequestHead, body: [UInt8], to endpoint: Endpoint, cancellation: Cancellation
     ) throws(HTTPFailure) -> HTTPResponse {
         let connection: Connection
+        var head = head
         do {
             guard !cancellation.isCancelled else { throw CancellationError() }
-            connection = try reuse(endpoint) ?? connect(endpoint, cancellation)
+            let proxy = try proxies.proxy(for: endpoint)
+            if let proxy, !endpoint.isSecure {
+                head.uri = "http://" + endpoint.authority + head.uri
+                if let value = proxy.authorization { head.headers.add(name: "proxy-authorization", value: value) }
+            }
+            connection = try reuse(endpoint) ?? connect(endpoint, through: proxy, cancellation)
         } catch {
             throw HTTPFailure(error, from: endpoint, mayHaveArrived: false)
         }
         let exchange = connection.exchange
-        exchange.eventLoop.execute { exchange.value.send(head, body: body) }
+        exchange.eventLoop.execute { [head] in exchange.value.send(head, body: body) }
         let first = try connection.fetch(cancellation)
         return HTTPResponse(first, connection, pool: self, cancellation: cancellation)
     }
@@ -105,21 +115,25 @@ final class HTTPConnections: Sendable {
         }
     }
 
-    private func connect(_ endpoint: Endpoint, _ cancellation: Cancellation) throws -> Connection {
+    private func connect(_ endpoint: Endpoint, through proxy: Proxies.Proxy?, _ cancellation: Cancellation) throws
+        -> Connection
+    {
         var settings = TLSSettings()
         settings.trustedCAFile = caBundle ?? ""
         let securing =
             endpoint.isSecure
             ? try tls.dialling(endpoint.host, settings: settings, texts: [:], protocols: ["http/1.1"]) : nil
+        let server = proxy?.endpoint ?? endpoint
         let bootstrap = ClientBootstrap(group: Cancellation.loop).connectTimeout(Self.connectTimeout)
         let connecting = bootstrap.channelInitializer { [timeout] channel in
             channel.eventLoop.makeCompletedFuture {
                 let pipeline = channel.pipeline.syncOperations
+                if let proxy, endpoint.isSecure { try pipeline.addHandler(ProxyTunnel(proxy, to: endpoint)) }
                 try pipeline.addHandlers(try securing?() ?? [])
                 try pipeline.addHTTPClientHandlers()
                 try pipeline.addHandler(Exchange(timeout: timeout))
             }
-        }.connect(host: endpoint.host, port: endpoint.port).flatMapThrowing { channel in
+        }.connect(host: server.host, port: server.port).flatMapThrowing { channel in
             let exchange = try channel.pipeline.syncOperations.handler(type: Exchange.self)
             return Connection(endpoint: endpoint, exchange: NIOLoopBound(exchange, eventLoop: channel.eventLoop))
         }
@@ -127,7 +141,7 @@ final class HTTPConnections: Sendable {
             return try cancellation.wait(for: connecting)
         } catch {
             connecting.whenSuccess { $0.close() }
-            throw error
+            throw HTTPFailure(error, from: server, mayHaveArrived: false).error
         }
     }
 }
@@ -141,7 +155,7 @@ extension HTTPConnections.Connection {
         } catch {
             close()
             // After a timeout or a cancellation, a request that waits for the handshake could still leave.
-            let isOver = ClientTLS.Failure(error) != nil
+            let isOver = ClientTLS.Failure(error) != nil || error is ObjectStoreError
             let hasSent = (try? exchange.eventLoop.submit { exchange.value.hasSent }.wait()) ?? true
             throw HTTPFailure(error, from: endpoint, mayHaveArrived: hasSent || !isOver)
         }

@@ -92,6 +92,7 @@ struct Refusal: Sendable {
         let advice: String? =
             switch (code, status) {
             case ("NoSuchBucket", _): "create the bucket, or correct the URL"
+            case ("InvalidObjectState", _): "it is archived: restore it, and let no lifecycle rule archive the backup"
             case ("RequestTimeTooSkewed", _): "set this machine's clock"
             case _ where Self.credentialCodes.contains(code): "check or renew the credentials"
             case ("AuthorizationHeaderMalformed", _), (_, 300..<400): "check AWS_REGION and AWS_ENDPOINT_URL"

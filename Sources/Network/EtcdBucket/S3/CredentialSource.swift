@@ -4,7 +4,7 @@ import EtcdObjectStore
 import NIOHTTP1
 import Synchronization
 
-/// The credentials of the moment: files are read again for every request, and a web identity is exchanged at STS.
+/// The credentials of the moment: files are read again for every request, and those of a role are renewed in time.
 final class CredentialSource: Sendable {
     private struct Session {
         var credentials: Credentials
@@ -39,20 +39,31 @@ final class CredentialSource: Sendable {
         switch identity.withLock({ $0 }) {
         case .keys(let credentials): return credentials
         case .web(let role, let tokenFile, let name):
-            let (known, now) = (session.withLock { $0 }, ContinuousClock.now)
-            if let known, now < known.renewal { return known.credentials }
-            do {
-                let credentials = try assume(role, tokenFile: tokenFile, name: name, http, cancellation)
-                let lifetime = Duration.seconds(Self.sessionSeconds)
-                session.withLock {
-                    $0 = Session(credentials: credentials, renewal: now + lifetime / 2, expiry: now + lifetime)
-                }
-                return credentials
-            } catch {
-                guard let known, now < known.expiry else { throw error }
-                session.withLock { $0?.renewal = now + Self.renewalPause }
-                return known.credentials
+            let lifetime = Duration.seconds(Self.sessionSeconds)
+            return try temporary(renewal: lifetime / 2, expiry: lifetime) { () throws(ObjectStoreError) in
+                try assume(role, tokenFile: tokenFile, name: name, http, cancellation)
             }
+        case .instance(let endpoint):
+            return try temporary(renewal: InstanceRole.renewal, expiry: InstanceRole.lifetime) {
+                () throws(ObjectStoreError) in
+                try InstanceRole(endpoint: endpoint, cancellation: cancellation).credentials()
+            }
+        }
+    }
+
+    private func temporary(renewal: Duration, expiry: Duration, _ fetch: () throws(ObjectStoreError) -> Credentials)
+        throws(ObjectStoreError) -> Credentials
+    {
+        let (known, now) = (session.withLock { $0 }, ContinuousClock.now)
+        if let known, now < known.renewal { return known.credentials }
+        do {
+            let credentials = try fetch()
+            session.withLock { $0 = Session(credentials: credentials, renewal: now + renewal, expiry: now + expiry) }
+            return credentials
+        } catch {
+            guard let known, now < known.expiry else { throw error }
+            session.withLock { $0?.renewal = now + Self.renewalPause }
+            return known.credentials
         }
     }
 

@@ -59,7 +59,8 @@ final class S3Client: Sendable {
         self.bucket = bucket
         self.timing = timing
         credentials = try CredentialSource(environment: environment)
-        http = HTTPConnections(caBundle: credentials.settings.caBundle, timeout: timing.timeout)
+        http = HTTPConnections(
+            caBundle: credentials.settings.caBundle, timeout: timing.timeout, proxies: credentials.settings.proxies)
         learnt = Mutex((credentials.settings.region, 0))
     }
 
@@ -73,6 +74,10 @@ final class S3Client: Sendable {
         // Buckets with Object Lock take no object without it.
         if request.method == .PUT {
             request.headers["content-md5"] = Base64.encode(Array(Insecure.MD5.hash(data: request.body)))
+        }
+        // The request that begins an object names its writer. S3 refuses these headers on any other.
+        if request.headers[S3Store.writerHeader] != nil {
+            request.headers.merge(credentials.settings.encryption) { $1 }
         }
         let bodyHash = Signature.hash(request.body)
         var (attempt, mayHaveApplied, hasRenewed) = (0, false, false)

@@ -10,9 +10,9 @@ struct Endpoint: Sendable, Equatable {
     var path = ""
 
     /// As in the header `Host`.
-    var authority: String {
-        (host.contains(":") ? "[\(host)]" : host) + (port == (isSecure ? 443 : 80) ? "" : ":\(port)")
-    }
+    var authority: String { port == (isSecure ? 443 : 80) ? bracketedHost : hostAndPort }
+    var hostAndPort: String { "\(bracketedHost):\(port)" }
+    private var bracketedHost: String { host.contains(":") ? "[\(host)]" : host }
 
     var isAddress: Bool { host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." } }
 }

@@ -6,6 +6,8 @@ struct S3Settings: Sendable {
     enum Identity: Sendable, Equatable {
         case keys(Credentials)
         case web(role: String, tokenFile: String, session: String)
+        /// The role of an EC2 instance, from its metadata service.
+        case instance(Endpoint)
     }
 
     enum Addressing: String {
@@ -16,6 +18,9 @@ struct S3Settings: Sendable {
     let region: String
     /// Nil for the system's CAs.
     let caBundle: String?
+    let proxies: Proxies
+    /// The headers that ask for server-side encryption of a new object.
+    let encryption: [String: String]
     private let addressing: Addressing
     private let s3: Endpoint?
     private let sts: Endpoint?
@@ -82,10 +87,27 @@ struct S3Settings: Sendable {
         }
         self.addressing = addressing
         caBundle = setting("ca_bundle")
+        proxies = Proxies(variables)
+        encryption = try Self.encryption(setting("s3_sse"), key: setting("s3_sse_kms_key_id"))
         usesFIPS = isSet("use_fips_endpoint")
         usesDualStack = isSet("use_dualstack_endpoint")
         s3 = try endpoint("s3")
         sts = try endpoint("sts")
+    }
+
+    private static func encryption(_ kind: String?, key: String?) throws(ObjectStoreError) -> [String: String] {
+        guard let kind = kind ?? (key == nil ? nil : "aws:kms") else { return [:] }
+        guard ["aws:kms", "aws:kms:dsse"].contains(kind) || kind == "AES256" && key == nil,
+            key.map({ URLParts.isName($0, besides: ":/_-.") }) ?? true
+        else {
+            throw ObjectStoreError(
+                .permanent,
+                "AWS_S3_SSE must be AES256, aws:kms or aws:kms:dsse; the last two take an ID or ARN in AWS_S3_SSE_KMS_KEY_ID"
+            )
+        }
+        var headers = ["x-amz-server-side-encryption": kind]
+        headers["x-amz-server-side-encryption-aws-kms-key-id"] = key
+        return headers
     }
 
     private static func identity(
@@ -121,11 +143,18 @@ struct S3Settings: Sendable {
         let unsupported = ["role_arn", "credential_process", "sso_session", "sso_start_url"].first {
             profile[$0] != nil
         }
+        // AWS's tools ask by default. A member whose keys are missing for a moment must not write under another identity.
+        if unsupported == nil, variables["AWS_EC2_METADATA_DISABLED"]?.lowercased() == "false" {
+            let name = "AWS_EC2_METADATA_SERVICE_ENDPOINT"
+            let text = variables[name] ?? profile["ec2_metadata_service_endpoint"] ?? "http://169.254.169.254"
+            return .instance(try Endpoint(text, setting: name))
+        }
         throw ObjectStoreError(
             .permanent,
             (unsupported.map { "the profile's \($0) is not supported" } ?? "no credentials for S3")
                 + ": set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_SHARED_CREDENTIALS_FILE, or "
-                + "AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN; instance and container roles are not used")
+                + "AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN; or AWS_EC2_METADATA_DISABLED=false for the role of an EC2 instance"
+        )
     }
 
     /// Where the bucket's keys are appended.

@@ -1,0 +1,43 @@
+import EtcdObjectStore
+import NIOCore
+
+/// Asks a proxy for a tunnel with CONNECT. For the handlers after this one, the connection begins when the proxy has agreed.
+final class ProxyTunnel: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+
+    /// Proxies send a few headers.
+    private static let maximumHeadSize = 64 << 10
+
+    private let proxy: Proxies.Proxy
+    private let target: String
+    /// What has arrived of the response; nil once the tunnel is open.
+    private var head: [UInt8]? = []
+
+    init(_ proxy: Proxies.Proxy, to endpoint: Endpoint) { (self.proxy, target) = (proxy, endpoint.hostAndPort) }
+
+    func channelActive(context: ChannelHandlerContext) {
+        let authorization = proxy.authorization.map { "Proxy-Authorization: \($0)\r\n" } ?? ""
+        let request = "CONNECT \(target) HTTP/1.1\r\nHost: \(target)\r\n\(authorization)\r\n"
+        context.writeAndFlush(NIOAny(ByteBuffer(string: request)), promise: nil)
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        guard var bytes = head.take() else { return context.fireChannelRead(data) }
+        bytes += unwrapInboundIn(data).readableBytesView
+        let isWhole = bytes.contains("\r\n\r\n".utf8)
+        guard isWhole || bytes.count > Self.maximumHeadSize else { return head = bytes }
+        let digits = String(decoding: bytes.dropFirst("HTTP/1.1 ".count).prefix(3), as: UTF8.self)
+        let status = isWhole && bytes.starts(with: "HTTP/1.".utf8) ? Int(digits) ?? 0 : 0
+        // In TLS the client speaks first, so nothing follows the head.
+        if (200..<300).contains(status) { return context.fireChannelActive() }
+        head = []
+        context.fireErrorCaught(
+            ObjectStoreError(
+                [403, 407].contains(status) ? .permanent : .transient,
+                "the proxy \(proxy.endpoint.authority) gives no tunnel to \(target): "
+                    + (status > 0 ? "status \(status)" : "its response is not HTTP")
+                    + "; check HTTPS_PROXY and NO_PROXY"))
+    }
+
+    func channelReadComplete(context: ChannelHandlerContext) { if head == nil { context.fireChannelReadComplete() } }
+}
