@@ -496,11 +496,11 @@ let commandsTargets = group(
             "etcdutl",
             [
                 "CEtcdShims", "EtcdReports", "EtcdUsage", crypto,
-                "EtcdBackup", "EtcdBackupStorage", "EtcdObjectStore", "EtcdThreads",
+                "EtcdBackup", "EtcdBackupStorage", "EtcdMetrics", "EtcdObjectStore", "EtcdThreads",
                 "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
                 "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdGoText",
                 "EtcdMembership", "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",
-            ]),
+            ] + nio),
         library("EtcdReports", ["EtcdCommandLine", "EtcdGoText", "EtcdUsage"]),
         library("EtcdPrograms", ["etcd", "etcdctl", "etcdutl"]),
     ],

@@ -135,7 +135,7 @@ def test_a_mistake_is_undone_and_clients_do_not_keep_their_caches(backing_up, me
     backed_up(restored)
     first, second = lines(url)
     assert first["note"] == "" and second["note"].startswith("restored from line 1 at index ")
-    assert "choose one with --line" in utl("backup", "restore", url, "--dry-run").stderr
+    assert "choose one with --timeline" in utl("backup", "restore", url, "--dry-run").stderr
     assert "would restore line 1 " in succeeds("backup", "restore", url, "--dry-run", "--at-revision", 2)
     assert "deleted: line 1 " in succeeds("backup", "delete", url, "--line", 1)
     assert "would restore line 2 " in succeeds("backup", "restore", url, "--dry-run")
@@ -253,7 +253,7 @@ def test_a_fresh_cluster_with_the_same_id_does_not_pass_for_the_lost_one(backing
     backing_up().stop()
     first, second = lines(url)
     assert (first["cluster"], second["note"]) == (second["cluster"], "another history than line 1")
-    assert "choose one with --line" in utl("backup", "restore", url, "--dry-run").stderr
+    assert "choose one with --timeline" in utl("backup", "restore", url, "--dry-run").stderr
     assert "line 1 at revision 2 " in succeeds("backup", "restore", url, "--dry-run", "--line", 1)
 
 
@@ -398,7 +398,7 @@ def test_another_cluster_at_the_url_hides_nothing_of_a_line(with_standby, backin
     assert "restored line 1 at revision 4 " in succeeds(
         "backup", "restore", url, "--data-dir", directory / "standby", "--line", 1)
     max((directory / "backup/000001/log").iterdir()).write_bytes(b"damaged")
-    assert "choose one with --line" in utl("backup", "restore", url, "--dry-run", "--key-file", KEY).stderr
+    assert "choose one with --timeline" in utl("backup", "restore", url, "--dry-run", "--key-file", KEY).stderr
 
 
 def test_a_takeover_with_a_wrong_url_or_without_the_key_is_refused(backing_up, url, directory):
@@ -445,12 +445,12 @@ def test_a_drill_with_the_same_url_does_not_pass_for_production(with_standby, me
     backed_up(drill.start())
     drill.stop()
     with following(url, directory / "standby") as says:
-        says("choose one with --line")
+        says("choose one with --timeline")
     ask(with_standby.start(), "KV.Put", key=b"b", value=b"1")
     backed_up(with_standby)
     restore = ["backup", "restore", url, "--data-dir", directory / "standby"]
     done = utl(*restore)
-    assert done.returncode == 1 and "choose one with --line" in done.stderr, done
+    assert done.returncode == 1 and "choose one with --timeline" in done.stderr, done
     assert "restored line 1 at revision 3 " in succeeds(*restore, "--line", 1)
 
 
@@ -575,7 +575,7 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
         """The hash of what is restored, or the refusal."""
         done = utl("backup", "restore", url, "--data-dir", target / "data", "--bump-revision", 0, *flags)
         if done.returncode != 0:
-            assert (done.returncode, target.exists()) == (1, False), done
+            assert (done.returncode, (target / "data/member").is_dir()) == (1, False), done
             return "", done.stderr
         found = succeeds("hashkv", target / "data/member/snap/db")
         shutil.rmtree(target)
@@ -602,7 +602,7 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
                 assert found in (right[revision], ""), (path, revision)
                 is_end_lost = damaged is None and path == newest
                 assert found or "000001/" in refusal or is_end_lost and "ends before" in refusal, (path, refusal)
-                if offer := re.search(r"is revision (\d+) .*use (--line .*)", refusal):
+                if offer := re.search(r"is revision (\d+) .*use (--timeline .*)", refusal):
                     assert restore(*offer[2].split())[0] == right[int(offer[1])]
             # The first bases of both clusters can be the same, and a bit of a zstd frame can be unused.
             if damaged is not None and unpacked(damaged) != unpacked(whole) and not is_unfinished:

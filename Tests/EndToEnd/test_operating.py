@@ -209,7 +209,7 @@ def test_install(site_with):
 @pytest.mark.parametrize("page", [
     "three-members.md", "tls.md", "users.md", "backup.md", "replace-a-member.md", "lost-majority.md", "disk-space.md",
     "upgrade.md", "five-members.md", "doctor.md", "repair.md", "autopilot.md",
-    "inspect.md",
+    "inspect.md", "snapshots.md",
 ])
 def test_page(site_with, page):
     site = site_with("installed")

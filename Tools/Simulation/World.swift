@@ -49,7 +49,10 @@ final class World {
         var settings = settings
         lasting = settings.hasLastingConditions ? LastingConditions(seed: seed) : nil
         if let lasting { (settings.members, settings.spares, settings.workloads) = (lasting.members, 0, []) }
-        if settings.hasOperator { (settings.spares, settings.workloads) = (0, []) }
+        if settings.hasOperator {
+            let hasBackup = settings.workloads?.contains(.backup) ?? (settings.mistake == nil && seed.isMultiple(of: 8))
+            (settings.spares, settings.workloads) = (0, hasBackup ? [.backup] : [])
+        }
         self.settings = settings
         recorder = Recorder(trace: trace)
         simulator = Simulator(seed: seed, recorder: recorder)

@@ -78,11 +78,12 @@ func show(_ report: SimulationReport, _ settings: SimulationSettings, withLast: 
     print("VIOLATION \(violation)")
     guard !settings.isOfClients else { return print("replay: simulate --client --seed \(report.seed) --trace") }
     if settings.hasLastingConditions { return print("replay: simulate --conditions --seed \(report.seed) --trace") }
+    let workloads = (settings.workloads ?? []).map { " --workload \($0)" }.sorted().joined()
     if settings.hasOperator {
-        return print("replay: simulate --operator --seed \(report.seed) --members \(settings.members) --trace")
+        return print(
+            "replay: simulate --operator --seed \(report.seed) --members \(settings.members)\(workloads) --trace")
     }
     let seconds = settings.duration / 1_000_000
-    let workloads = (settings.workloads ?? []).map { " --workload \($0)" }.sorted().joined()
     print(
         "replay: simulate --seed \(report.seed) --members \(settings.members) --seconds \(seconds)\(workloads) --trace")
 }

@@ -299,6 +299,13 @@ groups:
           description: '{{ $labels.instance }} had more than ten failures in an hour. Its log has the errors.'
 
       # One new line is normal: the first, or that after a restore.
+      - alert: etcdBackupLostFiles
+        expr: swift_etcd_backup_holes{job=~".*etcd.*"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Files of etcd's backup are gone or damaged.
+          description: 'Some moments cannot be restored. The log of {{ $labels.instance }} says which.'
+
       - alert: etcdBackupHasGaps
         expr: round(sum by (job) (increase(swift_etcd_backup_lines_total{job=~".*etcd.*"}[1h]))) > 1
         labels: {severity: warning}

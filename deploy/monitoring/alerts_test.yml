@@ -484,3 +484,16 @@ tests:
             exp_annotations:
               summary: 'Service discovery does not follow its etcd cluster.'
               description: 'a:23780 has no current copy of the primary cluster.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_backup_holes{job="etcd", instance="a:2379"}', values: '0 0 1'}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: etcdBackupLostFiles
+      - eval_time: 2m
+        alertname: etcdBackupLostFiles
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd", instance: "a:2379"}
+            exp_annotations:
+              summary: 'Files of etcd''s backup are gone or damaged.'
+              description: 'Some moments cannot be restored. The log of a:2379 says which.'

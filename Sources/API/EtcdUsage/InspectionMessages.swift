@@ -6,6 +6,7 @@ package enum InspectionMethod: String, CaseIterable, Sendable {
     case lastChange = "/swiftetcd.Inspection/LastChange"
     case readable = "/swiftetcd.Inspection/Readable"
     case activity = "/swiftetcd.Inspection/Activity"
+    case saveBase = "/swiftetcd.Inspection/SaveBase"
 }
 
 /// The request of every method. Each reads the fields that it needs.
@@ -47,6 +48,34 @@ package struct InspectionRequest: Hashable, Sendable {
         writer.bytes(2, rangeEnd)
         let counts = [revision, grouping.skipped, grouping.depth, Int(grouping.separator), limit, milliseconds]
         for (field, count) in zip(3..., counts) { writer.int64(field, Int64(count)) }
+        return writer.bytes
+    }
+}
+
+/// The response of `SaveBase`.
+package struct SavedBase: Hashable, Sendable {
+    package var timeline = 0
+    package var revision = 0
+    package var index = 0
+
+    package init(timeline: Int, revision: Int, index: Int) {
+        (self.timeline, self.revision, self.index) = (timeline, revision, index)
+    }
+
+    package init(decoding bytes: [UInt8]) throws {
+        try bytes.forEachField { reader, tag in
+            switch tag.field {
+            case 1: timeline = try reader.count(tag)
+            case 2: revision = try reader.count(tag)
+            case 3: index = try reader.count(tag)
+            default: try reader.skip(tag)
+            }
+        }
+    }
+
+    package var encoded: [UInt8] {
+        var writer = WireWriter()
+        for (field, count) in zip(1..., [timeline, revision, index]) { writer.int64(field, Int64(count)) }
         return writer.bytes
     }
 }

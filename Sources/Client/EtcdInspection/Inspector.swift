@@ -66,6 +66,12 @@ package struct Inspector: Sendable {
         return ranges
     }
 
+    /// Lets one member save a base snapshot of its backup; nil if it is upstream etcd. Needs the root role.
+    package func saveBase(timeout: Duration) async throws -> SavedBase? {
+        try await Inspector(etcd.timingOut(after: timeout)).ask(.saveBase, InspectionRequest()).map(
+            SavedBase.init(decoding:))
+    }
+
     // MARK: Activity
 
     /// The operations that reach one member during `time`; nil if it is upstream etcd. Needs the root role.

@@ -18,7 +18,9 @@ enum Control {
                 ])
                 + group(
                     "Cluster maintenance commands",
-                    [Endpoints.command, Member.command] + Maintenance.commands + [Doctor.command, Console.command])
+                    [Endpoints.command, Member.command] + Maintenance.commands + [
+                        Doctor.command, Console.command, Backup.command,
+                    ])
                 + group("Concurrency commands", [Lock.command, Elect.command])
                 + group(
                     "Service discovery commands",

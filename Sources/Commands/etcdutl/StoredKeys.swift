@@ -126,23 +126,18 @@ enum StoredKeys {
         }
         let archive = try BackupCommands.patientArchive(invocation)
         try await BackupCommands.interruptibly(archive) { check in
-            let line = invocation.has(ExportOptions.line) ? invocation[ExportOptions.line] : nil
-            var restoration = try BackupRestoration(archive, target: target, line: line)
+            let checkRoom = BackupCommands.sparingScratch(invocation, check)
+            var restoration = try BackupCommands.restoration(of: target, in: archive, invocation)
             var progress = ProgressLine { NumberText.size($0) }
             defer { progress.finish() }
             restoration.progress = { done, total in
-                try check()
+                try checkRoom()
                 if total > 0 { progress.update(done, of: total) }
             }
-            restoration.warn = { complain("warning: \($0)") }
-            let disk = POSIXDisk(synchronizes: false)
-            let scratch =
-                "\(invocation[ExportOptions.scratch])/etcd-export-\(NumberText.hex(UInt32.random(in: 0 ... .max)))"
-            try disk.createDirectory(scratch)
-            defer { try? disk.remove(scratch) }
-            let replay = try restoration.replay(to: scratch + "/db", on: disk).replay
             // The open file stays readable, and a reader that closes the pipe early leaves nothing behind.
-            try disk.remove(scratch)
+            let replay = try BackupCommands.withScratch(invocation) {
+                try restoration.replay(to: $0 + "/db", on: $1).replay
+            }
             progress.finish()
             complain("exporting line \(restoration.contents.line.number) at \(replay.moment)")
             try withExtendedLifetime(replay) { try write(prefix, in: replay.applier.store.view(), at: 0, check: check) }

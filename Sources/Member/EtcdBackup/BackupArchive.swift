@@ -106,6 +106,11 @@ package struct BackupArchive: Sendable {
         return BackupLine(number: number, opening: try open(.line, of: unknown, checksLine: false).header)
     }
 
+    /// Nothing stops a writer from adding to a line that a person has deleted, so it asks afterwards.
+    func exists(_ known: BackupLine) throws -> Bool {
+        try Self.unlessUnusable { try line(known.number) }?.opening.lineID == known.opening.lineID
+    }
+
     /// The decoded bytes of a file.
     func source(_ file: BackupFile, of line: BackupLine) throws -> any ByteSource {
         let name = line.name(of: file)

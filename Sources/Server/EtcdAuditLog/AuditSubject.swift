@@ -43,7 +43,7 @@ enum AuditSubjects {
         switch method {
         case .usage: return [.keys("usage", request.key, request.rangeEnd)]
         case .lastChange: return [.keys("history", request.key)]
-        case .readable, .activity: return []
+        case .readable, .activity, .saveBase: return []
         }
     }
 

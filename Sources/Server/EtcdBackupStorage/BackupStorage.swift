@@ -44,6 +44,12 @@ extension BackupArchive {
         self.init(store: store, codec: StandardCodec(keys: keys))
     }
 
+    /// For a tool that adds to a backup, and cannot know whether a member shares its disk.
+    package init(adding url: String, keyFile: String) throws {
+        try self.init(
+            url: url, keyFile: keyFile, access: .write, sparing: [ObjectStoreURL(url).directory].compactMap(\.self))
+    }
+
     /// For a member. A wrong URL is refused now; credentials and the key may appear later.
     package static func opener(url: String, keyFile: String, sparing spared: [String]) throws
         -> @Sendable () throws -> BackupArchive

@@ -30,6 +30,24 @@ import Testing
         #expect(found.joined(separator: " ") == states)
     }
 
+    /// The seconds since the start and what the clock shows, and then what the time may be.
+    @Test(arguments: [
+        ("100:100 109:103 110:104 120:120", "100 103-109 104-110 120"),
+        ("100:100 101:9000 102:102", "100 101-9000 102"),
+        // Corrections, long after the start and soon after it.
+        ("5000:5060 6000:6060 7000:7060", "5000-5060 6000-6060 7060"), ("2:502 9:509", "2-502 509"),
+    ])
+    func aStepOfTheClockLeavesBothTimesOpen(readings: String, expected: String) {
+        var clock = ClockSteps(time: 0, now: 0)
+        let found = readings.split(separator: " ").map { reading -> String in
+            let numbers = reading.split(separator: ":").compactMap { Int64($0) }
+            let times = clock.times(showing: numbers[1] * Self.second, now: numbers[0] * 1_000)
+            return Set([times.lowerBound, times.upperBound]).sorted().map { "\($0 / Self.second)" }.joined(
+                separator: "-")
+        }
+        #expect(found.joined(separator: " ") == expected)
+    }
+
     @Test func aFollowerDatesWellOnlyWhatItSawNotToBeCommittedJustBefore() {
         var dates = EntryDates()
         func hear(commit: UInt64, applied: UInt64, from start: Int64, to end: Int64) {

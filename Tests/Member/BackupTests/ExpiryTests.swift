@@ -54,7 +54,9 @@ import Testing
             switch upkeep.next(position, now: now, timeOfDay: clock * Self.hour * 1_000_000) {
             case nil: break
             case .store(let request): upkeep.finish(site.archive.perform(request), now: now)
-            case .saveBase: return true
+            case .saveBase:
+                #expect(upkeep.isBroken)
+                return true
             }
         }
         return false
@@ -81,6 +83,28 @@ import Testing
         site.store.objects[own.name(of: .database(base))] = left
         #expect(try !site.archive.end(of: own).hasBase)
         #expect(try keepUp(own, at: 1, clock: 1))
+    }
+
+    @Test func aBaseWithOtherBytesIsReplaced() throws {
+        let own = try line(1, "a", 1...1)
+        let base = try #require(site.archive.files(of: own).bases.last)
+        site.store.objects[own.name(of: .database(base))]?[0] ^= 1
+        #expect(try keepUp(own, at: 1, clock: 1))
+    }
+
+    /// Files of ten entries each, and bases after 10, 30 and 50.
+    @Test(arguments: [([], []), ([1], []), ([21], [21]), ([11, 21, 51], [11, 51])] as [([UInt64], Set<UInt64>)])
+    func twoListingsShowEveryHoleAfterTheOldestBase(gone: [UInt64], holes: Set<UInt64>) {
+        var (files, audit) = (LineFiles(), LogAudit())
+        for first in stride(from: UInt64(1), to: 60, by: 10) where !gone.contains(first) {
+            files.sizes[.merged(first: first, last: first + 9, level: 1)] = 1
+        }
+        audit.note(.merged(first: 51, last: 60, level: 1), size: 1, last: 60, now: 0)
+        for expected in [[], holes] {
+            audit.willList(through: 60)
+            _ = audit.next(in: files, bases: [10, 30, 50], lostBase: nil, settled: 0, without: [])
+            #expect(audit.holes == expected)
+        }
     }
 
     /// A stranger with this cluster's ID, the cluster that this one was restored from, and a gap.

@@ -1,6 +1,7 @@
 import Testing
 
 @testable import EtcdBackup
+@testable import EtcdDataDirectory
 
 /// Who writes what, where histories part. The simulator covers the rest.
 @Suite struct ShippingTests {
@@ -166,5 +167,15 @@ import Testing
         #expect(try site.lines() == ["1:bc", "1003:d"])
         #expect(try site.archive.line(2).opening.parent == Fork(lineID: site.archive.line(1).opening.lineID, index: 3))
         #expect(try BackupCatalog(site.archive).line(for: .newest).line.number == 2)
+    }
+
+    @Test func aForcedMemberContinuesNoEarlierLineEvenInItsFirstTurn() throws {
+        let site = Site()
+        let (old, forced) = (site.member(leads: true), site.member(leads: true))
+        forced.history.forcing = .init(id: 1, index: 2)
+        site.apply("ab", on: old, forced)
+        site.run(5, old)
+        #expect(
+            try Continuation(journal: forced.journal, writer: 1).verdict(on: site.archive.line(1).opening) == .differs)
     }
 }

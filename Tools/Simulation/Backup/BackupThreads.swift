@@ -10,23 +10,59 @@ final class BackupThreads {
     private var shipper: Shipper
     private var upkeep: Upkeep
     private var wasWrong = false
+    private let keys: SimulatedKeys
+    private let bells: (shipper: Bell, upkeep: Bell)
+    /// What the member had applied when an operator asked for a base.
+    private var demandedAt: UInt64?
+    private var isAsked = false
+    private var position: Shipper.Position?
+
+    /// What a thread waits on. Only its timer holds the waiter.
+    private final class Bell: @unchecked Sendable {
+        private final class Waiter {
+            var body: (() -> Void)?
+        }
+
+        private weak var process: MemberProcess?
+        private weak var waiter: Waiter?
+
+        init(_ process: MemberProcess) { self.process = process }
+
+        func wait(until deadline: Int64, then body: @escaping () -> Void) {
+            guard let process else { return }
+            let waiter = Waiter()
+            (waiter.body, self.waiter) = (body, waiter)
+            process.later(min(deadline - process.now, 3_600_000) * 1_000) { waiter.body.take()?() }
+        }
+
+        func ring() { if let body = waiter?.body.take() { process?.later(50, body) } }
+    }
 
     init(_ process: MemberProcess, _ backup: SimulatedBackup) {
         (self.process, self.backup) = (process, backup)
         let early: Int64 = process.makes(.datesBackupEarly) ? 1_500_000_000 : 0
         nonisolated(unsafe) let clock = { [unowned process, unowned backup] in backup.timeOfDay(on: process) - early }
         let dates = KnownDates(in: "\(process.machine.number)", on: backup.datesDisk)
-        journal = BackupJournal(pace: backup.pace, now: process.now, knownDates: dates) { clock() }
+        let bells = (shipper: Bell(process), upkeep: Bell(process))
+        (self.bells, keys) = (bells, backup.presentKeys)
+        journal = BackupJournal(pace: backup.pace, now: process.now, knownDates: dates) {
+            clock()
+        } wake: {
+            bells.shipper.ring()
+        }
         var random = process.random.fork()
         // The base that follows a repair must do no harm after any start.
         let wasRepaired = random.one(in: 4)
         let (clusterID, restoredFrom) = backup.identity(of: process)
-        shipper = Shipper(journal: journal, pace: backup.pace, clusterID: clusterID, suffix: "") { random.next() }
+        shipper = Shipper(journal: journal, pace: backup.pace, clusterID: clusterID, suffix: keys.suffix) {
+            random.next()
+        }
         upkeep = backup.makeUpkeep(owesBase: wasRepaired)
         shipper.restoredFrom = restoredFrom == 0 ? nil : RestoreMark(clusterID: restoredFrom)
         process.core.backupJournal = journal
-        rest(then: ship)
-        rest(then: keepUp)
+        process.later(backup.pace.interval * 250, ship)
+        process.later(0, keepUp)
+        if process.random.one(in: 3) { process.later(process.random.within(0...8_000_000), demandBase) }
         saveDates()
     }
 
@@ -39,21 +75,25 @@ final class BackupThreads {
         }
     }
 
-    private func rest(then body: @escaping () -> Void) { process.later(backup.pace.interval * 250, body) }
+    private func demandBase() {
+        isAsked = true
+        bells.upkeep.ring()
+    }
 
     private func ship() {
         let action = shipper.next(now: process.now)
         backup.note(shipper.takeNotes(), on: process)
+        if exchange(&position, with: shipper.position) != shipper.position { bells.upkeep.ring() }
         backup.noteSafe(revision: shipper.safeRevision)
         let finish = { [self] (outcome: Shipper.Outcome) in
             shipper.finish(outcome, now: process.now)
             process.later(10, ship)
         }
         switch action {
-        case nil: rest(then: ship)
+        case nil: bells.shipper.wait(until: shipper.wakesAt, then: ship)
         case .confirm: process.ask({ .backup(.confirm($0)) }) { finish(.confirmed($0)) }
         case .store(let request):
-            backup.call(from: process, { $0.perform(request) }) { [process] outcome in
+            backup.call(from: process, with: keys, { $0.perform(request) }) { [process] outcome in
                 if process.makes(.trustsLostResponse), case .append = request,
                     case .failed(SimulatedStore.lostResponse) = outcome
                 {
@@ -74,17 +114,29 @@ final class BackupThreads {
             upkeep.finish(outcome, now: process.now)
             process.later(10, keepUp)
         }
-        let action = upkeep.next(shipper.position, now: process.now, timeOfDay: backup.timeOfDay(on: process))
+        if case .success(let base) = upkeep.takeDemandedBase() {
+            process.world.recorder.check(
+                base.moment.index >= demandedAt ?? .max, "a base is older than the demand for it")
+        }
+        if exchange(&isAsked, with: false) {
+            demandedAt = journal.status.index
+            upkeep.demandBase()
+        }
+        let action = upkeep.next(position, now: process.now, timeOfDay: backup.timeOfDay(on: process))
+        process.world.recorder.check(
+            upkeep.holes == 0 || !backup.keepsAllReadable,
+            "m\(process.machine.number) reports a hole in a backup that nobody has harmed")
         journal.note(isBroken: upkeep.isBroken, now: process.now)
         switch action {
-        case nil: rest(then: keepUp)
+        case nil: bells.upkeep.wait(until: upkeep.wakesAt, then: keepUp)
         case .saveBase(let line): saveBase(in: line, finish)
         case .store(let request):
-            backup.call(from: process, { [unowned backup] _ in backup.perform(request) }) { [self] outcome in
+            backup.call(from: process, with: keys, { [unowned backup] in backup.perform(request, in: $0) }) {
+                [self] outcome in
                 guard case .merge(let line, let inputs, _, _) = request else { return finish(outcome) }
                 if case .done = outcome { process.world.recorder.note(.backupMerged, process.machine.number) }
                 guard process.makes(.removesUnmergedFiles), case .failed = outcome else { return finish(outcome) }
-                backup.call(from: process, { $0.perform(.remove(line, inputs)) }) { _ in finish(outcome) }
+                backup.call(from: process, with: keys, { $0.perform(.remove(line, inputs)) }) { _ in finish(outcome) }
             }
         }
     }
@@ -94,7 +146,7 @@ final class BackupThreads {
         let confirmed = process.reply { [self] (isConfirmed: Bool) in
             guard process.isAlive, let base = spooled.take() else { return }
             guard isConfirmed || process.makes(.savesUnconfirmedBase) else { return finish(.unconfirmed) }
-            backup.call(from: process, { $0.save(base, in: line) }, finish)
+            backup.call(from: process, with: keys, { $0.save(base, in: line) }, finish)
         }
         process.ask({ .backup(.base($0, confirmed: confirmed)) }) { [self] source in
             guard process.isAlive else { return }
@@ -111,7 +163,7 @@ final class BackupThreads {
         source.moment.time += backup.timeOfDay(on: process) - process.timeOfDay
         let disk = MemoryDisk()
         try disk.createDirectory("spool")
-        return try SpooledBase(source, of: line, codec: PlainCodec(), on: disk, directory: "spool", reserve: 0) {
+        return try SpooledBase(source, of: line, codec: keys, on: disk, directory: "spool", reserve: 0) {
             false
         }
     }

@@ -99,12 +99,28 @@ struct RestoreCheck {
             "a restore to \(time) lacks revision \(found.revision + 1), which was committed at \(next)")
     }
 
-    /// Without `--line`, a restore of the newest state must refuse while two histories are at the URL.
+    /// Without `--timeline`, a restore of the newest state must refuse while two histories are at the URL.
     func requireNoChoiceBetweenHistories() throws {
         let catalog = try BackupCatalog(archive)
         guard try (1..<max(1, catalog.lines.count)).contains(ownLines().count) else { return }
         let chosen = try? catalog.line(for: .newest).line.number
         try require(chosen == nil, "a restore chooses line \(chosen ?? 0) of two histories")
+    }
+
+    /// Keeps the newest moment of a line, and returns its index.
+    func keep(as name: String) throws -> UInt64? {
+        guard let line = try ownLines().last(where: { $0.span != nil })?.line.number else { return nil }
+        let disk = MemoryDisk()
+        try disk.createDirectory("keep")
+        var restoration = try BackupRestoration(archive, target: .newest, line: line)
+        restoration.checksEffects = false
+        return try archive.keep(restoration, as: name, directory: "keep", on: disk, reserve: 0).index
+    }
+
+    func requireKept(_ name: String, at index: UInt64) throws {
+        let kept = RestoreCheck(world: world, archive: try archive.kept(name), stranger: nil, random: random)
+        let found = try kept.restore(.newest, line: kept.archive.lineNumbers().first ?? 0).moment
+        try require(found.index == index, "entry \(index) was kept, and \(found) is restored")
     }
 
     /// Some line must restore `revision` or a later one.

@@ -38,12 +38,18 @@ final class SimulatedBackup {
     private var clockErrors: [Int: Int64] = [:]
     private var stranger: StrangerCluster?
     private var strangerBeginsAt: Int64?
+    /// The times after which a process that starts has the next of ``SimulatedKeys/steps``.
+    private var keyChanges: [Int64] = []
+    /// The index of each moment that was kept, by its name.
+    private var kept: [String: UInt64] = [:]
+    /// With an operator: the keys that the standby had last.
+    private var standbyKeys: Set<String> = []
 
     init(world: World) {
         self.world = world
         random = world.simulator.makeRandom()
         store = SimulatedStore(simulator: world.simulator)
-        archive = BackupArchive(store: store, codec: PlainCodec())
+        archive = BackupArchive(store: store, codec: SimulatedKeys.all)
         latency = random.pick([2_000, 10_000, 60_000])
         abstaining = random.one(in: 3) ? random.below(world.settings.members) : nil
         baseInterval = random.pick([2_000, 5_000, 3_600_000])
@@ -64,6 +70,8 @@ final class SimulatedBackup {
         hasWrongClocks = random.one(in: 2)
         if random.one(in: 3) { restores = (0...random.below(2)).map { _ in random.within(1_000_000...10_000_000) } }
         if random.one(in: 4) { strangerBeginsAt = random.within(2_000_000...12_000_000) }
+        if world.ledger != nil { (restores, strangerBeginsAt) = ([], nil) }
+        if random.one(in: 3) { keyChanges = (0...random.below(4)).map { _ in random.within(-4_000_000...12_000_000) } }
         store.beforeCall = { [unowned self] in serveAnother() }
         makeTrouble()
         restoreNowAndThen()
@@ -71,6 +79,14 @@ final class SimulatedBackup {
 
     func attach(to process: MemberProcess) {
         if process.machine.number != abstaining { _ = BackupThreads(process, self) }
+    }
+
+    /// The retentions here are as short as one call to the store may be, so an expiry under way can look like a loss.
+    var keepsAllReadable: Bool { keyChanges.isEmpty && retention == 0 }
+
+    var presentKeys: SimulatedKeys {
+        let step = keyChanges.count { $0 <= world.simulator.now }
+        return SimulatedKeys(keys: SimulatedKeys.steps[step % SimulatedKeys.steps.count])
     }
 
     func timeOfDay(on process: MemberProcess) -> Int64 {
@@ -93,7 +109,8 @@ final class SimulatedBackup {
 
     /// Runs `body` at the store a little later, also if the process has ended by then, and `reply` later still.
     func call<Outcome>(
-        from process: MemberProcess, _ body: @escaping (BackupArchive) -> Outcome, _ reply: @escaping (Outcome) -> Void
+        from process: MemberProcess, with keys: SimulatedKeys, _ body: @escaping (BackupArchive) -> Outcome,
+        _ reply: @escaping (Outcome) -> Void
     ) {
         lastRequest += 1
         let id = lastRequest
@@ -101,7 +118,7 @@ final class SimulatedBackup {
         let run = { [unowned self, weak process] in
             let wasAway = store.isAway
             store.isAway = wasAway || machine == cutOff
-            let outcome = body(archive)
+            let outcome = body(BackupArchive(store: store, codec: keys))
             store.isAway = wasAway
             process?.later(delay) { reply(outcome) }
         }
@@ -112,7 +129,7 @@ final class SimulatedBackup {
     }
 
     /// Carries out `request`. It must leave other histories alone, and take nothing that the retention covers.
-    func perform(_ request: Upkeep.Request) -> Upkeep.Outcome {
+    func perform(_ request: Upkeep.Request, in archive: BackupArchive) -> Upkeep.Outcome {
         let own: BackupLine
         switch request {
         case .remove(let line, _), .removeLines(let line, _): own = line
@@ -121,6 +138,7 @@ final class SimulatedBackup {
         let wasNested = isNested
         isNested = true
         defer { isNested = wasNested }
+        if world.ledger != nil { return performAmongHistories(request, in: archive) }
         let before = offered()
         let outcome = archive.perform(request)
         let after = offered()
@@ -134,6 +152,19 @@ final class SimulatedBackup {
             world.recorder.check(
                 !isOwn || world.simulator.now - world.observer.commitTimes[index] >= (retention - 2) * 1_000,
                 "line \(old.line.number) has lost the state before entry \(index) within the retention")
+        }
+        return outcome
+    }
+
+    private func performAmongHistories(_ request: Upkeep.Request, in own: BackupArchive) -> Upkeep.Outcome {
+        guard case .removeLines(let line, _) = request else { return own.perform(request) }
+        let before = store.copy()
+        let outcome = own.perform(request)
+        guard store.objects.count != before.objects.count else { return outcome }
+        checking { _ in
+            try HistoriesCheck.require(
+                HistoriesCheck(archive: BackupArchive(store: before, codec: SimulatedKeys.all)).ends(),
+                within: Array(HistoriesCheck(archive: archive).ends().values), "line \(line.number) lets others expire")
         }
         return outcome
     }
@@ -176,7 +207,9 @@ final class SimulatedBackup {
         checking { _ in
             let cluster =
                 try stranger
-                ?? StrangerCluster(archive, clusterID: process.opened.clusterID, pace: pace, retention: retention)
+                ?? StrangerCluster(
+                    BackupArchive(store: store, codec: PlainCodec()), clusterID: process.opened.clusterID, pace: pace,
+                    retention: retention)
             stranger = cluster
             try cluster.run(writes: 1 + random.below(200), timeOfDay: process.timeOfDay)
         }
@@ -222,9 +255,16 @@ final class SimulatedBackup {
     private func restoreNowAndThen() {
         world.simulator.after(random.within(2_000_000...6_000_000)) { [unowned self] in
             guard !isHealed else { return }
-            // Expiry may take away what a restore has chosen; merging must not.
-            checking(amongOthers: retention == 0) { try $0.restoreAnyMoment() }
-            checking { try $0.requireNoChoiceBetweenHistories() }
+            if world.ledger == nil {
+                // Expiry may take away what a restore has chosen; merging must not.
+                checking(amongOthers: retention == 0) { try $0.restoreAnyMoment() }
+                checking { try $0.requireNoChoiceBetweenHistories() }
+                if random.one(in: 4), case let name = "\(kept.count)" {
+                    checking { kept[name] = try $0.keep(as: name) }
+                }
+            } else {
+                checking { _ in try HistoriesCheck(archive: archive).requireNoChoice() }
+            }
             checking { check in try followWithStandby(&check) }
             restoreNowAndThen()
         }
@@ -252,8 +292,21 @@ final class SimulatedBackup {
             // No line has a base yet, or two are written side by side.
         }
         guard let replay = standby.replay else { return }
-        try check.compare(replay)
+        if world.ledger == nil {
+            try check.compare(replay)
+        } else {
+            let before = exchange(&standbyKeys, with: try HistoriesCheck.keys(in: replay))
+            world.recorder.check(before.isSubset(of: standbyKeys), "the standby has given up keys")
+        }
         world.recorder.note(.standbyCompared, 0, replay.moment.index)
+    }
+
+    /// No line has mixed two of an operator's histories.
+    func finishAmongHistories() {
+        checking { check in
+            try check.verifyAll()
+            try HistoriesCheck(archive: archive).requireNoChoice()
+        }
     }
 
     /// With the cluster at rest, the backup must become complete, and all of it must be restorable.
@@ -272,6 +325,7 @@ final class SimulatedBackup {
         checking { check in
             try check.requireRestorable(revision: world.observer.model.revision)
             try check.verifyAll()
+            for (name, index) in kept.sorted(by: <) { try check.requireKept(name, at: index) }
         }
     }
 }

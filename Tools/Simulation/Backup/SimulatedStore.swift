@@ -16,6 +16,13 @@ final class SimulatedStore: ObjectStore, @unchecked Sendable {
         random = simulator.makeRandom()
     }
 
+    /// The objects as they are now, in a store that never fails.
+    func copy() -> SimulatedStore {
+        let copy = SimulatedStore(simulator: simulator)
+        copy.objects = objects
+        return copy
+    }
+
     private var fails: Bool { failsOneIn > 0 && random.one(in: failsOneIn) }
 
     private func call() throws(ObjectStoreError) {

@@ -39,6 +39,12 @@ final class TiredOperator {
         // Few kinds in a run, so that a cluster is left for the next mistake.
         actions = (0...random.below(3)).map { _ in random.pick(Action.allCases) }
         if random.one(in: 3) { actions.append(random.pick([.changeValue, .misapply])) }
+        // A backup cannot be better than a store that is no longer what its log makes.
+        if world.workloads.contains(.backup) {
+            actions = actions.map { _ in
+                random.pick([.wipe, .restore, .rollBack, .copyDirectory, .forceNewCluster, .tidy, .decide])
+            }
+        }
         self.random = random
     }
 

@@ -1,6 +1,7 @@
 import EtcdBackup
 import EtcdCommandLine
 import EtcdDisk
+import EtcdMetrics
 import EtcdObjectStore
 import EtcdThreads
 import Glibc
@@ -68,17 +69,22 @@ extension RestoreBackup {
         var (shown, complaint): (Moment?, String?)
         for poll in 0... {
             do {
+                let began = ContinuousClock.now
                 try standby.catchUp(surveys: poll % Self.pollsPerSurvey == 0)
                 if poll % Self.pollsPerSurvey == 0 { complaint = nil }
+                if complaint == nil, standby.replay != nil { Self.metrics.noteCaughtUp(with: began) }
             } catch let error as StandbyFailure {
                 throw error
             } catch {
                 try check()
+                Self.metrics.failures.add()
                 if complaint != "\(error)", !disk.exists(request) { complain("warning: \(error)") }
                 complaint = "\(error)"
             }
             endProgress()
             if let moment = standby.replay?.moment, moment != shown {
+                Self.metrics.revision.set(Int(moment.revision))
+                Self.metrics.timeline.set(standby.lineNumber)
                 StandardOutput.write("following line \(standby.lineNumber) at \(moment)\n")
                 StandardOutput.flush()
                 shown = moment
@@ -143,7 +149,7 @@ extension RestoreBackup {
             if isMistake, target == .newest, let moment = standby.replay?.moment {
                 throw CommandFailure(
                     .error,
-                    "the standby cannot catch up: \(error)\ncheck the URL, the credentials, the key and --line, or take over at "
+                    "the standby cannot catch up: \(error)\ncheck the URL, the credentials, the key and --timeline, or take over at "
                         + "\(moment) of line \(standby.lineNumber) with --at-index \(moment.index)")
             }
             complain("warning: there may be a newer state, but the standby is used as it is: \(error)")
@@ -153,7 +159,7 @@ extension RestoreBackup {
             throw CommandFailure(.error, "the standby has no state yet")
         }
         guard line ?? standby.lineNumber == standby.lineNumber else {
-            throw CommandFailure(.error, "the standby has line \(standby.lineNumber), and could not move to --line")
+            throw CommandFailure(.error, "the standby has line \(standby.lineNumber), and could not move to --timeline")
         }
         guard target == .newest || target == .index(state.moment.index) else {
             throw CommandFailure(.error, "the standby is at \(state.moment), not at --at-index")
@@ -167,8 +173,17 @@ extension RestoreBackup {
 
     private func awaitStore(check: () throws -> Void) throws {
         let hasReturned = Latch()
+        defer { hasReturned.set() }
         let isAsked = ServiceThread.detach("probe") { [archive] in
-            _ = try? archive.store.list(prefix: "", after: nil, limit: 1)
+            while !hasReturned.isSet {
+                do throws(ObjectStoreError) {
+                    _ = try archive.store.list(prefix: "", after: nil, limit: 1)
+                    break
+                } catch {
+                    guard error.kind == .transient else { break }
+                    usleep(UInt32(Self.pollTenths) * 100_000)
+                }
+            }
             hasReturned.set()
         }
         for _ in 0..<Self.responseTenths {

@@ -5,6 +5,7 @@ import EtcdDataDirectory
 import EtcdDisk
 import EtcdGoText
 import EtcdMembership
+import EtcdReports
 import EtcdSockets
 
 /// `etcdutl backup restore`.
@@ -19,18 +20,20 @@ struct RestoreBackup {
     private static let follow = Flag("follow", nil, false, "keep the directory up to date as a standby")
     private static let skipsCheck = Flag(
         "skip-hash-check", nil, false, "go on if an entry has another result than the cluster recorded")
+    static let momentFlags = [time.definition, revision.definition, index.definition]
 
     static let command = Command(
         "restore", "<URL> --data-dir {output dir} [options]", "Restores a moment of a backup to a new data directory",
         flags: [
             SnapshotFile.directory.definition, SnapshotFile.walDirectory.definition, SnapshotFile.cluster.definition,
             SnapshotFile.token.definition, SnapshotFile.peerURLs.definition, SnapshotFile.name.definition,
-            time.definition, revision.definition, index.definition, BackupCommands.line.definition, bump.definition,
+            bump.definition, StandbyMetrics.urls.definition,
             dryRun.definition, follow.definition, skipsCheck.definition, BackupCommands.keyFile.definition,
-        ]
+        ] + momentFlags + BackupOptions.all
     ) { invocation in
         // A takeover ends the follower's calls to the store for good, so one that goes on after it begins anew.
         var restore = try RestoreBackup(invocation, isResumed: false)
+        if invocation[follow] { try await metrics.serve(at: invocation[StandbyMetrics.urls]) }
         while true {
             try await BackupCommands.interruptibly(restore.archive) { [restore] in try restore.run(check: $0) }
             guard invocation[follow], !restore.directory.hasMember else { return }
@@ -51,6 +54,9 @@ struct RestoreBackup {
             """
     }
 
+    /// Those of the process, which outlast a takeover that fails.
+    static let metrics = StandbyMetrics()
+
     let archive: BackupArchive
     let line: Int?
     let directory: RestoreDirectory
@@ -68,12 +74,16 @@ struct RestoreBackup {
         guard !invocation[Self.follow] || target == .newest && !invocation[Self.dryRun] else {
             throw CommandFailure(.badArguments, "--follow goes with neither --dry-run nor a moment to stop at")
         }
-        line = invocation.has(BackupCommands.line) ? invocation[BackupCommands.line] : nil
+        line = try BackupOptions.timeline(in: invocation)
         let given = invocation[SnapshotFile.directory]
         let path = given.isEmpty ? "\(invocation[SnapshotFile.name]).etcd" : given
         directory = RestoreDirectory(path: path)
         // A standby has its work on disk, and a takeover must not wait for a store that is gone.
         let isStandby = invocation[Self.follow] || directory.hasStandby
+        guard !isStandby || !invocation.has(BackupOptions.kept) else {
+            throw CommandFailure(
+                .badArguments, "a standby has only the newest state; restore --kept to another directory")
+        }
         archive = try isStandby ? BackupCommands.archive(invocation) : BackupCommands.patientArchive(invocation)
         let configuration = try SnapshotFile.configuration(invocation, path)
         member = RestoredMember(configuration)
@@ -93,20 +103,20 @@ struct RestoreBackup {
         guard [invocation.has(time), invocation.has(revision), invocation.has(index)].count(where: \.self) <= 1 else {
             throw CommandFailure(.badArguments, "give only one of --at-time, --at-revision and --at-index")
         }
-        if invocation.has(time) {
-            guard let nanoseconds = GoTime.nanoseconds(rfc3339(invocation[time])) else {
-                throw CommandFailure(
-                    .badArguments,
-                    "--at-time needs a date, a time and a zone, such as 2026-03-01T14:03:00Z or 2026-03-01T15:03:00+01:00"
-                )
-            }
-            return .time(nanoseconds)
-        }
+        if invocation.has(time) { return .time(try time(time, in: invocation)) }
         for flag in [revision, index] where invocation.has(flag) && invocation[flag] < 1 {
             throw CommandFailure(.badArguments, "--\(flag.name) must be at least 1")
         }
         if invocation.has(revision) { return .revision(Int64(invocation[revision])) }
         return invocation.has(index) ? .index(UInt64(invocation[index])) : .newest
+    }
+
+    /// In nanoseconds since 1970.
+    static func time(_ flag: Flag<String>, in invocation: Invocation) throws(CommandFailure) -> Int64 {
+        if let nanoseconds = GoTime.nanoseconds(rfc3339(invocation[flag])) { return nanoseconds }
+        throw CommandFailure(
+            .badArguments,
+            "--\(flag.name) needs a date, a time and a zone, such as 2026-03-01T14:03:00Z or 2026-03-01T15:03:00+01:00")
     }
 
     /// Also from the forms of `date`, PostgreSQL and logs: a space before the time or the zone, `UTC`, `+01` and `+0100`.
@@ -139,21 +149,29 @@ struct RestoreBackup {
         if directory.hasStandby, !invocation[Self.dryRun] {
             return try takeOver(check: check, progress: progress) { line.finish() }
         }
-        if !invocation[Self.dryRun] { try directory.checkEmpty() }
-        var restoration = try BackupRestoration(archive, target: target, line: self.line)
-        restoration.checksEffects = checksEffects
-        restoration.progress = progress
-        restoration.warn = { complain("warning: \($0)") }
-        let number = restoration.contents.line.number
-        if restoration.catalog.lines.count > 1 { complain("using \(restoration.contents.summary)") }
+        func plan() throws -> (BackupRestoration, number: Int) {
+            var restoration = try BackupCommands.restoration(of: target, in: archive, invocation)
+            restoration.checksEffects = checksEffects
+            restoration.progress = progress
+            if restoration.catalog.lines.count > 1 { complain("using \(restoration.contents.summary)") }
+            return (restoration, restoration.contents.line.number)
+        }
         if invocation[Self.dryRun] {
+            let (restoration, number) = try plan()
             let (moment, base) = try restoration.rehearse()
             line.finish()
             return StandardOutput.write(
                 "would restore line \(number) at \(moment), from the base at \(base.end) and "
                     + "\(moment.index - base.end.index) entries\n")
         }
+        try directory.checkEmpty()
+        // Start scripts try a restore before there has ever been a backup, and then start a new member.
+        guard try invocation.has(BackupOptions.kept) || !archive.lineNumbers().isEmpty else {
+            throw BackupError.refused("there is no backup at this URL")
+        }
         try directory.withScratch { scratch in
+            let (restoration, number) = try plan()
+            let catalog = invocation.has(BackupOptions.kept) ? try BackupCatalog(archive) : restoration.catalog
             // Nothing here has to outlive a crash: the copy in the data directory is synchronised.
             let database = scratch + "/db"
             let state = try State(restoration.replay(to: database, on: OwnerKeepingDisk(synchronizes: false)).replay)
@@ -161,7 +179,7 @@ struct RestoreBackup {
             try check()
             try write(
                 state, from: database, scratch: scratch, line: (number, restoration.contents.line.opening),
-                highest: restoration.catalog.highestRevision)
+                highest: catalog.highestRevision)
         }
     }
 
@@ -193,8 +211,11 @@ struct RestoreBackup {
                 "the revision is raised to \(moment.revision + bump); earlier ones count as compacted\n")
         }
         if try member.configuration.initialCluster().members(token: "").count > 1 {
+            let source =
+                invocation.has(BackupOptions.kept)
+                ? "--kept \(invocation[BackupOptions.kept])" : "--timeline \(line.number)"
             StandardOutput.write(
-                "restore the other members with --line \(line.number) --at-index \(moment.index) --bump-revision \(bump)\n"
+                "restore the other members with \(source) --at-index \(moment.index) --bump-revision \(bump)\n"
             )
         }
         if state.hasAlarms { complain("warning: an alarm was raised at that moment; see etcdctl alarm list") }

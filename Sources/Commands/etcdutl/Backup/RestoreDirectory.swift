@@ -14,7 +14,7 @@ struct RestoreDirectory {
 
     private var scratch: String { path + "/restoring" }
 
-    /// What a restore that was killed has left does not count.
+    /// What a restore that has failed has left does not count.
     func checkEmpty() throws(CommandFailure) {
         let ignored = ["lost+found"] + (disk.exists(scratch) && !hasMember ? ["restoring", "member"] : [])
         let present = (try? disk.list(path))?.filter { !ignored.contains($0) }
@@ -23,7 +23,7 @@ struct RestoreDirectory {
         }
     }
 
-    /// Runs `body` with a folder that is gone afterwards, as are the directories made for it if `body` fails.
+    /// Runs `body` with a folder for its work. Unless that makes a member, none can start in the directory afterwards.
     func withScratch(_ body: (String) throws -> Void) throws {
         var made: [String] = []
         var next = path
@@ -37,10 +37,9 @@ struct RestoreDirectory {
         guard try lock.lock(wait: false) else { throw CommandFailure(.error, "another process uses \(path)") }
         defer {
             try? disk.remove(scratch)
-            if !hasMember { try? disk.remove(path + "/member") }
-            for directory in made where (try? disk.list(directory)) == [] { try? disk.remove(directory) }
+            if !hasMember { try? disk.createDirectory(scratch) }
         }
-        try block("A restore is not finished. Run it again.")
+        try block("A restore is not finished. Run it again, or remove this directory.")
         try body(scratch)
         for directory in made { try disk.synchronizeDirectory(directory + "/..") }
     }

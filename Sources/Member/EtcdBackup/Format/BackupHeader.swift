@@ -62,8 +62,16 @@ package struct BackupHeader: Equatable, Sendable {
     /// Whether the cluster that wrote this is recorded to have passed through the end of `earlier`.
     package func continues(_ earlier: BackupHeader) -> Bool {
         guard let history, let other = earlier.history else { return false }
-        return clusterID == earlier.clusterID && history.includes(other)
+        return isOfOneCluster(with: earlier) && history.includes(other)
     }
+
+    /// A cluster that was forced from another keeps its ID.
+    func isOfOneCluster(with other: BackupHeader) -> Bool {
+        clusterID == other.clusterID && history?.forcing == other.history?.forcing
+    }
+
+    /// The first release recorded no range, so its files reach from the `time` of the one before.
+    func times(after time: Int64) -> ClosedRange<Int64> { times ?? min(time, end.time)...max(time, end.time) }
 
     /// Whether `files` have the snapshot of the base that this describes, at its full length.
     func hasSnapshot(in files: LineFiles) -> Bool {

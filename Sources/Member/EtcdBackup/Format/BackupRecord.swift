@@ -28,6 +28,9 @@ package struct BackupRecord {
     /// Whether this is a request, and so has an ID of its own.
     var isRequest: Bool { type == .normal && !data.isEmpty }
 
+    /// Whether long work reports its progress after this one, which it then does at least every 16 MiB.
+    var isMilestone: Bool { index % 256 == 0 || data.count > 64 << 10 }
+
     /// When it was committed.
     var times: ClosedRange<Int64> { min(notBefore ?? time, time)...time }
 

@@ -49,7 +49,7 @@ package struct LineContents {
     package var isUnreadable: Bool { bases.isEmpty && !files.bases.isEmpty }
 
     func offer(_ moment: Moment) -> String {
-        "the newest moment before that which can be restored is \(moment): use --line \(line.number) --at-index \(moment.index)"
+        "the newest moment before that which can be restored is \(moment): use --timeline \(line.number) --at-index \(moment.index)"
     }
 
     package var summary: String {
@@ -162,10 +162,15 @@ package struct BackupCatalog {
         let histories = tips(among: possible)
         guard let tip = histories.first else { return begun.last ?? newest }
         guard histories.count == 1 else {
-            throw refusal("several lines of history could have \(target.text); choose one with --line")
+            throw refusal("several timelines could have \(target.text); choose one with --timeline")
         }
         guard target != .newest else { return tip }
         return tips(among: possible.filter { $0.bases.contains { target.admits($0.end) } }).last ?? tip
+    }
+
+    /// The line `number`, or all; never none.
+    package func lines(numbered number: Int?) throws(BackupError) -> [LineContents] {
+        number == nil && !lines.isEmpty ? lines : [try line(for: .newest, number: number)]
     }
 
     /// `reason`, and what there is.

@@ -51,10 +51,7 @@ package struct BackupRestoration {
                     try progress(min($0, total.base), total.all)
                 }
             }
-            let replay = try Replay(path, on: disk, info: base)
-            guard replay.moment == base.end else {
-                throw BackupError.damaged(line.name(of: .database(.init(base.end))), reason: "it has \(replay.moment)")
-            }
+            let replay = try Replay(base: base, of: line, at: path, on: disk)
             replay.checksEffects = checksEffects
             try walk(from: base, through: last, at: { replay.moment }, replay.apply)
             if target.admits(replay.moment) {
@@ -121,7 +118,7 @@ package struct BackupRestoration {
                 guard target.admits(Moment(index: record.index, revision: record.revision, time: record.time))
                 else { return false }
                 try take(record)
-                if record.index % 256 == 0 { try progress(min(done, total), total) }
+                if record.isMilestone { try progress(min(done, total), total) }
                 return target.admits(moment())
             }
         } catch let error as BackupError {
@@ -129,7 +126,7 @@ package struct BackupRestoration {
         }
         guard isAtEnd else { return }
         switch target {
-        case .newest: return
+        case .newest where moment().index >= contents.end.end.index: return
         case .revision(let revision) where revision == moment().revision: return
         // An idle cluster and a lost file look alike.
         default:

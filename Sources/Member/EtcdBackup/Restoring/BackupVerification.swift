@@ -34,7 +34,7 @@ package struct BackupVerification {
                         try running.replay.apply(record)
                         verification.entries += 1
                         if record.effect != nil { verification.comparedWrites += 1 }
-                        if record.index % 256 == 0 { try progress(verification.entries) }
+                        if record.isMilestone { try progress(verification.entries) }
                         return true
                     }
                 }
@@ -48,10 +48,12 @@ package struct BackupVerification {
                 try Replay.download(base, of: line, from: archive, to: path, on: disk) { _ in
                     try progress(verification.entries)
                 }
-                let saved = try Replay(path, on: disk, info: base)
+                let saved = try Replay(base: base, of: line, at: path, on: disk)
                 verification.bases += 1
                 let differences = try current?.replay.differences(from: saved) ?? []
-                let walk = current?.walk ?? LogWalk(archive, line, after: base.end.index)
+                let walk =
+                    current.flatMap { $0.walk.index == base.end.index ? $0.walk : nil }
+                    ?? LogWalk(archive, line, after: base.end.index)
                 current = (saved, walk, path)
                 guard differences.isEmpty else {
                     let name = line.name(of: .database(.init(base.end)))

@@ -4,6 +4,7 @@ import EtcdBackend
 import EtcdBolt
 import EtcdDataDirectory
 import EtcdDisk
+import EtcdInvariants
 import EtcdLease
 import EtcdMVCC
 import EtcdMembership
@@ -53,9 +54,18 @@ package final class Replay {
         moment = Moment(index: backend.consistentIndex, revision: applier.store.currentRevision, time: info.end.time)
     }
 
+    /// Opens a base that was just downloaded.
+    convenience init(base info: BackupHeader, of line: BackupLine, at path: String, on disk: any Disk) throws {
+        try self.init(path, on: disk, info: info)
+        guard moment == info.end else {
+            throw BackupError.damaged(line.name(of: .database(.init(info.end))), reason: "it has \(moment)")
+        }
+    }
+
     deinit { applier.backend.close() }
 
     package func apply(_ record: BackupRecord) throws {
+        invariant(record.index == moment.index + 1, "a replay skips or repeats an entry")
         let entry = record.entry
         if entry.type == .normal {
             _ = applier.apply(entry, now: 0)

@@ -185,7 +185,7 @@ package final class Standby {
         var isInEntry = false
         let outcome = Result {
             try walk.run(files, through: divergence.map { $0.index - 1 } ?? .max) { record in
-                if record.index % 256 == 0 { try progress(0, 0) }
+                if record.isMilestone { try progress(0, 0) }
                 isInEntry = true
                 try replay.apply(record)
                 isInEntry = false

@@ -33,7 +33,7 @@ struct Succession {
         let others = catalog.tips(among: catalog.lines).filter { $0.line.number > own && $0.line != tips.first?.line }
         if let other = others.last {
             doubt = catalog.refusal(
-                "line \(other.line.number) is another history than this standby's; choose one with --line")
+                "line \(other.line.number) is another history than this standby's; choose one with --timeline")
         }
     }
 }

@@ -13,9 +13,6 @@ struct TimeSearch {
         var problem: BackupError?
     }
 
-    /// Members' clocks may differ by this much, in nanoseconds; beyond it etcd warns. A longer step back shows a wrong clock.
-    private static let skew: Int64 = 1_000_000_000
-
     private let time: Int64
     private(set) var crossings: [Crossing] = []
     /// The date of the entry that has ended the last crossing; nil while the entries are before the time.
@@ -51,8 +48,7 @@ struct TimeSearch {
 
     /// Takes a whole file by its header, if its entries cannot show more than that.
     private mutating func skips(_ header: BackupHeader) -> Bool {
-        // The first release recorded no range.
-        let times = header.times ?? min(moment.time, header.end.time)...max(moment.time, header.end.time)
+        let times = header.times(after: moment.time)
         let isBefore = times.upperBound <= time && !Self.stepsBack(to: header.end.time, from: times.upperBound)
         let isAfter =
             times.lowerBound > time && endedBy.map { !Self.stepsBack(to: times.lowerBound, from: $0) } ?? false
@@ -62,7 +58,7 @@ struct TimeSearch {
     }
 
     private static func stepsBack(to date: Int64, from earlier: Int64) -> Bool {
-        date < earlier && UInt64(bitPattern: earlier &- date) > UInt64(skew)
+        date < earlier && UInt64(bitPattern: earlier &- date) > UInt64(ClockSteps.skew)
     }
 
     /// Takes the next entry, which was committed within `times`.
@@ -91,7 +87,7 @@ struct TimeSearch {
 extension BackupCatalog {
     /// The line and the entry that `time` names. Refuses unless there is just one, in the line `number` or in all.
     func place(at time: Int64, number: Int?, _ archive: BackupArchive) throws -> (LineContents, UInt64) {
-        let searched = number == nil && !lines.isEmpty ? lines : [try line(for: .newest, number: number)]
+        let searched = try lines(numbered: number)
         let (ancestry, ends) = (Ancestry(lines.map(\.end)), searched.map(\.end))
         // The end of a line is no candidate if its history goes on in one that had begun by then.
         let begun = searched.filter { $0.bases.first.map { $0.end.time <= time } ?? false }
@@ -121,7 +117,7 @@ extension BackupCatalog {
                 ancestry.tips(
                     among: searched.filter { one in found.contains { $0.contents.line == one.line } }.map(\.end)
                 ).count > 1
-                ? "several lines of history could have \(text); choose one with --line, or a state:"
+                ? "several timelines could have \(text); choose one with --timeline, or a state:"
                 : "\(text) does not name one state: a clock was wrong, or entries were applied late. Choose one:"
             let choices = found.map { $0.crossing.choice(inLine: $0.contents.line.number) }
             throw BackupError.refused(([reason] + choices).joined(separator: "\n  "))
@@ -137,7 +133,7 @@ extension BackupCatalog {
 
 extension TimeSearch.Crossing {
     fileprivate func choice(inLine number: Int) -> String {
-        let first = "--line \(number) --at-index \(from.index): \(from)"
+        let first = "--timeline \(number) --at-index \(from.index): \(from)"
         return to.index == from.index ? first : "\(first), or any up to --at-index \(to.index): \(to)"
     }
 }

@@ -52,6 +52,9 @@ package final class BackupJournal: Sendable {
         var history = Lineage(origin: nil)
         var dates = EntryDates()
         var knownDates: KnownDates
+        var clock: ClockSteps
+        /// The bytes of entries after which the backup's side is woken; 0 while it has nothing to write.
+        var bytesUntilNews = 0
 
         /// The position of the first block that ends after `index`.
         func position(after index: UInt64) -> Int {
@@ -89,7 +92,11 @@ package final class BackupJournal: Sendable {
 
         mutating func date(_ record: inout BackupRecord, now: Int64) {
             guard let times = knownDates.times(index: record.index, term: record.term) else {
-                record.notBefore = dates.notBefore(index: record.index, term: record.term, now: now, time: record.time)
+                let times = clock.times(showing: record.time, now: now)
+                record.time = times.upperBound
+                record.notBefore =
+                    dates.notBefore(index: record.index, term: record.term, now: now, time: times.lowerBound)
+                    ?? (times.lowerBound < times.upperBound ? times.lowerBound : nil)
                 return
             }
             record.time = times.upperBound
@@ -107,14 +114,18 @@ package final class BackupJournal: Sendable {
     private let state: Mutex<State>
     private let pace: BackupPace
     private let timeOfDay: @Sendable () -> Int64
+    private let wake: @Sendable () -> Void
 
-    /// `timeOfDay` returns nanoseconds since 1970.
+    /// `timeOfDay` returns nanoseconds since 1970. `wake` is called when there is news for the ``Shipper``: its first entry to write,
+    /// enough for a file, or a change of the leadership.
     package init(
-        pace: BackupPace, now: Int64, knownDates: KnownDates = KnownDates(), timeOfDay: @escaping @Sendable () -> Int64
+        pace: BackupPace, now: Int64, knownDates: KnownDates = KnownDates(), timeOfDay: @escaping @Sendable () -> Int64,
+        wake: @escaping @Sendable () -> Void = {}
     ) {
         self.pace = pace
         self.timeOfDay = timeOfDay
-        state = Mutex(State(lostSince: now, knownDates: knownDates))
+        self.wake = wake
+        state = Mutex(State(lostSince: now, knownDates: knownDates, clock: ClockSteps(time: timeOfDay(), now: now)))
     }
 
     // MARK: The member's side
@@ -127,11 +138,12 @@ package final class BackupJournal: Sendable {
     package func record(_ entry: Entry, revision: Int64, history: Lineage, now: Int64, effect: (Int64) -> UInt32?) {
         var record = BackupRecord(index: entry.index, term: entry.term, type: entry.type, time: timeOfDay())
         record.revision = revision
-        state.withLock { state in
+        let isNews = state.withLock { state in
             if entry.index != state.status.index + 1 {
                 state.restart(after: entry.index - 1, now: now)
                 state.history = history
             }
+            if state.history.forcing != history.forcing { state.history = history }
             state.history.note(entry)
             state.date(&record, now: now)
             let dates = KnownDates.Run(indexes: entry.index...entry.index, term: entry.term, times: record.times)
@@ -157,7 +169,11 @@ package final class BackupJournal: Sendable {
             (state.status.index, state.revision) = (entry.index, revision)
             state.status.revision = max(state.status.revision, revision)
             while state.bytes > pace.journalBytes, state.start < state.blocks.count - 1 { state.dropOldest() }
+            state.bytesUntilNews -= size
+            defer { if state.bytesUntilNews < 0 { state.bytesUntilNews = .max } }
+            return state.bytesUntilNews < 0
         }
+        if isNews { wake() }
     }
 
     /// A turn has ended.
@@ -166,14 +182,17 @@ package final class BackupJournal: Sendable {
         _ status: Status, history: Lineage, commit: (index: UInt64, term: UInt64)?, electionTimeout: Int64, now: Int64
     ) {
         let contact = commit.map { EntryDates.Contact(term: $0.term, commit: $0.index, isLeader: status.isLeader) }
-        state.withLock { state in
+        let isNews = state.withLock { state in
+            let isNews = status.index != state.status.index || status.isLeader != state.status.isLeader
             // Sharing its array would cost a copy in every turn.
             if state.history != history { state.history = history }
             state.dates.tolerance = electionTimeout
             state.dates.note(contact, applied: status.index, now: now)
             if status.index != state.status.index { state.restart(after: status.index, now: now) }
             state.status = status
+            return isNews
         }
+        if isNews { wake() }
     }
 
     // MARK: The backup's side
@@ -212,16 +231,20 @@ package final class BackupJournal: Sendable {
         }
     }
 
-    /// Since when the entry after `index` has waited, and whether `bytes` or more wait. Nil if there is none.
+    /// Since when the entry after `index` has waited, and whether `bytes` or more wait. Nil if there is none. The caller is woken
+    /// when either changes.
     func backlog(after index: UInt64, bytes: Int) -> (since: Int64, isLarge: Bool)? {
         state.withLock { state in
+            state.bytesUntilNews = 0
             guard state.status.index > index else { return nil }
+            state.bytesUntilNews = .max
             guard index + 1 >= state.first, let since = state.began(after: index) else { return (.min / 2, true) }
             var left = bytes
             for block in state.blocks[state.position(after: index)...] {
                 left -= block.writer.bytes.count
                 if left <= 0 { break }
             }
+            if left > 0 { state.bytesUntilNews = left }
             return (since, left <= 0)
         }
     }

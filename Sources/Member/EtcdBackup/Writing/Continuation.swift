@@ -1,4 +1,5 @@
 import Crypto
+import EtcdDataDirectory
 import EtcdInvariants
 
 /// Compares the end of a line with a member's journal, and cuts the file that follows it.
@@ -20,6 +21,7 @@ struct Continuation {
 
     func verdict(on head: BackupHeader) -> Verdict {
         guard head.end.index <= journal.status.index else { return .ahead }
+        guard head.history?.forcing == history.forcing else { return .differs }
         guard let blocks = journal.blocks(from: head.anchor.index, through: head.end.index) else { return .unknown }
         return anchor(from: head.anchor.index, through: head.end.index, in: blocks) == head.anchor
             ? .continues : .differs
@@ -27,7 +29,20 @@ struct Continuation {
 
     /// Whether the member has passed through the end of `head`, however long ago.
     func hasPassed(_ head: BackupHeader) -> Bool {
-        head.history.map(journal.history(through: journal.status.index).includes) ?? false
+        head.history.map { $0.forcing == history.forcing && history.includes($0) } ?? false
+    }
+
+    private var history: Lineage { journal.history(through: journal.status.index) }
+
+    /// Where this member's cluster was forced out of one of `ends`.
+    func forcedFork(from ends: [LineEnd]) -> Fork? {
+        guard let forcing = history.forcing else { return nil }
+        return ends.last { end in
+            guard let theirs = end.last.history, theirs.forcing != forcing, end.start.index <= forcing.index else {
+                return false
+            }
+            return history.includes(theirs.at(min(forcing.index, end.end.index)))
+        }.map { Fork(lineID: $0.line.opening.lineID, index: min(forcing.index, $0.end.index)) }
     }
 
     /// Whether a line that began now would have an anchor that other members can match.
@@ -58,7 +73,8 @@ struct Continuation {
 
     /// The log file after `head`, with about `limit` bytes at most; nil if the journal does not continue it.
     func file(after head: BackupHeader, of line: BackupLine, limit: Int) -> (header: BackupHeader, blocks: [[UInt8]])? {
-        guard let blocks = journal.blocks(from: head.anchor.index, through: head.end.index, limit: limit),
+        guard head.history?.forcing == history.forcing,
+            let blocks = journal.blocks(from: head.anchor.index, through: head.end.index, limit: limit),
             anchor(from: head.anchor.index, through: head.end.index, in: blocks) == head.anchor
         else { return nil }
         var header = line.header(for: .log(first: head.end.index + 1), writer: writer)

@@ -39,7 +39,7 @@ extension BackupArchive {
             }
             guard let fork = line.opening.parent,
                 let parent = ends.first(where: { $0.line.opening.lineID == fork.lineID }),
-                parent.line.number < line.number, parent.line.opening.clusterID == line.opening.clusterID
+                parent.line.number < line.number, parent.line.opening.isOfOneCluster(with: line.opening)
             else { return nil }
             (line, last) = (parent.line, fork.index)
         }
@@ -48,12 +48,13 @@ extension BackupArchive {
     /// Removes a line, whatever it has. Returns the number of removed files.
     package func remove(_ number: Int) throws -> Int {
         let marker = BackupLine.folder(number) + BackupFile.expired.stem
-        _ = try Self.isCreated(store.create(marker, Array("This line has expired.\n".utf8)))
+        // Empty, so that a full disk takes it.
+        _ = try Self.isCreated(store.create(marker, []))
         return try clear(number, keepsMarker: true)
     }
 
     /// The opening goes first, so that no member joins the line any more.
-    private func clear(_ number: Int, keepsMarker: Bool) throws -> Int {
+    func clear(_ number: Int, keepsMarker: Bool) throws -> Int {
         let (files, suffix) = try list(number)
         var line = BackupLine(number: number, opening: BackupHeader())
         line.opening.suffix = suffix

@@ -1,4 +1,4 @@
-/// Reads back the files that lead from the newest base to a line's end: each once, and again if its length changes.
+/// Reads back what restores need: the newest base now and then, and each file of entries once, and again if its length changes.
 struct LogAudit {
     enum Step {
         case read(BackupFile)
@@ -6,39 +6,65 @@ struct LogAudit {
         case hole(UInt64)
     }
 
+    /// The first entry of each stretch that cannot be restored, as of the last audit.
+    private(set) var holes: Set<UInt64> = []
     private var whole: [BackupFile: (size: Int, last: UInt64)] = [:]
+    /// The merged files before the newest base whose lengths are known.
+    private var seen: Set<BackupFile> = []
     /// The last entry that the listing must have; nil once it is audited.
     private var end: UInt64?
     /// A listing can miss both a file and the one that it is being merged into, so it takes two to show a hole.
-    private var suspected: UInt64?
+    private var suspected: Set<UInt64> = []
+    /// The newest base, and since when it has not been read.
+    private var unread: (base: BackupFile, since: Int64, wasRead: Bool)?
+
+    var isPending: Bool { end != nil }
+
+    mutating func forgetHoles() { holes = [] }
 
     mutating func willList(through index: UInt64) { end = index }
 
-    mutating func note(_ file: BackupFile, size: Int, last: UInt64) { whole[file] = (size, last) }
+    mutating func note(_ file: BackupFile, size: Int, last: UInt64, now: Int64) {
+        whole[file] = (size, last)
+        if file == unread?.base { unread = (file, now, true) }
+    }
 
-    /// Log files after the one from `settled` are left for later: most of them are merged first.
-    mutating func next(in files: LineFiles, after index: UInt64, settled: UInt64, without unusable: Set<BackupFile>)
-        -> Step?
-    {
-        guard let last = end.take() else { return nil }
+    /// Whether to read the newest base: a `round` after it was first seen, and then once in each `interval`.
+    mutating func isDue(_ base: BackupFile, now: Int64, round: Int64, interval: Int64) -> Bool {
+        if unread?.base != base { unread = (base, now, false) }
+        return unread.map { now - $0.since >= max(round, $0.wasRead ? interval : 0) } ?? false
+    }
+
+    /// `bases` are the indexes of the usable ones, in order; `lostBase` is that of one before them which should be there. Log files
+    /// after the one from `settled` are left for later: most of them are merged first.
+    mutating func next(
+        in files: LineFiles, bases: [UInt64], lostBase: UInt64?, settled: UInt64, without unusable: Set<BackupFile>
+    ) -> Step? {
+        guard let last = end, let oldest = bases.first, let newest = bases.last else { return nil }
         whole = whole.filter { files.sizes[$0.key] == $0.value.size }
-        var (merged, logs, next) = (files.merged[...], files.logs[...], index + 1)
+        var found = Set([lostBase].compactMap(\.self))
+        var (merged, logs, next) = (files.merged[...], files.logs[...], oldest + 1)
         while next <= last {
             (merged, logs) = (merged.drop { $0.last < next }, logs.drop { $0.last < next })
             let spans = merged.prefix { $0.first <= next }.filter { next <= $0.last } + logs.prefix { $0.first <= next }
             guard let span = spans.first(where: { !unusable.contains($0.file) && whole[$0.file]?.last ?? .max >= next })
             else {
-                defer { suspected = next }
-                return suspected == next ? .hole(next) : nil
+                found.insert(next)
+                next = (bases.first { $0 >= next } ?? last) + 1
+                continue
+            }
+            // It was read when it was made, and a new writer must not download the whole retention.
+            if span.level > 0, span.last <= newest, seen.insert(span.file).inserted {
+                whole[span.file] = (files.sizes[span.file] ?? 0, span.last)
             }
             guard let known = whole[span.file] else {
                 if span.level == 0, span.first > settled { break }
-                end = last
                 return .read(span.file)
             }
             next = known.last + 1
         }
-        suspected = nil
-        return nil
+        let before = exchange(&holes, with: found.intersection(suspected))
+        (end, suspected, seen) = (nil, found, seen.filter { files.sizes[$0] != nil })
+        return holes.subtracting(before).max().map(Step.hole)
     }
 }

@@ -30,6 +30,7 @@ package struct Shipper {
         case looked(LineEnd)
         /// The file's size; nil if its name was taken.
         case created(Int?)
+        case lineIsGone
         case failed(String)
     }
 
@@ -95,6 +96,7 @@ package struct Shipper {
     /// The index at which the member rests although it could not compare the line that ends there.
     private var restsAt: UInt64?
     private var pausedUntil = Int64.min
+    private var deadline = Deadline()
     private var pending: (action: Action, startedAt: Int64)?
 
     package init(
@@ -109,10 +111,17 @@ package struct Shipper {
         return notes
     }
 
-    /// What to do now; with nil, ask again in a fraction of the interval.
+    /// When to ask again after nil, unless the journal has news before.
+    package var wakesAt: Int64 { deadline.time }
+
+    /// What to do now, if anything.
     package mutating func next(now: Int64) -> Action? {
-        guard now >= pausedUntil else { return nil }
+        invariant(pending == nil, "the shipper is asked before its last action has finished")
+        deadline = Deadline()
+        guard deadline.isDue(pausedUntil, now: now) else { return nil }
         let action = decide(now)
+        _ = deadline.isDue(pausedUntil, now: now)
+        invariant(action != nil || wakesAt < .max, "the shipper would rest for ever")
         pending = action.map { ($0, now) }
         justRead = nil
         updatePosition()
@@ -123,12 +132,22 @@ package struct Shipper {
         if let survey, let action = choose(from: survey, now) { return action }
         guard now >= pausedUntil else { return nil }
         guard let current, let head = current.head else {
-            if restsAt == journal.status.index, now - surveyedAt < pace.round { return nil }
+            if let restsAt, journal.backlog(after: restsAt, bytes: 0) == nil,
+                !deadline.isDue(surveyedAt + pace.round, now: now)
+            {
+                return nil
+            }
             return .store(.survey(from: 1))
         }
-        if now - surveyedAt >= pace.round, justRead == nil { return .store(.survey(from: current.line.number)) }
+        // What was just read is used first, however long that took.
+        let nextRead = justRead == nil ? now : now + 1
+        if deadline.isDue(max(nextRead, surveyedAt + pace.round), now: now) {
+            return .store(.survey(from: current.line.number))
+        }
         let look = Action.store(.look(current))
-        if mustLook || !current.hasBase && justRead == nil && now - lookedAt >= pace.interval / 2 { return look }
+        if mustLook || !current.hasBase && deadline.isDue(max(nextRead, lookedAt + pace.interval / 2), now: now) {
+            return look
+        }
         guard let backlog = journal.backlog(after: head.end.index, bytes: pace.fileBytes) else {
             // Whoever began the line may have gone before its base was done.
             if !current.hasBase, now - joinedAt >= pace.round { holdsDuty = true }
@@ -136,7 +155,7 @@ package struct Shipper {
         }
         if journal.status.isLeader || isFlushing { holdsDuty = true }
         if !holdsDuty {
-            guard now - backlog.since >= pace.takeover else { return nil }
+            guard deadline.isDue(backlog.since + pace.takeover, now: now) else { return nil }
             guard let justRead else { return look }
             guard !justRead.hasMoved, justRead.startedAt - backlog.since >= pace.takeover else {
                 pausedUntil = now + pace.interval / 4
@@ -144,7 +163,9 @@ package struct Shipper {
             }
             holdsDuty = true
         }
-        guard isFlushing || backlog.isLarge || now - backlog.since >= pace.interval else { return nil }
+        guard isFlushing || backlog.isLarge || deadline.isDue(backlog.since + pace.interval, now: now) else {
+            return nil
+        }
         if justRead == nil, !isFresh(now) { return look }
         guard var file = continuation.file(after: head, of: current.line, limit: pace.fileBytes) else {
             // Others may have written what the journal has dropped.
@@ -152,6 +173,7 @@ package struct Shipper {
             return .store(.survey(from: 1))
         }
         file.header.elapsed = odometer.reading(at: now)
+        invariant(file.header.checksumBefore == head.checksum, "a log file does not continue its line's checksum")
         return .store(.append(current.line, file.header, blocks: file.blocks))
     }
 
@@ -212,14 +234,15 @@ package struct Shipper {
         var line = continuation.opening(number: survey.next, id: random(), clusterID: clusterID, suffix: suffix)
         line.opening.restoredFrom = restoredFrom?.clusterID ?? 0
         line.opening.parent =
-            parent.map { Fork(lineID: $0.line.opening.lineID, index: $0.end.index) } ?? restoredFrom?.place
+            parent.map { Fork(lineID: $0.line.opening.lineID, index: $0.end.index) } ?? continuation.forcedFork(
+                from: own) ?? restoredFrom?.place
         line.opening.elapsed = parent == nil ? 0 : odometer.reading(at: now)
         unreadable = own.last.flatMap { $0.head == nil && $0.line.opening.suffix == suffix ? $0.line.number : nil }
         return .store(.begin(line))
     }
 
     package mutating func finish(_ outcome: Outcome, now: Int64) {
-        guard let (action, startedAt) = pending.take() else { return }
+        guard let (action, startedAt) = pending.take() else { invariantFailure("an outcome without an action") }
         defer { updatePosition() }
         switch (outcome, action) {
         case (.confirmed(true), _): survey?.isConfirmed = true
@@ -229,6 +252,7 @@ package struct Shipper {
         case (.surveyed(let ends, let next), .store(.survey(let first))):
             survey = Survey(ends: ends, next: next, isWhole: first == 1, startedAt: startedAt)
             surveyedAt = now
+        case (.lineIsGone, _): current = nil
         case (.looked(let end), _):
             guard let head = end.head, continuation.verdict(on: head) == .continues else { return current = nil }
             adopt(end, readAt: startedAt, now)
@@ -293,10 +317,13 @@ extension BackupArchive {
             case .survey(let first):
                 let (ends, next) = try survey(from: first)
                 return .surveyed(ends, next: next)
-            case .look(let known): return .looked(try end(of: known.line, known: known))
+            case .look(let known):
+                let end = try end(of: known.line, known: known)
+                return try exists(known.line) ? .looked(end) : .lineIsGone
             case .begin(let line): return .created(try create(.line, of: line, line.opening))
             case .append(let line, let header, let blocks):
-                return .created(try create(.log(first: header.first), of: line, header, blocks: blocks))
+                let size = try create(.log(first: header.first), of: line, header, blocks: blocks)
+                return try exists(line) ? .created(size) : .lineIsGone
             }
         } catch {
             return .failed("\(error)")

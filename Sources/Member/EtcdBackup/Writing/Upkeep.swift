@@ -42,6 +42,13 @@ package struct Upkeep {
             "no base is saved until other members confirm this one's keys; they are down, lag, or have another hash")
     }
 
+    /// A base that an operator has asked for.
+    private enum Demand {
+        case waiting
+        case begun
+        case ended(Result<(line: Int, moment: Moment), BackupError>)
+    }
+
     /// Files that one request removes: a few seconds' work.
     private static let removalLimit = 100
 
@@ -71,12 +78,16 @@ package struct Upkeep {
     private var unpublished: BackupHeader?
     /// Whether the newest state cannot be restored before the next base is saved.
     package private(set) var isBroken = false
+    /// The stretches of the line that cannot be restored, as far as the member on duty knows.
+    package var holes: Int { audit.holes.count }
     private var linesExpireAt = Int64.min
     private var pausedUntil = Int64.min
     private var failures = 0
     /// Merges and removals that failed since the last removal, and when they are tried again. They must not hold up the bases.
     private var tidying = (failures: 0, resumesAt: Int64.min)
     private var owesBase: Bool
+    private var demand: Demand?
+    private var deadline = Deadline()
     private var pending: Action?
 
     /// A member that `wasRepaired` saves a base whoever is on duty: it may have written wrong results before, at which a standby waits.
@@ -91,9 +102,34 @@ package struct Upkeep {
         return notes
     }
 
+    /// Saves a base from now or later, whoever is on duty. It is tried once.
+    package mutating func demandBase() {
+        invariant(demand == nil, "a base is demanded before the last result was taken")
+        (demand, pausedUntil) = (.waiting, .min)
+    }
+
+    package mutating func takeDemandedBase() -> Result<(line: Int, moment: Moment), BackupError>? {
+        guard case .ended(let result) = demand else { return nil }
+        demand = nil
+        return result
+    }
+
+    private mutating func failDemand(_ reason: String) {
+        switch demand {
+        case .waiting, .begun: demand = .ended(.failure(.refused(reason)))
+        case .ended, nil: break
+        }
+    }
+
+    /// When to ask again after nil, unless the shipper's position changes before.
+    package var wakesAt: Int64 { deadline.time }
+
     /// What to do now, if anything. `now` is in milliseconds of the monotonic clock, `timeOfDay` in nanoseconds since 1970.
     package mutating func next(_ position: Shipper.Position?, now: Int64, timeOfDay: Int64) -> Action? {
-        guard now >= pausedUntil, let position else { return nil }
+        invariant(pending == nil, "the upkeep is asked before its last action has finished")
+        deadline = Deadline()
+        if position?.isContinued != true { failDemand("this member has no timeline to write to; its log says why") }
+        guard deadline.isDue(pausedUntil, now: now), let position else { return nil }
         if position.line != line {
             (line, files, settled, noticed, unusable, brokenUpTo, unpublished) = (
                 position.line, nil, 0, nil, [], 0, nil
@@ -112,41 +148,68 @@ package struct Upkeep {
             (base.history, base.elapsed) = (position.history?.at(base.end.index), position.odometer.reading(at: now))
             return .store(.publish(line, base))
         }
-        if owesBase, position.isContinued { return .saveBase(line) }
+        switch demand {
+        case .waiting, .begun:
+            demand = .begun
+            return .saveBase(line)
+        case .ended, nil: if owesBase, position.isContinued { return .saveBase(line) }
+        }
         guard position.isOnDuty else {
             (files, isBroken) = (nil, false)
+            audit.forgetHoles()
             return nil
         }
-        guard let files, !isTidy || now - listedAt < pace.round else {
+        guard let files, !isTidy || !deadline.isDue(listedAt + pace.round, now: now) else {
             audit.willList(through: position.end.index)
             return .store(
                 .list(line, known: Dictionary(uniqueKeysWithValues: infos.map { (.info($0.key), $0.value.size) })))
         }
         if !isTidy { newestBase = usableBases(files).last }
-        isBroken = newestBase.map { $0.index < brokenUpTo } ?? false
+        isBroken = newestBase.map { $0.index < brokenUpTo } ?? !files.bases.isEmpty
         let cutoff = retention > 0 ? position.odometer.reading(at: now) - retention : -1
         // Before a base, for which a full store has no room; and so that bases which take longer than their interval leave time for it.
         if !isTidy, now >= tidying.resumesAt, let request = tidy(files, position, cutoff) { return .store(request) }
         isTidy = true
+        _ = deadline.isDue(max(now + 1, listedAt + pace.round), now: now)
         guard position.isContinued else { return nil }
-        guard let newest = newestBase, !isBroken else { return .saveBase(line) }
-        // A wrong clock can only cause a base too many.
-        if position.end.index > newest.index, abs(milliseconds - newest.milliseconds) >= baseInterval {
-            return .saveBase(line)
-        }
-        if cutoff >= 0, now >= linesExpireAt, line.number > 1 {
+        if cutoff >= 0, line.number > 1, deadline.isDue(linesExpireAt, now: now) {
             linesExpireAt = now + max(pace.round, retention / 100)
             // However short the retention is: a member may write to a line for a round before it finds the next.
             return .store(.removeLines(line, cutoff: min(cutoff, position.odometer.reading(at: now) - 2 * pace.round)))
         }
-        switch audit.next(in: files, after: newest.index, settled: settled, without: unusable) {
+        guard let newest = newestBase, !isBroken else { return .saveBase(line) }
+        // A wrong clock can only cause a base too many.
+        let baseIsDue = now + min(pace.round, baseInterval - abs(milliseconds - newest.milliseconds))
+        if position.end.index > newest.index, deadline.isDue(baseIsDue, now: now) {
+            return .saveBase(line)
+        }
+        if audit.isDue(.info(newest), now: now, round: pace.round, interval: baseInterval) {
+            return .store(.check(line, .info(newest)))
+        }
+        guard audit.isPending else { return nil }
+        let step = audit.next(
+            in: files, bases: usableBases(files).map(\.index), lostBase: lostBase(files, cutoff), settled: settled,
+            without: unusable)
+        switch step {
         case .read(let file): return .store(.check(line, file))
         case .hole(let index):
             notes.append(.unusable(.missing("a usable file of line \(line.number) with entry \(index)")))
+            guard index > newest.index else { return nil }
             (brokenUpTo, isBroken) = (index, true)
             return .saveBase(line)
         case nil: return nil
         }
+    }
+
+    /// The index of the base before the oldest usable one, unless it has expired. Its entries would have gone with it,
+    /// and the odometer of a member that is removing them just now is not far ahead.
+    private func lostBase(_ files: LineFiles, _ cutoff: Int64) -> UInt64? {
+        guard let oldest = usableBases(files).first.flatMap({ infos[$0]?.header }),
+            oldest.elapsed > cutoff + retention / 2,
+            let index = oldest.previousBase?.index, index > 0,
+            (files.merged + files.logs).contains(where: { index < $0.last && $0.last <= oldest.end.index })
+        else { return nil }
+        return index
     }
 
     private func usableBases(_ files: LineFiles) -> [BackupFile.Base] {
@@ -157,6 +220,8 @@ package struct Upkeep {
         let line = position.line
         if let (kept, needless) = expired(files, cutoff) ?? contained(files) {
             invariant(!needless.contains(kept), "a file is removed in favour of itself")
+            invariant(
+                files.logs.last.map { !needless.contains($0.file) } ?? true, "a line's newest log file is removed")
             return checked.contains(kept)
                 ? .remove(line, Array(needless.prefix(Self.removalLimit))) : .check(line, kept)
         }
@@ -213,12 +278,12 @@ package struct Upkeep {
     }
 
     package mutating func finish(_ outcome: Outcome, now: Int64) {
-        guard let action = pending.take() else { return }
+        guard let action = pending.take() else { invariantFailure("an outcome without an action") }
         switch (outcome, action) {
         case (.listed(let listed, let read), _): take(listed, read, now)
         case (.checked(let last), .store(.check(_, let file))):
             checked.insert(file)
-            audit.note(file, size: files?.sizes[file] ?? 0, last: last)
+            audit.note(file, size: files?.sizes[file] ?? 0, last: last, now: now)
         case (.saved(let header, let bytes), _):
             notes.append(.wrote(bytes: bytes))
             unpublished = header
@@ -232,6 +297,7 @@ package struct Upkeep {
             pause(now)
         case (.failed(let reason), _):
             notes.append(.failed(reason))
+            failDemand(reason)
             switch action {
             case .store(.merge), .store(.check), .store(.remove):
                 tidying.resumesAt = now + min(pace.retry << min(tidying.failures, 16), 5 * pace.round)
@@ -277,6 +343,7 @@ package struct Upkeep {
         case .publish(let line, let header):
             notes += [.wrote(bytes: amount), .savedBase(line.name(of: .database(.init(header.end))), header.end)]
             (unpublished, files, owesBase) = (nil, nil, false)
+            if case .begun = demand { demand = .ended(.success((line.number, header.end))) }
         case .merge(_, _, _, let output):
             notes.append(.wrote(bytes: amount))
             files?.sizes[output] = amount

@@ -62,17 +62,26 @@ extension BackupArchive {
     private static let chunkSize = 1 << 20
 
     package func save(_ base: SpooledBase, in line: BackupLine) -> Upkeep.Outcome {
-        defer { base.file.close() }
         do {
-            let size = try upload(.database(.init(base.header.end)), of: line) { write in
-                for offset in stride(from: 0, to: base.size, by: Self.chunkSize) {
-                    try write(base.file.read(at: offset, count: min(Self.chunkSize, base.size - offset)))
-                }
-            }
-            return size.map { .saved(base.header, bytes: $0) } ?? .failed("another member has saved the same base")
+            let info = try upload(base, in: line)
+            return .saved(info, bytes: info.storedSize)
         } catch {
             return .failed("\(error)")
         }
+    }
+
+    /// Returns the header that describes it.
+    func upload(_ base: SpooledBase, in line: BackupLine) throws -> BackupHeader {
+        defer { base.file.close() }
+        let size = try upload(.database(.init(base.header.end)), of: line) { write in
+            for offset in stride(from: 0, to: base.size, by: Self.chunkSize) {
+                try write(base.file.read(at: offset, count: min(Self.chunkSize, base.size - offset)))
+            }
+        }
+        guard let size else { throw BackupError.refused("another member has saved the same base") }
+        var info = base.header
+        info.storedSize = size
+        return info
     }
 
     package func perform(_ request: Upkeep.Request) -> Upkeep.Outcome {
@@ -82,14 +91,11 @@ extension BackupArchive {
             case .publish(let line, var header):
                 let earlier = try list(line.number, part: "base/").files.bases.last { $0 < .init(header.end) }
                 header.previousBase = earlier ?? .init(index: 0, milliseconds: 0)
-                return .done(try create(.info(.init(header.end)), of: line, header) ?? 0)
+                let size = try create(.info(.init(header.end)), of: line, header) ?? 0
+                return try exists(line) ? .done(size) : .failed("timeline \(line.number) was deleted")
             case .merge(let line, let inputs, let next, let output):
                 return .done(try merge(inputs, before: next, into: output, of: line) ?? 0)
-            case .check(let line, let file):
-                let reader = try open(file, of: line)
-                while try reader.nextBlock() != nil {}
-                if case .info = file { try readDatabase(reader.header, of: line) { _ in } }
-                return .checked(last: reader.header.end.index)
+            case .check(let line, let file): return .checked(last: try check(file, of: line))
             case .remove(let line, let files):
                 for file in files { try store.delete(line.name(of: file)) }
                 return .done(files.count)
@@ -99,6 +105,19 @@ extension BackupArchive {
             return .unusable(error)
         } catch {
             return .failed("\(error)")
+        }
+    }
+
+    private func check(_ file: BackupFile, of line: BackupLine) throws -> UInt64 {
+        do {
+            let reader = try open(file, of: line)
+            while try reader.nextBlock() != nil {}
+            if case .info = file { try readDatabase(reader.header, of: line) { _ in } }
+            return reader.header.end.index
+        } catch let error as ObjectStoreError where error.kind == .permanent {
+            // The store refuses this file and not all, as one that it has archived.
+            guard try exists(line) else { throw error }
+            throw BackupError.damaged(line.name(of: file), reason: "\(error)")
         }
     }
 

@@ -5,6 +5,7 @@ import EtcdMetrics
 struct BackupMetrics: Sendable {
     let onDuty: Gauge
     let revision: Gauge
+    let holes: Gauge
     let failures: Counter
     let lines: Counter
     let bases: Counter
@@ -18,9 +19,10 @@ struct BackupMetrics: Sendable {
         ) { Double(journal.age(now: Clock.milliseconds)) / 1000 }
         onDuty = registry.gauge(name + "on_duty", "Whether this member writes the backup.")
         revision = registry.gauge(name + "revision", "The newest revision that is known to be restorable.")
+        holes = registry.gauge(name + "holes", "The stretches of the timeline whose files are gone or damaged.")
         failures = registry.counter(
             name + "failures_total", "The total number of failed operations and unusable files.")
-        lines = registry.counter(name + "lines_total", "The total number of lines of history that this member began.")
+        lines = registry.counter(name + "lines_total", "The total number of timelines that this member began.")
         bases = registry.counter(name + "bases_total", "The total number of bases that this member saved.")
         writtenBytes = registry.counter(
             name + "written_bytes_total", "The total number of bytes written to the backup.")

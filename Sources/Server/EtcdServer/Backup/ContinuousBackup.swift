@@ -6,7 +6,6 @@ import EtcdMemberCore
 import EtcdMetrics
 import EtcdObjectStore
 import EtcdThreads
-import Glibc
 import Logging
 import Synchronization
 
@@ -18,12 +17,18 @@ package typealias BackupOpener =
 /// The two threads of a member's continuous backup: `etcd-backup` owns the ``Shipper``, and `etcd-upkeep` the ``Upkeep``, so that a
 /// long upload of a base delays no log file. The member's thread only adds to the journal.
 final class ContinuousBackup: Sendable {
-    /// How often the threads ask for work, in milliseconds.
-    private static let pollInterval = 50
+    typealias BaseReply = @Sendable (Result<(line: Int, moment: Moment), BackupError>) -> Void
+
+    private enum Milestone {
+        case flushed, shipperEnded, upkeepEnded
+    }
+
+    /// Callers that may wait for the next base. They are people and their timers.
+    private static let maximumDemands = 100
     /// How long a stopping member tries to write its last entries, in milliseconds.
-    private static let flushLimit = 2_000
+    private static let flushLimit: Int64 = 2_000
     /// How long it then waits for the threads. Nothing interrupts a call to a file server that hangs.
-    private static let stopLimit = 5_000
+    private static let stopLimit: Int64 = 5_000
 
     /// How often the dates of entries are saved while those are not in the backup, in milliseconds.
     private static let datesInterval: Int64 = 5_000
@@ -43,9 +48,11 @@ final class ContinuousBackup: Sendable {
     private let position = Mutex<Shipper.Position?>(nil)
     private let isFlushing = Atomic(false)
     private let isStopped = Atomic(false)
-    private let hasFlushed = Atomic(false)
     private let safeRevision = Atomic(Int64(0))
-    private let endedThreads = Atomic(0)
+    /// What each thread waits on. Whoever changes what it depends on rings.
+    private let bells: (shipper: Mailbox<Void>, upkeep: Mailbox<Void>)
+    private let milestones = Mailbox<Milestone>()
+    private let demands = Mutex<[BaseReply]>([])
     private let threads = Mutex<[ServiceThread]>([])
 
     /// What opens the backup, if there is one.
@@ -69,7 +76,14 @@ final class ContinuousBackup: Sendable {
         (self.open, self.settings, self.member, self.logger) = (open, settings, member, logger)
         (clusterID, directory) = (opened.clusterID, opened.paths.member)
         let dates = KnownDates(in: opened.paths.member, on: POSIXDisk())
-        journal = BackupJournal(pace: pace, now: Clock.milliseconds, knownDates: dates) { Clock.unixNanoseconds }
+        let bells = (shipper: Mailbox<Void>(), upkeep: Mailbox<Void>())
+        self.bells = bells
+        journal = BackupJournal(pace: pace, now: Clock.milliseconds, knownDates: dates) {
+            Clock.unixNanoseconds
+        } wake: {
+            bells.shipper.send(())
+            bells.upkeep.send(())
+        }
         self.metrics = BackupMetrics(metrics.registry, journal)
         opened.core.backupJournal = journal
     }
@@ -82,34 +96,62 @@ final class ContinuousBackup: Sendable {
         }
     }
 
-    /// To be called while the member's thread still runs, and no client is served any more.
-    func stop(flushes: Bool) async {
-        // Nobody else has the entries of a lone member, and after damage its backup is what the operator turns to.
-        let flushes = flushes || journal.status.isAlone
-        let last = journal.status
-        isFlushing.store(flushes, ordering: .releasing)
-        for _ in 0..<(flushes ? Self.flushLimit / 10 : 0) where !hasFlushed.load(ordering: .acquiring) {
-            try? await Task.sleep(for: .milliseconds(10))
+    /// Saves a base with all that the member has applied by now.
+    func saveBase(_ reply: @escaping BaseReply) {
+        let isTaken = demands.withLock { demands in
+            guard demands.count < Self.maximumDemands else { return false }
+            demands.append(reply)
+            return true
         }
-        isStopped.store(true, ordering: .releasing)
-        archive.withLock { $0 }?.store.cancel()
-        defer { report(last) }
-        let threads = threads.withLock { $0 }
-        for _ in 0..<Self.stopLimit / 10 {
-            if endedThreads.load(ordering: .acquiring) == threads.count {
-                for thread in threads { thread.join() }
-                return
-            }
-            try? await Task.sleep(for: .milliseconds(10))
-        }
-        logger.warning("stopping although a call of the backup has not returned")
+        guard isTaken else { return reply(.failure(.refused("too many callers wait for a base snapshot"))) }
+        bells.upkeep.send(())
     }
 
-    private func report(_ last: BackupJournal.Status) {
+    /// To be called while the member's thread still runs, and no client is served any more.
+    func stop(flushes: Bool) async {
+        await withCheckedContinuation { (done: CheckedContinuation<Void, Never>) in
+            let work: @Sendable () -> Void = {
+                // Nobody else has the entries of a lone member, and after damage its backup is what the operator turns to.
+                self.endThreads(flushes: flushes || self.journal.status.isAlone)
+                done.resume()
+            }
+            if !ServiceThread.detach(nil, work) { work() }
+        }
+    }
+
+    private func endThreads(flushes: Bool) {
+        let last = journal.status
+        var hasFailed = false
+        defer { report(last, hasFailed: hasFailed) }
+        var reached: [Milestone] = []
+        func wait(for wanted: [Milestone], limit: Int64) -> Bool {
+            bells.shipper.send(())
+            bells.upkeep.send(())
+            let deadline = Clock.milliseconds + limit
+            while !wanted.allSatisfy(reached.contains) {
+                var taken: [Milestone] = []
+                milestones.receive(into: &taken, until: deadline)
+                guard !taken.isEmpty else { return false }
+                reached += taken
+            }
+            return true
+        }
+        isFlushing.store(flushes, ordering: .releasing)
+        if flushes { hasFailed = !wait(for: [.flushed], limit: Self.flushLimit) }
+        isStopped.store(true, ordering: .releasing)
+        archive.withLock { $0 }?.store.cancel()
+        demands.withLock { $0 = [] }
+        guard wait(for: [.shipperEnded, .upkeepEnded], limit: Self.stopLimit) else {
+            return logger.warning("stopping although a call of the backup has not returned")
+        }
+        for thread in threads.withLock({ $0 }) { thread.join() }
+    }
+
+    private func report(_ last: BackupJournal.Status, hasFailed: Bool) {
         guard !journal.isSafe(last.index) else { return }
         saveDates()
         // In a cluster the last second's entries are left to the others.
-        guard last.isAlone || journal.age(now: Clock.milliseconds) > Self.datesInterval else { return }
+        guard last.isAlone || hasFailed || journal.age(now: Clock.milliseconds) > Self.datesInterval else { return }
         logger.error(
             "stopping with changes that are not in the backup; keep the data directory until they are",
             metadata: ["revision": "\(last.revision)", "backup-revision": "\(safeRevision.load(ordering: .relaxed))"])
@@ -124,10 +166,15 @@ final class ContinuousBackup: Sendable {
         }
     }
 
-    private func saveDatesIfDue() {
+    /// Returns when they are due next.
+    private func saveDatesIfDue() -> Int64 {
         let now = Clock.milliseconds
-        guard min(journal.age(now: now), now - datesSavedAt.withLock { $0 }) > Self.datesInterval else { return }
+        let age = journal.age(now: now)
+        guard age > 0 else { return .max }
+        let left = Self.datesInterval - min(age, now - datesSavedAt.withLock { $0 })
+        guard left <= 0 else { return now + left }
         saveDates()
+        return now + Self.datesInterval
     }
 
     /// Nil if the member stops first.
@@ -140,19 +187,17 @@ final class ContinuousBackup: Sendable {
             } catch {
                 log.write([.failed("\(error)")])
             }
-            for _ in 0..<Int(pace.retry) / Self.pollInterval where goesOn { rest() }
+            bells.shipper.wait(until: Clock.milliseconds + pace.retry)
         }
         return nil
     }
 
     private var goesOn: Bool { !isStopped.load(ordering: .acquiring) }
 
-    private func rest() { usleep(UInt32(Self.pollInterval) * 1000) }
-
     private func ship() {
-        defer { endedThreads.add(1, ordering: .releasing) }
+        defer { milestones.send(.shipperEnded) }
         var log = BackupLog(logger, metrics)
-        guard let archive = awaitArchive(&log) else { return hasFlushed.store(true, ordering: .releasing) }
+        guard let archive = awaitArchive(&log) else { return milestones.send(.flushed) }
         var shipper = Shipper(
             journal: journal, pace: pace, clusterID: clusterID, suffix: archive.codec.suffix,
             random: { .random(in: 1 ... .max) })
@@ -162,52 +207,66 @@ final class ContinuousBackup: Sendable {
         while goesOn {
             shipper.isFlushing = isFlushing.load(ordering: .acquiring)
             if shipper.isFlushing { lastToFlush = lastToFlush ?? journal.status.index }
-            if let lastToFlush, journal.isSafe(lastToFlush) { return hasFlushed.store(true, ordering: .releasing) }
+            if let lastToFlush, journal.isSafe(lastToFlush) { return milestones.send(.flushed) }
             let action = shipper.next(now: Clock.milliseconds)
-            position.withLock { $0 = shipper.position }
+            let before = position.withLock { exchange(&$0, with: shipper.position) }
+            if before != shipper.position { bells.upkeep.send(()) }
             safeRevision.store(shipper.safeRevision, ordering: .relaxed)
             metrics.revision.set(Int(shipper.safeRevision))
             log.write(shipper.takeNotes())
             switch action {
-            case .confirm: shipper.finish(.confirmed(ask { .confirm($0) } ?? false), now: Clock.milliseconds)
+            case .confirm:
+                shipper.finish(.confirmed(ask(bells.shipper) { .confirm($0) } ?? false), now: Clock.milliseconds)
             case .store(let request): shipper.finish(archive.perform(request), now: Clock.milliseconds)
             case nil:
                 if shipper.isFlushing, shipper.position?.isContinued != true {
-                    hasFlushed.store(true, ordering: .releasing)
+                    milestones.send(.flushed)
                 }
-                rest()
+                // The last decision may have found everything safe.
+                if lastToFlush.map(journal.isSafe) != true { bells.shipper.wait(until: shipper.wakesAt) }
             }
         }
     }
 
     private func keepUp(_ wasRepaired: Bool) {
-        defer { endedThreads.add(1, ordering: .releasing) }
+        defer { milestones.send(.upkeepEnded) }
         var upkeep = Upkeep(
             pace: pace, baseInterval: settings.baseInterval, retention: settings.retention, wasRepaired: wasRepaired)
         var log = BackupLog(logger, metrics)
+        var callers: [BaseReply] = []
         while goesOn {
-            saveDatesIfDue()
-            guard let archive = archive.withLock({ $0 }) else {
-                rest()
-                continue
+            let datesAreDue = saveDatesIfDue()
+            if callers.isEmpty {
+                callers = demands.withLock { exchange(&$0, with: []) }
+                if !callers.isEmpty { upkeep.demandBase() }
             }
             let action = upkeep.next(
                 position.withLock { $0 }, now: Clock.milliseconds, timeOfDay: Clock.unixNanoseconds)
             journal.note(isBroken: upkeep.isBroken, now: Clock.milliseconds)
+            metrics.holes.set(upkeep.holes)
             log.write(upkeep.takeNotes())
+            if let result = upkeep.takeDemandedBase() {
+                for reply in exchange(&callers, with: []) { reply(result) }
+                // Others may have called meanwhile.
+                bells.upkeep.send(())
+            }
+            // The shipper has no position before the archive is open.
+            guard let action, let archive = archive.withLock({ $0 }) else {
+                bells.upkeep.wait(until: min(datesAreDue, upkeep.wakesAt))
+                continue
+            }
             switch action {
             case .saveBase(let line): upkeep.finish(saveBase(in: line, of: archive), now: Clock.milliseconds)
             case .store(let request): upkeep.finish(archive.perform(request), now: Clock.milliseconds)
-            case nil: rest()
             }
         }
     }
 
     private func saveBase(in line: BackupLine, of archive: BackupArchive) -> Upkeep.Outcome {
         do {
-            let verdicts = Mailbox<Bool>()
-            let base = try spool(for: line, codec: archive.codec) { verdicts.send($0) }
-            return first(in: verdicts) == true ? archive.save(base, in: line) : .unconfirmed
+            let verdict = AwaitedReply<Bool>(bells.upkeep)
+            let base = try spool(for: line, codec: archive.codec, confirmed: verdict.give)
+            return verdict.wait(while: goesOn) == true ? archive.save(base, in: line) : .unconfirmed
         } catch {
             return .failed("cannot copy the database: \(error)")
         }
@@ -217,24 +276,48 @@ final class ContinuousBackup: Sendable {
     private func spool(for line: BackupLine, codec: any BackupCodec, confirmed: @escaping MemberRequest.Reply<Bool>)
         throws -> SpooledBase
     {
-        guard let source = try ask({ .base($0, confirmed: confirmed) })?.get() else { throw ObjectStoreError.cancelled }
+        guard let source = try ask(bells.upkeep, { .base($0, confirmed: confirmed) })?.get() else {
+            throw ObjectStoreError.cancelled
+        }
         return try SpooledBase(
             source, of: line, codec: codec, on: POSIXDisk(), directory: directory, reserve: pace.reservedBytes,
             isCancelled: { !goesOn })
     }
 
     /// Waits for the member's reply; nil if the backup stops first.
-    private func ask<Value: Sendable>(_ request: (@escaping MemberRequest.Reply<Value>) -> BackupRequest) -> Value? {
-        let replies = Mailbox<Value>()
-        member.ask(.backup(request { replies.send($0) }))
-        return first(in: replies)
+    private func ask<Value: Sendable>(
+        _ bell: Mailbox<Void>, _ request: (@escaping MemberRequest.Reply<Value>) -> BackupRequest
+    ) -> Value? {
+        let reply = AwaitedReply<Value>(bell)
+        member.ask(.backup(request(reply.give)))
+        return reply.wait(while: goesOn)
+    }
+}
+
+/// A value that a thread waits for on its bell, so that a stop ends the wait too.
+private final class AwaitedReply<Value: Sendable>: Sendable {
+    private let value = Mutex<Value?>(nil)
+    private let bell: Mailbox<Void>
+
+    init(_ bell: Mailbox<Void>) { self.bell = bell }
+
+    func give(_ given: Value) {
+        value.withLock { $0 = given }
+        bell.send(())
     }
 
-    private func first<Value: Sendable>(in replies: Mailbox<Value>) -> Value? {
-        var taken: [Value] = []
-        while taken.isEmpty, goesOn {
-            replies.receive(into: &taken, until: Clock.milliseconds + Int64(Self.pollInterval))
+    func wait(while goesOn: @autoclosure () -> Bool) -> Value? {
+        while goesOn() {
+            if let given = value.withLock({ $0.take() }) { return given }
+            bell.wait(until: .max)
         }
-        return taken.first
+        return nil
+    }
+}
+
+extension Mailbox<Void> {
+    fileprivate func wait(until deadline: Int64) {
+        var rings: [Void] = []
+        receive(into: &rings, until: deadline)
     }
 }

@@ -1,19 +1,21 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdAuth
+import EtcdBackup
 import EtcdMVCC
 import EtcdRPC
 import EtcdUsage
 import NIOCore
 import NIOPosix
 
-/// `swiftetcd.Inspection`: what `etcdctl du`, `history` and `top` ask. It only reads, and keeps nothing between calls.
+/// `swiftetcd.Inspection`: what `etcdctl du`, `history`, `top` and `backup` ask. It changes no key, and keeps nothing between calls.
 ///
 /// The guards know only etcd's methods, so each method here checks its caller itself.
 struct InspectionService {
     let batchers: RequestBatchers
     let large: LargeReads
     let sampler: ActivitySampler
+    let backup: ContinuousBackup?
 
     private var authority: Authority { batchers.authority }
 
@@ -46,6 +48,26 @@ struct InspectionService {
         case .activity:
             batchers.admit(call, { state, caller throws(EtcdError) in try state.requireRoot(caller) }) {
                 call.answering { try sampler.begin(call, request) }
+            }
+        case .saveBase:
+            batchers.admit(call, { state, caller throws(EtcdError) in try state.requireRoot(caller) }) {
+                saveBase(call)
+            }
+        }
+    }
+
+    private func saveBase(_ call: UnaryCall) {
+        guard let backup else { return call.reply(EtcdError(.failedPrecondition, "this member has no --backup-url")) }
+        batchers[call.eventLoop].readLinearizably { view in
+            if case .failure(let error) = view { return call.reply(error) }
+            backup.saveBase { result in
+                switch result {
+                case .success(let (line, moment)):
+                    call.reply {
+                        SavedBase(timeline: line, revision: Int(moment.revision), index: Int(moment.index)).encoded
+                    }
+                case .failure(let error): call.reply(EtcdError(.failedPrecondition, "\(error)"))
+                }
             }
         }
     }

@@ -24,6 +24,7 @@ struct Services {
         var watch: WatchThread
         var passwords: PasswordPool
         var releases: PeerReleases
+        var backup: ContinuousBackup?
         var configuration: MemberConfiguration
         var logger: Logger
         var observation: Observation
@@ -54,7 +55,8 @@ struct Services {
             metrics: needs.observation.metrics, notice: notice)
         let waiting = WaitingCalls()
         let sampler = ActivitySampler(authority: needs.batchers.authority)
-        let inspection = InspectionService(batchers: needs.batchers, large: needs.large, sampler: sampler)
+        let inspection = InspectionService(
+            batchers: needs.batchers, large: needs.large, sampler: sampler, backup: needs.backup)
         let tables = [
             health.methods,
             sampler.counting(keyValues.methods),

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdBackup
 import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdDisk
@@ -44,7 +45,7 @@ final class RunningMember: @unchecked Sendable {
     /// What the member's thread works with.
     private let parts: MemberThread.Parts
     private var auditThread: ServiceThread?
-    private var backup: ContinuousBackup?
+    private let backup: ContinuousBackup?
     /// Sends the spans of traced calls.
     private var exporter: SpanExporter?
     /// Whether the event loops end with the member, since the process is its own.
@@ -88,6 +89,7 @@ final class RunningMember: @unchecked Sendable {
             configuration, opened, disk, tls, tokens, observation, audit: audit, logger: logger, group: group,
             end: MemberEnd(logger, opened.paths, run: run, ended: events.ended), run: run, repairs: repairs,
             compression: events.compression,
+            openBackup: openBackup,
             removed: {
                 events.removed()
                 run.giveUpStart()
@@ -108,9 +110,6 @@ final class RunningMember: @unchecked Sendable {
         }
         for socket in peerSockets {
             try await member.peers.accept(from: socket.take(), tls: tls.forPeers(socket.url))
-        }
-        member.backup = openBackup.map {
-            ContinuousBackup($0, configuration.backup, opened, member.threads.member, observation.metrics, logger)
         }
         member.startThreads(opened)
         member.backup?.start(wasRepaired: repairs.finished.load(ordering: .relaxed) > 0)
@@ -151,6 +150,7 @@ final class RunningMember: @unchecked Sendable {
         _ tokens: TokenProviders,
         _ observation: Observation, audit: AuditTrail?, logger: Logger, group shared: MultiThreadedEventLoopGroup?,
         end: MemberEnd, run: MemberRun, repairs: RepairMetrics, compression: ChunkCompression?,
+        openBackup: (@Sendable () throws -> BackupArchive)?,
         removed: @escaping @Sendable () -> Void
     ) {
         self.run = run
@@ -228,11 +228,12 @@ final class RunningMember: @unchecked Sendable {
                 removed: { member.send(.loop(.removedByPeers)) }, request: { peerService.answer($0) }))
         let releases = PeerReleases(peers, logger: logger)
         let leaders = LeaderRequirement(electionMilliseconds: Int64(configuration.electionMilliseconds))
+        backup = openBackup.map { ContinuousBackup($0, configuration.backup, opened, member, metrics, logger) }
         let services = Services(
             Services.Needs(
                 batchers: batchers, member: member, status: status, publisher: publisher,
                 large: large,
-                hashes: hashes, watch: watch, passwords: passwords, releases: releases,
+                hashes: hashes, watch: watch, passwords: passwords, releases: releases, backup: backup,
                 configuration: configuration, logger: logger,
                 observation: observation, audit: audit))
         notice = services.notice

@@ -1,0 +1,120 @@
+import EtcdBackup
+import EtcdCommandLine
+import EtcdGoText
+import EtcdReports
+import Glibc
+
+/// `etcdutl backup verify`.
+enum VerifyBackup {
+    private static let maximumAge = Flag(
+        "max-age", nil, "", "fail if the newest change in the backup is older, such as 1h")
+
+    static let command = Command(
+        "verify", "<URL>", "Restores everything in a backup, and compares it with what the cluster recorded",
+        flags: [BackupCommands.keyFile.definition, BackupCommands.scratch.definition, maximumAge.definition]
+            + BackupOptions.all
+    ) { invocation in
+        let archive = try BackupCommands.patientArchive(invocation)
+        let isJSON = invocation[Utility.form] == "json"
+        let limit = try oldestAllowed(invocation)
+        try await BackupCommands.interruptibly(archive) { check in
+            let check = BackupCommands.sparingScratch(invocation, check)
+            var verdicts: [Verdict] = []
+            for part in try parts(of: archive, invocation) {
+                var progress = ProgressLine { "\(part.label): \($0) entries" }
+                defer { progress.finish() }
+                let result = try BackupCommands.withScratch(invocation) { directory, disk in
+                    try BackupVerification(part.contents, in: part.archive, directory: directory, on: disk) {
+                        try check()
+                        progress.update($0, of: nil)
+                    }
+                }
+                progress.finish()
+                let verdict = Verdict(result, part, oldest: part.name == nil ? limit : nil)
+                if !isJSON { StandardOutput.write(verdict.text) }
+                verdicts.append(verdict)
+            }
+            if isJSON { StandardOutput.write("[\(verdicts.map(\.json).joined(separator: ","))]\n") }
+            let problems = verdicts.reduce(0) { $0 + $1.problems.count }
+            guard problems == 0 else { throw CommandFailure(.error, "the backup has \(problems) problems") }
+        }
+    }.with {
+        $0.argumentCount = 1
+        $0.details = """
+            Replays each timeline from its oldest base. Every write is compared with the checksum that the cluster recorded, and the state
+            at each later base with that base: keys, history, leases, users and roles. Exits with 1 if anything is missing or differs.
+            """
+    }
+
+    /// A timeline, or a kept moment with its name.
+    private struct Part {
+        var archive: BackupArchive
+        var contents: LineContents
+        var isLast = true
+        var name: String?
+
+        var label: String { name.map { "kept as \($0)" } ?? "line \(contents.line.number)" }
+    }
+
+    private static func parts(of archive: BackupArchive, _ invocation: Invocation) throws -> [Part] {
+        let number = try BackupOptions.timeline(in: invocation).flatMap { $0 == 0 ? nil : $0 }
+        func parts(_ archive: BackupArchive, name: String?) throws -> [Part] {
+            let catalog = try BackupCatalog(archive)
+            let lines = try catalog.lines(numbered: number)
+            // Only one history has an age.
+            let last = invocation.has(maximumAge) ? try catalog.line(for: .newest, number: number) : lines.last
+            return lines.map { Part(archive: archive, contents: $0, isLast: $0.line == last?.line, name: name) }
+        }
+        let isNamed = invocation.has(BackupOptions.kept)
+        let names = isNamed ? [invocation[BackupOptions.kept]] : number == nil ? try archive.keptNames() : []
+        return try (isNamed ? [] : parts(archive, name: nil)) + names.flatMap { try parts(archive.kept($0), name: $0) }
+    }
+
+    /// The time by `--max-age` before which the backup must not end.
+    private static func oldestAllowed(_ invocation: Invocation) throws(CommandFailure) -> Int64? {
+        guard invocation.has(maximumAge) else { return nil }
+        guard let age = GoDuration.nanoseconds(invocation[maximumAge]), age > 0 else {
+            throw CommandFailure(.badArguments, "--max-age needs a duration, such as 1h")
+        }
+        var now = timespec()
+        clock_gettime(CLOCK_REALTIME, &now)
+        return Int64(now.tv_sec) * 1_000_000_000 + Int64(now.tv_nsec) - age
+    }
+
+    /// What was found in one line.
+    private struct Verdict {
+        let part: Part
+        let result: BackupVerification
+        private(set) var problems: [String]
+
+        init(_ result: BackupVerification, _ part: Part, oldest: Int64?) {
+            (self.part, self.result, problems) = (part, result, result.problems.map(\.description))
+            // An earlier line may have been given up before its base was saved.
+            guard part.isLast else { return }
+            if result.end == nil, problems.isEmpty { problems = ["there is nothing to restore"] }
+            if let oldest, let end = result.end, end.time < oldest {
+                problems.append("its newest change is older than --max-age")
+            }
+        }
+
+        var text: String {
+            let summary = result.end.map { end in
+                "\(result.problems.isEmpty ? "intact up to" : "the replay ended at") \(end); bases: \(result.bases), "
+                    + "entries: \(result.entries), writes compared: \(result.comparedWrites)"
+            }
+            return (problems + [summary ?? "has no usable base"]).map { "\(part.label): \($0)\n" }.joined()
+        }
+
+        var json: String {
+            let list = problems.map { JSONString.quoted($0) }.joined(separator: ",")
+            let counts = [
+                ("line", "\(part.contents.line.number)"), ("bases", "\(result.bases)"),
+                ("entries", "\(result.entries)"),
+                ("comparedWrites", "\(result.comparedWrites)"),
+            ]
+            let kept = part.name.map { [("kept", JSONString.quoted($0))] } ?? []
+            return BackupCommands.object(
+                kept + counts + BackupCommands.fields("to", result.end) + [("problems", "[\(list)]")])
+        }
+    }
+}

@@ -1,0 +1,118 @@
+import EtcdBackend
+import EtcdDisk
+import EtcdLease
+import EtcdObjectStore
+
+/// Moments that are kept under a name. Each is a backup of its own in `kept/NAME/`, with one base and no entries. Members never
+/// look there, so no expiry has to know of them.
+extension BackupArchive {
+    private static let keptFolder = "kept/"
+    /// Leaves room in an object's name.
+    private static let maximumNameLength = 100
+
+    private static func isName(_ name: String) -> Bool {
+        (1...maximumNameLength).contains(name.utf8.count) && name.first != "."
+            && name.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "._-".contains($0)) }
+    }
+
+    private func folder(of name: String) throws(BackupError) -> BackupArchive {
+        guard Self.isName(name) else {
+            throw .refused(
+                "a name has up to \(Self.maximumNameLength) letters, digits, dots, hyphens and underscores, and no dot first"
+            )
+        }
+        return BackupArchive(store: FolderStore(store, folder: Self.keptFolder + name + "/"), codec: codec)
+    }
+
+    package func keptNames() throws -> [String] {
+        var names: [String] = []
+        var after: String?
+        while true {
+            let page = try store.list(prefix: Self.keptFolder, after: after, limit: ObjectPage.limit)
+            for parts in page.objects.map({ $0.name.split(separator: "/", maxSplits: 2).map(String.init) }) {
+                guard parts.count == 3, Self.isName(parts[1]), BackupLine.number(of: parts[2]) != nil else { continue }
+                if parts[1] != names.last { names.append(parts[1]) }
+            }
+            guard page.hasMore, let last = page.objects.last else { return names }
+            after = last.name
+        }
+    }
+
+    /// The backup that holds the moment `name`.
+    package func kept(_ name: String) throws -> BackupArchive {
+        let archive = try folder(of: name)
+        guard try archive.lineNumbers().isEmpty else { return archive }
+        throw BackupError.refused("no moment is kept as \(name); etcdutl backup list shows the names")
+    }
+
+    /// Restores a moment in `directory`, keeps it as `name`, and reads it back.
+    package func keep(
+        _ restoration: BackupRestoration, as name: String, directory: String, on disk: any Disk,
+        reserve: Int = BackupPace().reservedBytes
+    ) throws
+        -> Moment
+    {
+        let archive = try folder(of: name)
+        let taken = BackupError.refused("the name \(name) is taken; choose another, or delete that moment first")
+        for number in try archive.lineNumbers() {
+            guard try archive.list(number).files.bases.isEmpty else { throw taken }
+            // What an attempt that was ended has left.
+            _ = try archive.clear(number, keepsMarker: false)
+        }
+        let replay = try restoration.replay(to: directory + "/db", on: disk).replay
+        var line = restoration.contents.line
+        // With the number and the ID of its line, a cluster that is restored from it records where it has forked.
+        line.opening = line.header(for: .line, writer: 0)
+        (line.opening.end, line.opening.first, line.opening.suffix) = (
+            replay.moment, replay.moment.index + 1, codec.suffix
+        )
+        let base = try withExtendedLifetime(replay) {
+            let source = BaseSource(
+                snapshot: try replay.applier.backend.snapshot(), moment: replay.moment,
+                leases: replay.applier.lessor.configuration)
+            return try SpooledBase(source, of: line, codec: codec, on: disk, directory: directory, reserve: reserve) {
+                false
+            }
+        }
+        guard try archive.create(.line, of: line, line.opening) != nil else { throw taken }
+        do {
+            let info = try archive.upload(base, in: line)
+            try archive.readDatabase(info, of: line) { _ in }
+            guard try archive.create(.info(.init(info.end)), of: line, info) != nil else { throw taken }
+            return info.end
+        } catch {
+            _ = try? archive.clear(line.number, keepsMarker: false)
+            throw error
+        }
+    }
+
+    package func deleteKept(_ name: String) throws {
+        let archive = try kept(name)
+        for number in try archive.lineNumbers() { _ = try archive.clear(number, keepsMarker: false) }
+    }
+}
+
+/// The objects in one folder of a store.
+private final class FolderStore: ObjectStore {
+    private let store: any ObjectStore
+    private let folder: String
+
+    init(_ store: any ObjectStore, folder: String) { (self.store, self.folder) = (store, folder) }
+
+    func create(_ name: String, _ bytes: [UInt8]) throws(ObjectStoreError) -> Creation {
+        try store.create(folder + name, bytes)
+    }
+    func upload(_ name: String) throws(ObjectStoreError) -> any ObjectUpload { try store.upload(folder + name) }
+    func open(_ name: String) throws(ObjectStoreError) -> (any ByteSource)? { try store.open(folder + name) }
+    func delete(_ name: String) throws(ObjectStoreError) { try store.delete(folder + name) }
+    func cancel() { store.cancel() }
+
+    func list(prefix: String, after: String?, limit: Int) throws(ObjectStoreError) -> ObjectPage {
+        var page = try store.list(prefix: folder + prefix, after: after.map { folder + $0 }, limit: limit)
+        for place in page.objects.indices {
+            page.objects[place].name = String(
+                decoding: page.objects[place].name.utf8.dropFirst(folder.utf8.count), as: UTF8.self)
+        }
+        return page
+    }
+}

@@ -1,0 +1,204 @@
+"""What an operator does with a continuous backup besides restoring it, and the ways to its store."""
+
+import json
+import os
+import select
+import shutil
+import socket
+import socketserver
+import ssl
+import subprocess
+import threading
+from contextlib import contextmanager
+from datetime import UTC, datetime
+
+import pytest
+
+import test_backup
+from harness import metrics, settings
+from harness.certificates import Authority
+from harness.cluster import OURS
+from harness.ports import free_port
+from harness.s3 import S3Server
+from harness.waiting import wait_until
+from test_backup import KEY, ask, backed_up, following, keys, lines, succeeds, utl
+from test_doctor import etcdctl
+
+pytestmark = pytest.mark.ours_only
+url, backing_up = test_backup.url, test_backup.backing_up
+
+
+def typed(member, *commands: str) -> None:
+    for command in commands:
+        done = etcdctl([member.endpoint], *command.split())
+        assert done.returncode == 0, done
+
+
+def test_any_member_saves_a_base_with_all_acknowledged_writes(cluster_with, url):
+    cluster = cluster_with(OURS, OURS, OURS, backup_url=url)
+    for member in cluster.members:
+        backed_up(member)
+        revision = cluster.leader().put("key", member.name).header.revision
+        done = etcdctl([member.endpoint], "backup", "base", "-w", "json")
+        assert done.returncode == 0 and json.loads(done.stdout)["revision"] == revision, done
+        assert f"from the base at revision {revision} " in succeeds("backup", "restore", url, "--dry-run")
+
+
+def test_a_base_that_cannot_be_saved_is_refused(member_with, backing_up, directory):
+    def refusal(member, *flags: str) -> str:
+        done = etcdctl([member.endpoint], "backup", "base", *flags)
+        assert done.returncode == 1, done
+        return done.stderr
+
+    assert "no --backup-url" in refusal(member_with().start())
+    member = backing_up()
+    typed(member, "user add root:r", "user grant-role root root", "user add ann:a", "role add all",
+          "role grant-permission all readwrite a z", "user grant-role ann all", "auth enable")
+    assert "permission denied" in refusal(member, "--user=ann:a")
+    (directory / "backup").rename(directory / "gone")
+    assert "unmounted or emptied" in refusal(member, "--user=root:r")
+
+
+def test_a_kept_moment_outlasts_its_timeline(backing_up, member_with, url, directory):
+    key, scratch = ["--key-file", KEY], ["--scratch-dir", directory]
+    member = backing_up("--backup-key-file", str(KEY))
+    typed(member, "put config precious", "del config")
+    member.stop()
+    os.chown(directory / "backup", 1234, 1234)
+    keep = ["backup", "keep", url, *key, *scratch]
+    assert "at revision 2 " in succeeds(*keep, "v1.2", "--at-revision", 2)
+    assert {path.stat().st_uid for path in (directory / "backup/kept").rglob("*")} == {1234}
+    assert "is taken" in utl(*keep, "v1.2").stderr and "a name has" in utl(*keep, "../000001").stderr
+    assert "kept as v1.2: intact" in succeeds("backup", "verify", url, *key, *scratch)
+    assert "encrypted" in utl("export", url, "--kept", "v1.2", *scratch).stderr
+    (directory / "backup/000001").rename(directory / "expired")
+    assert succeeds("backup", "list", url, *key).startswith("kept as v1.2: line 1 at revision 2 ")
+    assert "precious" in succeeds("export", url, "--kept", "v1.2", *key, *scratch)
+    restored = member_with()
+    succeeds("backup", "restore", url, "--kept", "v1.2", *key, "--data-dir", restored.data_dir)
+    assert keys(restored.start()) == {b"config": b"precious"}
+    succeeds("backup", "delete", url, "--kept", "v1.2")
+    assert "no moment is kept" in utl("backup", "restore", url, "--kept", "v1.2", "--dry-run").stderr
+
+
+def test_the_list_of_changes_leads_to_the_moment(backing_up, url):
+    member = backing_up()
+    typed(member, "put app/a secret", "put other\x1b[2J secret", "del absent", "user add ann:secret")
+    ask(member, "Lease.LeaseGrant", ID=255, TTL=99)
+    ask(member, "KV.Txn", success=[{"request_put": {"key": b"lock", "lease": 255}}])
+    typed(member, "lease revoke ff", "del a b")
+    member.stop()
+
+    def changes(*flags: str) -> list[dict]:
+        return [json.loads(row) for row in succeeds("backup", "changes", url, "-w", "json", *flags).splitlines()]
+
+    assert [one["change"] for one in changes()] == [
+        'put "app/a"', r'put "other\x1b[2J"', 'user add "ann"', "lease grant ff", 'txn (put "lock")',
+        "lease revoke ff with its keys", 'del "a" to "b"']
+    found = changes("--around", datetime.now(UTC).isoformat(), "--prefix", "app/")
+    assert [one["revision"] for one in found] == [2, 5, 6]
+    assert changes("--around", "2001-01-01T00:00:00Z") == []
+    before = found[-1]["index"] - 1
+    assert "at revision 5 " in succeeds("backup", "restore", url, "--dry-run", "--timeline=1", "--at-index", before)
+
+
+def test_a_forced_copy_begins_another_history(backing_up, member_with, url, directory):
+    production = backing_up()
+    typed(production, "put a production")
+    production.stop()
+    drill = member_with(None, "--backup-url", url, "--force-new-cluster")
+    shutil.copytree(production.data_dir, drill.data_dir)
+    typed(drill.start(), "put a drill", "put b drill")
+    for member in (drill, production.start()):
+        backed_up(member)
+    assert [(line["toRevision"], line["note"][:18]) for line in lines(url)] == [(2, ""), (4, "forced from line 1")]
+    for command in (["restore", "--dry-run"], ["verify", "--max-age=1h", "--scratch-dir", directory]):
+        assert "choose one with --timeline" in utl("backup", *command, url).stderr
+
+    # The wrong one is deleted.
+    succeeds("backup", "delete", url, "--timeline", 1)
+    typed(production, "put c production")
+    backed_up(production)
+    assert [(line["line"], line["toRevision"]) for line in lines(url)] == [(2, 4), (3, 3)]
+
+
+def test_no_member_starts_after_a_restore_that_was_refused(backing_up, member_with, url):
+    backing_up().stop()
+    member = member_with()
+    restore = ["backup", "restore", url, "--data-dir", member.data_dir]
+    assert utl(*restore, "--at-revision", 99).returncode == 1
+    with pytest.raises(RuntimeError, match="ended with 1"):
+        member.start()
+    succeeds(*restore)
+    assert [path.name for path in member.data_dir.iterdir()] == ["member"]
+
+
+def test_work_in_scratch_leaves_room_on_its_disk(backing_up, url, directory):
+    member = backing_up()
+    for number in range(8):
+        ask(member, "KV.Put", key=b"%d" % number, value=bytes(1 << 20))
+    typed(member, "backup base")
+    small = 'mount -t tmpfs -o size=14m small "$0" && cd "$0" && exec "$@"'
+    (directory / "small").mkdir()
+    for command in (["backup", "verify", url], ["backup", "keep", url, "name"], ["export", url]):
+        done = subprocess.run(
+            ["unshare", "--mount", "sh", "-c", small, directory / "small", settings.ETCDUTL_UNDER_TEST, *command],
+            capture_output=True, text=True, check=False)
+        assert done.returncode == 1 and "give another --scratch-dir" in done.stderr, done.stderr
+
+
+def test_a_standby_shows_that_it_falls_behind(backing_up, url, directory):
+    member, address = backing_up(), f"http://127.0.0.1:{free_port()}"
+
+    def metric(name: str) -> float:
+        return metrics.scrape(address)[f"swift_etcd_standby_{name}"].value()
+
+    with following(url, directory / "standby", "--listen-metrics-urls", address) as says:
+        typed(member, "put a 1")
+        says("at revision 2 ")
+        assert [metric(name) for name in ("revision", "timeline", "failures_total")] == [2, 1, 0]
+        wait_until(lambda: metric("lag_seconds") < 1, "the standby to be current")
+        (directory / "backup").rename(directory / "gone")
+        wait_until(lambda: metric("lag_seconds") > 2 and metric("failures_total") > 0, "the lag to grow", interval=0.2)
+
+
+@contextmanager
+def tunnels(port: int, certificate):
+    """A proxy that takes the password `p@ss`, and ends every tunnel at a TLS server in front of `port`."""
+    tls, targets = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), set()
+    tls.load_cert_chain(certificate.cert_file, certificate.key_file)
+
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self) -> None:
+            head = list(iter(lambda: self.rfile.readline().strip(), b""))
+            if b"Proxy-Authorization: Basic dTpwQHNz" not in head:
+                return self.request.sendall(b"HTTP/1.1 407 No\r\n\r\n")
+            targets.add(head[0].decode())
+            self.request.sendall(b"HTTP/1.0 200 Connection established\r\n\r\n")
+            with tls.wrap_socket(self.request, server_side=True) as near, socket.create_connection(("127.0.0.1", port)) as far:
+                while chunk := (ready := select.select([near, far], [], [])[0][0]).recv(1 << 16):
+                    (far if ready is near else near).sendall(chunk)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"127.0.0.1:{server.server_address[1]}", targets
+        server.shutdown()
+
+
+@pytest.mark.skipif(not S3Server.available(), reason="Scripts/setup test brings MinIO")
+def test_a_bucket_behind_a_proxy(member_with, directory, monkeypatch):
+    authority = Authority(directory)
+    with S3Server(directory) as store, tunnels(store.port, authority.issue("s3", ("s3.invalid",))) as (proxy, targets):
+        for name, value in (store.environment | {
+            "AWS_ENDPOINT_URL_S3": "https://s3.invalid", "AWS_CA_BUNDLE": str(authority.cert_file),
+            "HTTPS_PROXY": f"http://u:p%40ss@{proxy}", "NO_PROXY": "127.0.0.1",
+        }).items():
+            monkeypatch.setenv(name, value)
+        member = member_with(None, "--backup-url", store.url()).start()
+        typed(member, "put a 1")
+        backed_up(member)
+        assert lines(store.url())[0]["toRevision"] == 2 and targets == {"CONNECT s3.invalid:443 HTTP/1.1"}
+        monkeypatch.setenv("HTTPS_PROXY", f"u:hunter2@{proxy}")
+        said = utl("backup", "list", store.url()).stderr
+        assert "status 407" in said and "hunter2" not in said, said
