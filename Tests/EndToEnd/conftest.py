@@ -3,16 +3,18 @@
 import shutil
 import signal
 import sys
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
 sys.path.insert(0, str(Path(__file__).parent))
 
-from harness import settings  # noqa: E402
+from harness import kubeadm, machines, settings  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.member import Member  # noqa: E402
 from harness.pair import Pair  # noqa: E402
+from harness.pods import Image  # noqa: E402
 from harness.proxy import Proxy  # noqa: E402
 
 # A run in the background starts with Ctrl-C ignored, and what it starts would inherit that: commands that stay are
@@ -115,3 +117,21 @@ def cluster_with(directory: Path):
     yield make
     for cluster in clusters:
         cluster.close()
+
+
+@pytest.fixture
+def ending():
+    """Has things closed after the test, the last first."""
+    with ExitStack() as stack:
+        yield lambda thing: stack.enter_context(closing(thing))
+
+
+@pytest.fixture
+def image(directory: Path) -> Image:
+    """The image that `make package` makes for Kubernetes, unpacked."""
+    if reason := machines.missing():
+        pytest.skip(reason)
+    if not (kubeadm.PROGRAMS / "kubeadm").exists():
+        pytest.skip("Scripts/setup test brings Kubernetes, with micromamba")
+    [archive] = (path for path in machines.packages() if path.match("etcd-v*.oci.tar"))
+    return Image.unpack(archive, directory / "image")

@@ -5,6 +5,7 @@ import hashlib
 import io
 import json
 import re
+import runpy
 import signal
 import subprocess
 import tarfile
@@ -23,7 +24,7 @@ pytestmark = pytest.mark.xdist_group("machines")
 def packages() -> dict[str, Path]:
     if reason := missing():
         pytest.skip(reason)
-    made = machines.packages()
+    made = [path for path in machines.packages() if path.name.startswith("swift-etcd")]
     kinds = (".deb", ".tar.gz", ".oci.tar", ".cdx.json")
     return {kind: next(path for path in made if path.name.endswith(kind)) for kind in kinds}
 
@@ -150,6 +151,27 @@ def test_archive(packages, machine_with):
     name = bring(machine, packages[".tar.gz"])
     machine.type(f"tar xzf {name} && cd swift-etcd-*/ && (./etcd >/dev/null 2>&1 &) && "
                  "until ./etcdctl --command-timeout=1s put greeting hello; do :; done && ./etcdutl version")
+
+
+def test_the_second_archive_is_laid_out_like_etcds(packages):
+    """kubespray copies the programs from etcd-vVERSION-linux-ARCHITECTURE/, and looks for that version in `etcd --version`."""
+    said = subprocess.check_output([settings.REPOSITORY / ".build/release/etcd", "--version"], text=True)
+    version, architecture = re.search(r"etcd Version: (\S+)", said)[1], packages[".deb"].stem.rpartition("_")[2]
+    name = f"etcd-v{version}-linux-{architecture}"
+    with tarfile.open(packages[".deb"].with_name(f"{name}.tar.gz")) as archive:
+        programs = {entry.name for entry in archive if entry.isfile() and entry.mode == 0o755}
+    assert programs == {f"{name}/{program}" for program in ("etcd", "etcdctl", "etcdutl")}
+    assert f"  {name}.tar.gz\n" in packages[".deb"].with_name("SHA256SUMS").read_text()
+
+
+def test_tags_are_semantic_versions_in_the_order_of_time():
+    """kubeadm refuses to upgrade from or to any other tag, and skips a lower one."""
+    tag = runpy.run_path(settings.REPOSITORY / "deploy/package/image.py")["tag"]
+    times = ["000000", "000009", "001000", "051905", "100000", "235959"]
+    for commit in ("0abc123", "0012345", "0000000", "4330ce7"):
+        tags = [tag(f"3.7.1+swift0.10.0.20270102.{time}.{commit}") for time in times]
+        assert all(re.fullmatch(r"3\.7\.1-swift0\.10\.0\.20270102(\.(0|[1-9]\d*|\d*[a-f]\w*)){2}", one) for one in tags), tags
+        assert [int(one.split(".")[-2]) for one in tags] == list(map(int, times))
 
 
 def test_image(packages, machine_with, directory):

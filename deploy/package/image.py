@@ -8,8 +8,10 @@ import gzip
 import hashlib
 import io
 import json
+import re
 import tarfile
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 
 AUTHORITIES = Path("/etc/ssl/certs/ca-certificates.crt")
@@ -53,7 +55,9 @@ class Archive:
         return self.buffer.getvalue()
 
 
-def layer(programs: list[Path], time: int) -> bytes:
+@cache
+def layer(programs: tuple[Path, ...], time: int) -> tuple[bytes, bytes]:
+    """As it is, and compressed."""
     archive = Archive(time)
     for name, mode in FOLDERS.items():
         archive.folder(name, mode)
@@ -63,12 +67,26 @@ def layer(programs: list[Path], time: int) -> bytes:
         archive.file("etc/ssl/certs/ca-certificates.crt", AUTHORITIES.read_bytes())
     for program in programs:
         archive.file(f"usr/local/bin/{program.name}", program.read_bytes(), 0o755)
-    return archive.bytes()
+    plain = archive.bytes()
+    return plain, gzip.compress(plain, 6, mtime=0)
 
 
-def image(programs: list[Path], architecture: str, version: str, time: int, created: str) -> bytes:
-    plain = layer(programs, time)
-    packed = gzip.compress(plain, 6, mtime=0)
+def tag(version: str) -> str:
+    """A semantic version, since kubeadm compares tags as such: no number in it may have a leading zero."""
+    return re.sub(r"(?<=\.)0+(?=\d+(\.|$))", "", version.replace("+", "-"))
+
+
+def name_like_etcds(version: str) -> str:
+    """kubeadm wants a name that ends in /etcd, and kubespray a tag that begins with v.
+
+    It is in localhost, so that a node that lacks the image does not pull a stranger's.
+    """
+    return f"localhost/swift-etcd/etcd:v{tag(version)}"
+
+
+def image(programs: list[Path], architecture: str, version: str, time: int, created: str, name: str | None = None) -> bytes:
+    """An archive has one name for its image: with several, skopeo would have to be told which to copy."""
+    plain, packed = layer(tuple(programs), time)
     path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
     blobs: dict[str, bytes] = {}
 
@@ -92,8 +110,11 @@ def image(programs: list[Path], architecture: str, version: str, time: int, crea
         "schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
         "config": configuration, "layers": [content],
     }).encode(), "manifest.v1+json")
-    tag = version.replace("+", "-")
-    names = {"org.opencontainers.image.ref.name": tag, "io.containerd.image.name": f"docker.io/library/swift-etcd:{tag}"}
+    name = name or f"swift-etcd:{tag(version)}"
+    names = {
+        "org.opencontainers.image.ref.name": name.rpartition(":")[2],
+        "io.containerd.image.name": name if "/" in name else f"docker.io/library/{name}",
+    }
     archive = Archive(time)
     archive.file("oci-layout", b'{"imageLayoutVersion":"1.0.0"}')
     archive.file("index.json", json.dumps({
@@ -102,7 +123,7 @@ def image(programs: list[Path], architecture: str, version: str, time: int, crea
     }).encode())
     places = [f"blobs/{str(part['digest']).replace(':', '/')}" for part in (configuration, content)]
     archive.file("manifest.json", json.dumps(
-        [{"Config": places[0], "RepoTags": [f"swift-etcd:{tag}"], "Layers": places[1:]}]).encode())
+        [{"Config": places[0], "RepoTags": [name], "Layers": places[1:]}]).encode())
     for digest, bytes_of_blob in blobs.items():
         archive.file(f"blobs/sha256/{digest}", bytes_of_blob)
     return archive.bytes()

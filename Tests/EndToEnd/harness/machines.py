@@ -1,5 +1,6 @@
 """Debian machines in namespaces, each with a network address, where commands are typed as in a manual."""
 
+import fcntl
 import os
 import subprocess
 from pathlib import Path
@@ -43,8 +44,11 @@ def packages() -> list[Path]:
     folder = settings.REPOSITORY / "dist"
     built = max(path.stat().st_mtime for path in (settings.REPOSITORY / ".build/release").glob("etcd*") if path.is_file())
     sums = folder / "SHA256SUMS"
-    if not sums.exists() or sums.stat().st_mtime < built:
-        subprocess.run([settings.REPOSITORY / "Scripts/package"], check=True, stdout=subprocess.DEVNULL)
+    # Tests in several processes may ask at once.
+    with open(settings.REPOSITORY / ".build/package.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not sums.exists() or sums.stat().st_mtime < built:
+            subprocess.run([settings.REPOSITORY / "Scripts/package"], check=True, stdout=subprocess.DEVNULL)
     return list(folder.iterdir())
 
 
@@ -86,14 +90,7 @@ class Machine:
 
     def connect(self, network: "Network", address: str) -> None:
         """A cable to the others."""
-        port = f"port{len(network.addresses)}"
-        network.addresses[self.name] = address
-        ip = ["nsenter", f"--net=/proc/{network.process.pid}/ns/net", "ip"]
-        subprocess.run([*ip, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", str(self.pid)], check=True)
-        subprocess.run([*ip, "link", "set", port, "master", "switch", "up"], check=True)
-        own = ["nsenter", f"--net=/proc/{self.pid}/ns/net", "ip"]
-        subprocess.run([*own, "address", "add", f"{address}/24", "dev", "eth0"], check=True)
-        subprocess.run([*own, "link", "set", "eth0", "up"], check=True)
+        network.plug(self.name, self.pid, address)
 
     def close(self) -> None:
         self.process.kill()
@@ -108,6 +105,17 @@ class Network:
         command = "ip link add switch type bridge && ip link set switch up && echo ready && exec sleep infinity"
         self.process = subprocess.Popen([*WITH_US, "unshare", "--net", "sh", "-c", command], stdout=subprocess.PIPE)
         assert self.process.stdout.readline() == b"ready\n"
+
+    def plug(self, name: str, pid: int, address: str) -> None:
+        """Gives the network namespace of a process an address here."""
+        port = f"port{len(self.addresses)}"
+        self.addresses[name] = address
+        ip = ["nsenter", f"--net=/proc/{self.process.pid}/ns/net", "ip"]
+        subprocess.run([*ip, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", str(pid)], check=True)
+        subprocess.run([*ip, "link", "set", port, "master", "switch", "up"], check=True)
+        own = ["nsenter", f"--net=/proc/{pid}/ns/net", "ip"]
+        subprocess.run([*own, "address", "add", f"{address}/24", "dev", "eth0"], check=True)
+        subprocess.run([*own, "link", "set", "eth0", "up"], check=True)
 
     def close(self) -> None:
         self.process.kill()
