@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import fcntl
 import http.client
 import http.server
 import json
@@ -338,6 +339,35 @@ def test_the_key_says_what_the_check_says(start, member, directory):
     register.process.terminate()
     assert register.ends(signal.SIGCONT) == 0
     assert run(member, "get", "--prefix", "").stdout == ""
+
+
+@pytest.mark.parametrize("reader", ["stalled", "gone"])
+def test_a_log_that_nobody_reads_holds_up_nothing(member, directory, reader):
+    flag = directory / "up"
+    flag.touch()
+    output, log = os.pipe()
+    os.write(log, bytes(fcntl.fcntl(log, fcntl.F_GETPIPE_SZ)))
+    if reader == "gone":
+        os.close(output)
+    words = ("register", "web", "10.0.0.1:80", "--id=one", "--ttl=600", *QUICK, f"--check-command=echo noise >&2; test -e {flag}")
+    register = subprocess.Popen(
+        control(member, *words, "--", "sleep", "1000"), stderr=log, env=clean_environment(), start_new_session=True)
+    try:
+        wait_until(lambda: stored(member), "the registration")
+        flag.unlink()
+        wait_until(lambda: not stored(member), "the key to go")
+        flag.touch()
+        wait_until(lambda: stored(member), "the key to come back")
+        register.terminate()
+        assert register.wait(settings.COMMAND_TIMEOUT) == 0
+        assert run(member, "get", "--prefix", "").stdout == ""
+    finally:
+        if register.poll() is None:
+            os.killpg(register.pid, signal.SIGKILL)
+            register.wait()
+        os.close(log)
+        if reader == "stalled":
+            os.close(output)
 
 
 @pytest.mark.parametrize("survives", [True, False])

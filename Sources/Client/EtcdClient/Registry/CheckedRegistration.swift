@@ -19,6 +19,7 @@ extension Etcd.ServiceRegistry {
     ///
     /// It waits through outages of the cluster, and corrects the key if somebody writes or deletes it. While the check fails, only
     /// ``allInstances(of:)`` has the instance. If the program dies, the registration expires after `duration`.
+    /// `report` must not block: the checks wait for it.
     /// - Throws: if the cluster refuses the first registration, or the client is closed.
     public func keepRegistered(
         _ instance: Etcd.ServiceInstance, while check: Etcd.HealthCheck? = nil, for duration: Duration = .seconds(10),

@@ -126,7 +126,7 @@
                         continue
                     }
                     output += buffer.prefix(min(count, ServiceInstance.longestOutput - output.count))
-                    if end.fd == pipes[1] { _ = write(STDERR_FILENO, buffer, count) }
+                    if end.fd == pipes[1] { StandardErrorQueue.add(Array(buffer.prefix(count))) }
                 }
             }
             return output

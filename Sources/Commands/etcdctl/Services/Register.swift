@@ -43,6 +43,8 @@ enum Register {
         let layout = try LayoutFlags.layout(invocation)
         let instance = try instance(invocation, in: layout)
         let check = try CheckFlags.check(invocation, of: instance)
+        // The end of the log's reader is not that of the registration.
+        signal(SIGPIPE, SIG_IGN)
         let connection = try await Connection(invocation)
         let registry = connection.etcd.timingOut(after: connection.answerTimeout).registry(layout)
         let leaving = Deregistration()
@@ -155,7 +157,8 @@ enum Register {
 
     /// To standard error: standard output is the service's.
     private static func say(_ text: String, of instance: Etcd.ServiceInstance) {
-        complain("\(instance.service) \(instance.address): \(TerminalText.isPlain(text) ? text : Words.shown(text))")
+        let shown = TerminalText.isPlain(text) ? text : Words.shown(text)
+        StandardErrorQueue.add(Array("\(instance.service) \(instance.address): \(shown)\n".utf8))
     }
 
     /// The first signal ends the registration. The second ends the drain, even if that has not begun.
