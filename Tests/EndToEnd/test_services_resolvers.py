@@ -166,3 +166,27 @@ def test_behind_resolvers(network):
             assert network.look_up(resolver, library, "alias.svc.example") == {four(0), six(0)}, (resolver, library)
     for resolver in ("bind", "unbound"):
         assert len(network.look_up(resolver, "musl", "www.example")) >= 25 + 14, resolver
+
+
+def test_a_silent_zone_holds_up_no_other_lookup(directory):
+    if subprocess.run([*ISOLATED, "true"], check=False).returncode != 0:
+        pytest.skip("no namespaces here")
+    # In the order of their keys, all that get no answer are looked up first.
+    hosts = {f"far/{number}": f"host{number}.far.example" for number in range(40)} | {"near/a": "near.example"}
+    (directory / "instances").write_text("\n".join(
+        json.dumps({"key": f"/services/{key}", "value": json.dumps({"address": f"{host}:80"})}) for key, host in hosts.items()))
+    (directory / "resolv.conf").write_text("nameserver 127.0.0.1\noptions timeout:30 attempts:5\n")
+    (directory / "nsswitch.conf").write_text(files()["nsswitch.conf"])
+    script = """set -e
+        ip link set lo up
+        for file in resolv.conf nsswitch.conf; do mount --bind $file /etc/$file; done
+        dnsmasq -d -C /dev/null --no-resolv --dns-forward-max=1000 --server=/far.example/127.0.0.1#54 --local=/near.example/ \\
+            --host-record=near.example,10.0.0.1 &
+        etcd --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \\
+            --listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380 &
+        etcdctl --dial-timeout 60s --command-timeout 60s import <instances
+        until dig -r +short @127.0.0.1 near.example | grep -x 10.0.0.1; do sleep 0.1; done
+        etcd services start &
+        until [ "$(dig -r +short @127.0.0.1 -p 23753 near.service.etcd)" = 10.0.0.1 ]; do sleep 0.1; done"""
+    subprocess.run(
+        [*ISOLATED, "sh", "-c", script], cwd=directory, env={"PATH": PATH}, timeout=settings.COMMAND_TIMEOUT, check=True)

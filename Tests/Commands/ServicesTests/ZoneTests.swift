@@ -142,6 +142,30 @@ import Testing
         #expect(unused == nil)
     }
 
+    @Test func namesThatKeepFailingTakeFewLookupsAndComeLast() throws {
+        var (hosts, now) = (HostTable(), ContinuousClock.now)
+        let (sound, address) = (try #require(DNSName("sound.example")), try #require(IPAddress("10.0.0.1")))
+        for number in 0..<30 { hosts.count(try #require(DNSName("h\(number).silent.example")), 1) }
+        hosts.count(sound, 1)
+        var rounds: [[DNSName]] = []
+        for _ in 0..<3 {
+            var due: [DNSName] = []
+            while let name = hosts.takeDue(at: now) { due.append(name) }
+            for name in due { _ = hosts.found(name == sound ? [address] : [], for: name, at: now) }
+            rounds.append(due)
+            now += HostTable.refresh
+        }
+        let expected: [Int] = [31, 31, 1 + HostTable.mostRetries]
+        #expect(rounds.map(\.count) == expected)
+        #expect(rounds[2].first == sound)
+        var recovered = 0
+        while let name = hosts.takeDue(at: now) {
+            _ = hosts.found([address], for: name, at: now)
+            recovered += 1
+        }
+        #expect(recovered == 31)
+    }
+
     @Test func aHostWithoutAnAddressHidesNoOther() throws {
         var directory = Directory([
             "/services/db/a": #"{"address":"a.example.org:1"}"#, "/services/db/b": #"{"address":"b.example.org:1"}"#,

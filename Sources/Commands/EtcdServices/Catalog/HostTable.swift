@@ -4,6 +4,11 @@ import EtcdDNS
 struct HostTable: Sendable {
     /// The system's resolver does not tell a TTL. With this, a thousand hosts cost it a hundred lookups a second.
     static let refresh = Duration.seconds(10)
+    /// How many of the names that keep failing are looked up at once. Each may wait for a silent server, and takes up one of the
+    /// resolver's slots meanwhile.
+    static let mostRetries = 8
+
+    private typealias Queue = ArraySlice<(name: DNSName, due: ContinuousClock.Instant)>
 
     private struct Host {
         var instances = 0
@@ -14,7 +19,9 @@ struct HostTable: Sendable {
     /// again keeps its addresses.
     private var hosts: [DNSName: Host] = [:]
     private var unknown: ArraySlice<DNSName> = []
-    private var known: ArraySlice<(name: DNSName, due: ContinuousClock.Instant)> = []
+    private var known: Queue = []
+    private var failing: Queue = []
+    private var retried: Set<DNSName> = []
 
     /// Empty unless a recent lookup has found some.
     func addresses(of name: DNSName) -> [IPAddress] { hosts[name]?.addresses ?? [] }
@@ -35,18 +42,32 @@ struct HostTable: Sendable {
 
     /// A name that must be given to ``found(_:for:at:)``.
     mutating func takeDue(at now: ContinuousClock.Instant) -> DNSName? {
-        while let name = unknown.popFirst() ?? (known.first?.due ?? now <= now ? known.popFirst()?.name : nil) {
+        while let name = popDue(at: now) {
             if hosts[name]?.instances != 0 { return name }
             hosts[name] = nil
+            retried.remove(name)
         }
         return nil
+    }
+
+    private mutating func popDue(at now: ContinuousClock.Instant) -> DNSName? {
+        if let name = unknown.popFirst() { return name }
+        if let first = known.first, first.due <= now { return known.removeFirst().name }
+        guard retried.count < Self.mostRetries, let first = failing.first, first.due <= now else { return nil }
+        retried.insert(first.name)
+        return failing.removeFirst().name
     }
 
     /// Returns whether the name is newly without addresses.
     mutating func found(_ addresses: [IPAddress], for name: DNSName, at now: ContinuousClock.Instant) -> Bool {
         let before = hosts[name]?.addresses
         hosts[name]?.addresses = addresses
-        known.append((name, now + Self.refresh))
+        retried.remove(name)
+        if addresses.isEmpty, before == addresses {
+            failing.append((name, now + Self.refresh))
+        } else {
+            known.append((name, now + Self.refresh))
+        }
         return addresses.isEmpty && before != addresses
     }
 }

@@ -6,28 +6,44 @@ import Synchronization
 
 /// Fills the tables of host names from the system's resolver, ahead of the queries.
 final class HostLookups: Sendable {
-    /// A lookup blocks its thread. A name that waits for one is served as an alias.
-    private static let mostThreads = 16
+    /// A lookup blocks its thread, for ten seconds if a zone's servers are silent. So that the names of other zones do not wait behind
+    /// it, the threads may double each second while all are busy.
+    private struct Threads {
+        /// From what a healthy resolver needs to about half of the queries that one lets wait at once.
+        private static let limits = 16...512
+
+        var running = 0
+        private var limit = Threads.limits.lowerBound
+        private var nextLimit = ContinuousClock.now
+
+        mutating func hasRoom(at now: ContinuousClock.Instant) -> Bool {
+            if now >= nextLimit {
+                limit = min(max(2 * running, Self.limits.lowerBound), Self.limits.upperBound)
+                nextLimit = now + Freshness.interval
+            }
+            return running < limit
+        }
+    }
 
     /// Nil unless DNS is served, which alone needs addresses.
     let domain = Mutex<DNSName?>(nil)
-    private let threads = Mutex(0)
+    private let threads = Mutex(Threads())
 
     /// Begins the lookups that are due.
     func start(for server: ServicesServer, _ origin: Directory.Origin) {
         @Sendable func next() -> DNSName? { server.directory.withLock { $0[origin].catalog.hosts.takeDue(at: .now) } }
         server.directory.withLock { $0[origin].catalog.hosts.expire(at: .now) }
-        threads.withLock { count in
-            while count < Self.mostThreads, let first = next() {
+        threads.withLock { pool in
+            while pool.hasRoom(at: .now), let first = next() {
                 let isRunning = ServiceThread.detach("etcd-lookup") { [self] in
                     for name in sequence(first: first, next: { _ in next() }) { lookUp(name, server, origin) }
-                    threads.withLock { $0 -= 1 }
+                    threads.withLock { $0.running -= 1 }
                 }
                 guard isRunning else {
                     server.directory.withLock { _ = $0[origin].catalog.hosts.found([], for: first, at: .now) }
                     return
                 }
-                count += 1
+                pool.running += 1
             }
         }
     }
