@@ -6,8 +6,9 @@ final class DatabaseFile {
     private static let growthStep = 16 << 20
     /// Small files double from this size instead.
     private static let smallest = 32 << 10
-    /// Mappings double up to this size, then grow by it (bbolt's maxMmapStep).
-    private static let mappingStep = 1 << 30
+    /// Mappings grow by this factor. Address space is free, while a new mapping takes a fault for each page that the old one had, and
+    /// whoever releases the old one waits some 20 ms for each GB that was read through it.
+    private static let mappingGrowth = 8
 
     let file: any DiskFile
     let checksums: DatabaseChecksums?
@@ -90,9 +91,9 @@ final class DatabaseFile {
             sums: UnsafePointer(storage?.sums.baseAddress))
     }
 
-    private static func mapLength(for end: Int) -> Int {
+    static func mapLength(for end: Int) -> Int {
         var length = smallest
-        while length < end && length < mappingStep { length *= 2 }
-        return length >= end ? length : (end + mappingStep - 1) / mappingStep * mappingStep
+        while length < end && length <= .max / mappingGrowth { length *= mappingGrowth }
+        return max(length, end)
     }
 }

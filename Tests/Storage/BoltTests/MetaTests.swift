@@ -9,6 +9,12 @@ import Testing
         try disk.open("db", .read).read(at: 0, count: count)
     }
 
+    @Test func aFileThatGrowsToAHundredGigabytesIsRarelyMappedAgain() {
+        let ends = stride(from: DatabaseOptions.defaultMapLength, through: 100 << 30, by: 1 << 28)
+        #expect(ends.allSatisfy { DatabaseFile.mapLength(for: $0) >= $0 })
+        #expect(Set(ends.map(DatabaseFile.mapLength)).count <= 2)
+    }
+
     /// The layout of the fields, as bbolt's `internal/common` has it.
     @Test func newFileHasTheKnownBytes() throws {
         let disk = MemoryDisk()
