@@ -50,7 +50,7 @@ package struct ChecksumFile: Sendable {
     package private(set) var path: String
     let sizes: Sizes
     /// The name under which a rewritten file is made.
-    let unfinished: String
+    var unfinished: String { path + ".tmp" }
     /// Called before checksums are made from a database as it was found.
     package var beforeRenewal: (@Sendable (ChecksumOrigin) throws(DiskError) -> Void)?
 
@@ -59,7 +59,6 @@ package struct ChecksumFile: Sendable {
         self.disk = disk
         self.path = path
         self.sizes = sizes
-        unfinished = path + ".tmp"
     }
 
     /// The file of a defragmentation's copy. Two files cannot be renamed at once, so a start looks here, too.
@@ -71,7 +70,7 @@ package struct ChecksumFile: Sendable {
 
     /// Removes the checksums durably, before another file takes the database's name.
     package func remove() throws(DiskError) {
-        for path in [path, next.path, unfinished] where disk.exists(path) { try disk.remove(path) }
+        for path in [path, next.path, unfinished, next.unfinished] where disk.exists(path) { try disk.remove(path) }
         try synchronizeName()
     }
 

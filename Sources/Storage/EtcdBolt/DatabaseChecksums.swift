@@ -26,6 +26,8 @@ final class DatabaseChecksums {
     private(set) var place: ChecksumFile
     /// Nil while there is no file, and for a database that is only read.
     private var journal: ChecksumJournal?
+    /// The journal that is going to replace that one, and how many of the first sectors it is right for.
+    private var successor: (journal: ChecksumJournal, sectors: Int)?
     /// The sectors that were written since the last commit.
     private var changed: [Range<Int>] = []
     private var commitsUntilAttempt = 0
@@ -54,7 +56,9 @@ final class DatabaseChecksums {
         table.extend(to: origin == .stored ? sectors : 0)
         guard !readOnly else { return }
         if isNext { try place.disk.rename(place.next.path, to: place.path) }
-        for path in [place.next.path, place.unfinished] where place.disk.exists(path) { try place.disk.remove(path) }
+        for path in [place.next.path, place.unfinished, place.next.unfinished] where place.disk.exists(path) {
+            try place.disk.remove(path)
+        }
         if origin == .stored, let contents {
             // The previous process may have ended before the file's name was durable.
             try place.synchronizeName()
@@ -89,7 +93,11 @@ final class DatabaseChecksums {
         states = (state, before)
         guard commitsUntilAttempt == 0 else { return commitsUntilAttempt -= 1 }
         try attempt { () throws(DiskError) in
-            guard let end = journal?.end, end <= 2 * 4 * table.count + place.sizes.slack else { return try rewrite() }
+            guard let end = journal?.end else { return try rewrite() }
+            if successor != nil || end > 2 * 4 * table.count + place.sizes.slack {
+                // Each commit does a part, since writes wait for a long one. The parts outrun the database's growth.
+                if try continueRewrite(by: changed.reduce(place.sizes.piece / 4) { $0 + $1.count }) { return }
+            }
             try journal?.append(changed, of: table, state: state, before: before)
             if synchronizes { try journal?.file.synchronize() }
         }
@@ -105,15 +113,35 @@ final class DatabaseChecksums {
     }
 
     private func rewrite() throws(DiskError) {
-        let file = try place.disk.open(place.unfinished, .create)
-        try file.truncate(to: 0)
-        var fresh = ChecksumJournal(file, piece: place.sizes.piece)
-        try fresh.append([0..<table.count], of: table, state: states.newest, before: states.before)
-        try file.synchronize()
+        abandonRewrite()
+        _ = try continueRewrite(by: table.count)
+    }
+
+    /// Brings the successor up to date and adds so many `sectors`. Returns whether it was complete then, and has replaced the journal.
+    private func continueRewrite(by sectors: Int) throws(DiskError) -> Bool {
+        if successor == nil {
+            let file = try place.disk.open(place.unfinished, .create)
+            try file.truncate(to: 0)
+            successor = (ChecksumJournal(file, piece: place.sizes.piece), 0)
+        }
+        let done = successor?.sectors ?? 0
+        let added = done..<min(done + sectors, table.count)
+        try successor?.journal.append(
+            changed.filter { $0.lowerBound < done } + [added], of: table, state: states.newest, before: states.before)
+        try successor?.journal.file.synchronize()
+        successor?.sectors = added.upperBound
+        guard added.upperBound == table.count else { return false }
         try place.disk.rename(place.unfinished, to: place.path)
         try place.synchronizeName()
         journal?.file.close()
-        journal = fresh
+        journal = successor.take()?.journal
+        return true
+    }
+
+    private func abandonRewrite() {
+        guard let file = successor.take()?.journal.file else { return }
+        if (try? file.isNamed(place.unfinished, on: place.disk)) == true { try? place.disk.remove(place.unfinished) }
+        file.close()
     }
 
     /// A start without the file takes any damage for data, so a failure is first made up for by a new file. But a member
@@ -139,12 +167,14 @@ final class DatabaseChecksums {
     /// Gives the file the name of `other`, whose database this one has replaced.
     func replace(_ other: DatabaseChecksums) throws(DiskError) {
         other.close()
+        abandonRewrite()
         if journal != nil { try place.disk.rename(place.path, to: other.place.path) }
         place = other.place
         try place.synchronizeName()
     }
 
     func close() {
+        abandonRewrite()
         journal?.file.close()
         journal = nil
     }

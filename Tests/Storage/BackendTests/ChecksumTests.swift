@@ -202,6 +202,41 @@ struct BackendChecksumTests {
         #expect(!hasFailed)
     }
 
+    @Test("rewrites its checksums in parts, whatever its size, and may end after any commit", arguments: [200, 2_000])
+    func rewriteInParts(changes: Int64) throws {
+        var sizes = ChecksumFile.Sizes()
+        (sizes.slack, sizes.piece) = (0, 256)
+        func open(_ name: String) throws -> Backend {
+            let checksums = ChecksumFile(disk: disk, path: name + " sums", sizes: sizes)
+            return try Backend(disk: disk, path: name, options: BackendOptions(checksums: checksums))
+        }
+        func length(_ path: String) throws -> Int { try disk.exists(path) ? disk.open(path, .read).size() : 0 }
+        let backend = try open("db")
+        for main in 2...changes { backend.appendKeyValue(RevisionKey(main: main, sub: 0), value(main)) }
+        try backend.commitNow()
+        var (main, rewrites) = (changes, 0)
+        while rewrites < 2 {
+            main += 1
+            try #require(main < changes + 1_000)
+            let (operations, wasRewriting) = (disk.operations, disk.exists("db sums.tmp"))
+            backend.appendKeyValue(RevisionKey(main: main, sub: 0), value(main))
+            backend.deleteKeyValue(RevisionKey(main: 2 + (main - changes - 1), sub: 0))
+            try backend.commitNow()
+            #expect(disk.operations - operations < 50)
+            if wasRewriting, !disk.exists("db sums.tmp") { rewrites += 1 }
+            for suffix in ["", " sums"] {
+                let bytes = try disk.open("db" + suffix, .read).read(at: 0, count: length("db" + suffix))
+                let file = try disk.open("copy" + suffix, .create)
+                try file.truncate(to: 0)
+                try file.write(bytes, at: 0)
+            }
+            let copy = try open("copy")
+            #expect(copy.database.checksumOrigin == .stored)
+            _ = try copy.snapshot().hash()
+            copy.close()
+        }
+    }
+
     @Test("has the CRC-32C of each sector, which tells a changed byte")
     func sectors() {
         var random = SplitMix64(seed: 2)
