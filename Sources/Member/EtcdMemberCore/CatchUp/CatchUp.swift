@@ -16,8 +16,15 @@ extension MemberCore {
         archive.forget(through: min(applier.clusterForms.lastUnreadable, transfers.neededFrom))
     }
 
+    /// The order to remove old files now.
+    func planPurge() -> BackendWork.Order {
+        let needed = neededLog
+        archive?.notePurge(before: min(needed?.from ?? .max, savedSnapshotIndex + 1))
+        return .purge(snapshotIndex: savedSnapshotIndex, needed: needed)
+    }
+
     /// What a purge leaves for followers.
-    var neededLog: BackendWork.NeededLog? {
+    private var neededLog: BackendWork.NeededLog? {
         guard archive != nil else { return nil }
         // A member that this leader has not reached yet is probed from where the log ended at the election.
         let places = raft.status.progress.values.map { $0.state == .replicate ? $0.match : $0.next - 1 }

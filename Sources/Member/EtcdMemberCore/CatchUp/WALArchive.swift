@@ -29,7 +29,9 @@ final class WALArchive: LogArchive {
     private var spans: [Span] = []
     private var feeds: [UInt64: Feed] = [:]
     private var reading: Set<UInt64> = []
-    /// Whether the last read has failed, as after a purge on a disk that is short of room.
+    /// Every purge was told to leave the entries from here on. Older ones may still be there.
+    private var keptFrom: UInt64 = 0
+    /// Whether the last read has failed for entries that were to be kept, as on a disk that is short of room.
     private(set) var hasFailed = false
 
     /// - Parameter window: the bytes that a follower may have been sent beyond what it has applied.
@@ -60,6 +62,9 @@ final class WALArchive: LogArchive {
             spans.insert(Span(last: index, term: next.term, bytes: 0), at: 0)
         }
     }
+
+    /// A purge may remove the entries before `index`.
+    func notePurge(before index: UInt64) { keptFrom = max(keptFrom, index) }
 
     /// Forgets the oldest entries while they outweigh `bytes`, but none after `needed`.
     func limit(to bytes: Int, keepingAfter needed: UInt64) {
@@ -109,7 +114,7 @@ final class WALArchive: LogArchive {
     func finish(_ read: LogRead, for member: UInt64, _ result: (entries: [Entry], end: LogRead.Position)?) {
         let wasReading = reading.remove(member) != nil
         invariant(wasReading, "a read of the WAL ends that has not begun")
-        hasFailed = result == nil
+        hasFailed = result == nil && read.indexes.lowerBound >= keptFrom
         guard let result, let last = result.entries.last else {
             feeds[member] = nil
             return forget(through: read.indexes.upperBound)

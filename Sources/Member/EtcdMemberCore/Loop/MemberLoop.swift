@@ -384,8 +384,7 @@ package final class MemberLoop {
                 pending.expiredLeases += core.attendToLeases(now: now, settled: renewals.clock.settled)
                 pending.attendsToLeases = true
                 run { storeV2.expireKeys(timeOfDay: timeOfDay, &$0) }
-            case .purge:
-                pending.backendWork.append(.purge(snapshotIndex: core.savedSnapshotIndex, needed: core.neededLog))
+            case .purge: pending.backendWork.append(core.planPurge())
             case .compaction: return
             }
         }
