@@ -73,7 +73,8 @@ final class KubernetesLoad: Sendable {
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for number in watches.indices { group.addTask { try await self.follow(number) } }
                 group.addTask { try await self.rotateLeases() }
-                group.addTask { try await self.read() }
+                group.addTask { try await self.list() }
+                group.addTask { try await self.countEvents() }
                 group.addTask { try await self.compact() }
                 group.addTask {
                     try await self.pace()
@@ -223,8 +224,8 @@ final class KubernetesLoad: Sendable {
         }
     }
 
-    /// Lists the pods of one namespace each second, and counts the events.
-    private func read() async throws {
+    /// Lists the pods of one namespace each second.
+    private func list() async throws {
         let pods = plan.mix[.pods]
         for second in 0... {
             try await Task.sleep(until: began + .seconds(second))
@@ -237,10 +238,18 @@ final class KubernetesLoad: Sendable {
                     throw Shortfall(
                         .correctness, "a list has \(pairs.count) of \(pods.count(inNamespace: number)) pods")
                 }
-                // Once an interval for each watcher, evenly spread.
-                if second * plan.watchers % Self.countInterval < plan.watchers {
-                    _ = try await store.etcd.count(.prefix(plan.mix[.events].prefix))
-                }
+            } catch let error as EtcdError {
+                count(error)
+            }
+        }
+    }
+
+    /// Once an interval for each watcher, evenly spread. No list waits for a count, as none of an API server does.
+    private func countEvents() async throws {
+        for number in 0... {
+            try await Task.sleep(until: began + Duration.seconds(number * Self.countInterval) / plan.watchers)
+            do {
+                _ = try await store.etcd.count(.prefix(plan.mix[.events].prefix))
             } catch let error as EtcdError {
                 count(error)
             }
