@@ -158,9 +158,16 @@ public final class Store {
                 let range = KeyRange(start: start, end: end)
                 if range.isEmpty { return nil }
                 let main = currentRevision + 1
+                var deleted: [(key: KeyBytes, previous: KeyState)] = []
                 let next = index.tombstones(
                     from: start, to: range.bound, main: main, sub: Int64(before), limit: limit
-                ) { key, previous in note(deletionOf: key.bytes, previous, main: main) }
+                ) { key, previous in deleted.append((key, previous)) }
+                // Only the file has their leases.
+                let leased = deleted.filter(\.previous.isLeased).map {
+                    (key: $0.previous.revisionKey, bytes: $0.previous.storedCount)
+                }
+                if leased.count > 1 { backend.view().fetch(leased) }
+                for (key, previous) in deleted { note(deletionOf: key.bytes, previous, main: main) }
                 return next.map { [UInt8]($0.bytes) }
             }
         }
