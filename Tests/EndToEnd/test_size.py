@@ -1,10 +1,12 @@
 """Costs follow what has changed, not the size of the store. They are counted in bytes, at one and at ten times the size."""
 
+import contextlib
 import os
 from pathlib import Path
 
 import pytest
 
+from harness import slow_reads
 from harness.cluster import GO, OURS
 from harness.waiting import wait_until
 from test_repair import database, reconnect
@@ -31,6 +33,12 @@ def mapped(member) -> int:
     parts = Path(f"/proc/{member.process.pid}/smaps").read_text().split(f"{database(member)}\n")[1:]
     assert parts
     return sum(int(part.split("Rss:")[1].split()[0]) << 10 for part in parts)
+
+
+def major_faults(member, thread: str) -> int:
+    stats = [(task / "stat").read_text() for task in Path(f"/proc/{member.process.pid}/task").iterdir()]
+    (stat,) = [stat for stat in stats if f"({thread})" in stat]
+    return int(stat.rsplit(")", 1)[1].split()[9])
 
 
 def compact(member) -> int:
@@ -65,6 +73,21 @@ def test_a_compaction_of_every_second_change_hardly_grows_the_file(cluster_with,
     member.ask("KV.Compact", revision=2, physical=True)
     before = member.ask("Maintenance.Status").dbSize
     assert compact(member) < 1.15 * before
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="it takes another process's pages")
+def test_the_thread_of_all_watchers_does_not_read_uncached_history(cluster_with):
+    (member,) = cluster_with(OURS).members
+    write(member, range(6_000), size=12_000)
+    member.ask("KV.Compact", revision=2, physical=True)
+    slow_reads.uncache(member.process.pid, database(member))
+    member.ask("KV.Range", key=b"k000000")
+    before = major_faults(member, "etcd-watch")
+    with contextlib.closing(member.client.watch()) as watch:
+        watch.created(key=b"k005000", start_revision=2)
+        assert len(watch.events(1)) == 1
+    # Of 15,000 pages. The member takes a moment to notice that its store is not cached.
+    assert major_faults(member, "etcd-watch") - before < 9_000
 
 
 @pytest.mark.parametrize(("keys", "kind"), [(1_000, OURS), (10_000, OURS), (1_000, GO)])

@@ -4,16 +4,33 @@ struct ColdEvents: Sendable {
     var history: any WatchHistory
 }
 
-/// The next responses of one stream, to be completed on a thread that may wait for the disk.
+/// Work for watchers, to be run on a thread that may wait for the disk.
 package struct ColdRead: Sendable {
     /// The values of so many events are asked of the disk together.
     private static let group = 256
 
-    fileprivate let stream: WatchStreamID
-    fileprivate var deliveries: [WatchDelivery]
+    enum Work {
+        /// Completes the next responses of one stream.
+        case responses(WatchStreamID, [WatchDelivery])
+        /// Brings the next step of a scan into the system's cache.
+        case history(HistoryScan, any WatchHistory, bytes: Int)
+    }
+
+    let work: Work
 
     package func run() -> ColdRead {
-        var done = self
+        switch work {
+        case .responses(let stream, let deliveries): return ColdRead(work: .responses(stream, completed(deliveries)))
+        case .history(let scan, let history, let bytes):
+            // The step itself reports what is wrong.
+            _ = try? history.changes(from: scan.cursor, through: history.currentRevision, byteLimit: bytes) { _, _, _ in
+            }
+            return self
+        }
+    }
+
+    private func completed(_ deliveries: [WatchDelivery]) -> [WatchDelivery] {
+        var done = deliveries
         let cold = deliveries.compactMap(\.cold)
         // These are hints, so the newest view serves for all.
         var (unfetched, ahead) = (cold.flatMap(\.changes)[...], 0)
@@ -29,7 +46,7 @@ package struct ColdRead: Sendable {
                 ahead -= 1
                 body += EventBatch.encode(change, withPrevious: true, history: events.history)
             }
-            (done.deliveries[place].body, done.deliveries[place].cold) = (body, nil)
+            (done[place].body, done[place].cold) = (body, nil)
         }
         return done
     }
@@ -45,7 +62,8 @@ package struct ColdResponses {
     package init() {}
 
     package mutating func finish(_ read: ColdRead) {
-        released += read.deliveries + (waiting.removeValue(forKey: read.stream) ?? [])
+        guard case .responses(let stream, let deliveries) = read.work else { return }
+        released += deliveries + (waiting.removeValue(forKey: stream) ?? [])
     }
 
     /// Takes the hub's next responses. Returns those to send now, and the reads to run and then to ``finish(_:)``.
@@ -62,6 +80,6 @@ package struct ColdResponses {
                 ready.append(delivery)
             }
         }
-        return (ready, begun.map { ColdRead(stream: $0, deliveries: waiting.updateValue([], forKey: $0) ?? []) })
+        return (ready, begun.map { ColdRead(work: .responses($0, waiting.updateValue([], forKey: $0) ?? [])) })
     }
 }

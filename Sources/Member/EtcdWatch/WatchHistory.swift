@@ -30,6 +30,8 @@ package protocol WatchHistory: Sendable {
     /// that revision is compacted away.
     func previous(of key: [UInt8], before revision: Int64) -> [UInt8]?
 
+    /// Whether the changes from `revision` on can probably be read without waiting for the disk.
+    func isCached(from revision: Int64) -> Bool
     /// The length of the pair that `change` has replaced, if reading it would wait for the disk.
     func coldCount(before change: WatchChange) -> Int?
     /// Has the disk read the pairs that `changes` have replaced, together.
@@ -37,6 +39,7 @@ package protocol WatchHistory: Sendable {
 }
 
 extension WatchHistory {
+    package func isCached(from revision: Int64) -> Bool { true }
     package func coldCount(before change: WatchChange) -> Int? { nil }
     package func fetchPrevious(of changes: ArraySlice<WatchChange>) {}
 

@@ -36,6 +36,7 @@ package final class WatchHub {
     var awaitingRevision: [Int32] = []
     var batch = EventBatch()
     var output: [WatchDelivery] = []
+    var reads: [ColdRead] = []
     var chains: [Int32] = []
 
     /// The revision up to which synced watchers have got everything.

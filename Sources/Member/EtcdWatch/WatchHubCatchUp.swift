@@ -2,15 +2,28 @@
 
 /// A pass over the history for the watchers of one index.
 struct HistoryScan {
+    enum Fetch { case underWay, done }
+
     /// The index that holds them.
     var index: Int
     /// The first revision that the scan has not read.
     var cursor: Int64
+    /// Of its next step from the disk, by a ``ColdRead``.
+    var fetch: Fetch?
 }
 
 extension WatchHub {
     /// Whether there are lagging watchers that could continue.
-    package var needsCatchUp: Bool { !scans.isEmpty || !continuing.isEmpty }
+    package var needsCatchUp: Bool { scans.contains { $0.fetch != .underWay } || !continuing.isEmpty }
+
+    /// Takes out the reads that scans wait for, each to be run and then to ``finish(_:)``.
+    package func drainReads() -> [ColdRead] { exchange(&reads, with: []) }
+
+    package func finish(_ read: ColdRead) {
+        guard case .history(let scan, _, _) = read.work, let place = scans.firstIndex(where: { $0.index == scan.index })
+        else { return }
+        scans[place].fetch = .done
+    }
 
     /// Sends the next fragment of a response that is in progress, and reads a bounded part of history for one of the
     /// scans and delivers its events.
@@ -33,7 +46,12 @@ extension WatchHub {
         if scans[turn].cursor <= through, indexes[scans[turn].index].members.count > 0 {
             // What is read goes out as one response.
             let bytes = pendingBytes > options.crowdByteLimit ? min(byteBudget, allowance) : byteBudget
-            try read(turn, through: through, history: history, byteBudget: bytes)
+            if scans[turn].fetch.take() == .done || history.isCached(from: scans[turn].cursor) {
+                try read(turn, through: through, history: history, byteBudget: bytes)
+            } else {
+                scans[turn].fetch = .underWay
+                reads.append(ColdRead(work: .history(scans[turn], history, bytes: max(1, bytes))))
+            }
         }
         nextScan = turn + 1
         if scans[turn].cursor > currentRevision || indexes[scans[turn].index].members.count == 0 { finish(turn) }
@@ -69,6 +87,7 @@ extension WatchHub {
         for offset in 0..<scans.count {
             let number = (nextScan + offset) % scans.count
             let scan = scans[number]
+            guard scan.fetch != .underWay else { continue }
             if scan.cursor <= through || scan.cursor > currentRevision || indexes[scan.index].members.count == 0 {
                 return number
             }

@@ -83,8 +83,8 @@ public struct BackendView: Sendable {
     private func forEachInFile(
         from start: RevisionKey, _ body: (RevisionKey, UnsafeRawBufferPointer) -> Bool
     ) throws(BackendError) -> Bool {
-        // Hashes and starts read everything. Watchers read what is recent, and thus cached.
-        var cursor = start.main == 0 ? file.keyBucket.scanningCursor() : file.keyBucket.cursor()
+        // Hashes and starts read everything. Watchers mostly read what is cached.
+        var cursor = start.main == 0 || isCold ? file.keyBucket.scanningCursor() : file.keyBucket.cursor()
         do throws(BoltError) {
             // A search for the first revision would pass over a damaged key that sorts before it.
             let isAll = start.main == 0 && start.sub == 0

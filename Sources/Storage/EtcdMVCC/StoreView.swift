@@ -230,6 +230,14 @@ public final class StoreView: Sendable {
         return state.storedCount
     }
 
+    /// Whether the changes from `revision` on seem to be cached, by samples that lie the closer the nearer they are to it.
+    package func isHistoryCached(from revision: Int64) -> Bool {
+        guard isCold else { return true }
+        let first = max(0, revision)
+        return sequence(first: max(0, currentRevision - first)) { $0 > 0 ? $0 / 2 : nil }
+            .allSatisfy { backend.isCached(RevisionKey(main: first + $0, sub: 0)) }
+    }
+
     /// Has the disk read the key-values together.
     package func fetch(_ wanted: [(key: [UInt8], revision: Int64)]) {
         backend.fetch(wanted.compactMap(state).map { ($0.revisionKey, $0.storedCount) })

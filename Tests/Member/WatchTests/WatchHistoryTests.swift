@@ -10,6 +10,9 @@ import Testing
         var compactedRevision: Int64 = 0
         var entries: [(revision: Int64, bytes: [UInt8])]
         var next: Int64 = 5
+        var isCold = false
+
+        func isCached(from revision: Int64) -> Bool { !isCold }
 
         func changes(
             from: Int64, through: Int64, byteLimit: Int,
@@ -32,6 +35,18 @@ import Testing
         hub.create(request, on: WatchStreamID(1))
         _ = hub.drainOutput()
         return hub
+    }
+
+    @Test func aScanLeavesUncachedHistoryToAnotherThread() throws {
+        let hub = laggingHub()
+        let history = DamagedHistory(entries: [(2, Self.sound)], isCold: true)
+        for _ in 0..<2 { #expect(try hub.catchUpStep(history: history) == false) }
+        let reads = hub.drainReads()
+        #expect(reads.count == 1 && !hub.needsCatchUp && hub.drainOutput().isEmpty)
+        for read in reads { hub.finish(read.run()) }
+        #expect(hub.needsCatchUp)
+        try hub.catchUpStep(history: history)
+        #expect(hub.drainOutput().map(\.eventCount) == [1] && hub.slowWatcherCount == 0)
     }
 
     @Test func eachKindOfDamageIsNamed() {

@@ -43,6 +43,8 @@ struct StoreHistory: WatchHistory {
         if let failure { throw failure }
     }
 
+    func isCached(from revision: Int64) -> Bool { view.isHistoryCached(from: revision) }
+
     func coldCount(before change: WatchChange) -> Int? { view.coldCount(of: change.key, at: change.revision - 1) }
 
     func fetchPrevious(of changes: ArraySlice<WatchChange>) { view.fetch(changes.map { ($0.key, $0.revision - 1) }) }

@@ -136,7 +136,9 @@ package final class WatchLoop {
             hub.commit(revision: view.currentRevision, changes: changes, history: history(view))
         case .missed(let view): hub.gap(currentRevision: view.currentRevision, history: history(view))
         case .access(let state): access.change(to: state)
-        case .read(let read): cold.finish(read)
+        case .read(let read):
+            cold.finish(read)
+            hub.finish(read)
         }
     }
 
@@ -150,6 +152,7 @@ package final class WatchLoop {
         }
         if hub.needsCatchUp { catchUp(newest()) }
         (pending.deliveries, pending.reads) = cold.pass(hub.drainOutput())
+        pending.reads += hub.drainReads()
         defer { pending = Orders() }
         return pending
     }
