@@ -239,8 +239,11 @@ package struct Autopilot {
     }
 
     private mutating func disarming(_ situation: Situation, _ pace: AutopilotPace) -> [Action] {
-        // An alarm in the name of no member was raised by hand, to stop writes.
+        // An alarm in the name of no member came with a backup, or was raised by hand to stop writes. Only a person knows which.
         let raised = alarms.raised.filter { peers[$0.memberID] != nil || situation.removed.contains($0.memberID) }
+        if raised.isEmpty, let alarm = alarms.raised.first {
+            obstacle = obstacle ?? AutopilotObstacle(kind: .unmanaged, member: alarm.memberID)
+        }
         guard !raised.isEmpty, proposals.disarmings == 0 else { return [] }
         for member in situation.members {
             var kind = AutopilotObstacle.Kind.unhealthy

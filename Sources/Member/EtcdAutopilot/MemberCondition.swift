@@ -91,7 +91,7 @@ package struct AutopilotObstacle: Equatable, Sendable {
         case retention
         /// The member is down, behind or damaged.
         case unhealthy
-        /// The member is upstream etcd, or is full and runs without `--autopilot`.
+        /// The member is upstream etcd, is full and runs without `--autopilot`, or has never been in this cluster.
         case unmanaged
         /// The member has no room, and neither compaction nor defragmentation has made any.
         case full

@@ -83,7 +83,8 @@ import Testing
             ({ $0.responses[3] = .foreign }, blocked(.unmanaged)),
             ({ $0.responses[3] = .failed }, blocked(.unhealthy)),
             ({ $0.conditions[3]?.appliedIndex = 49 }, []),
-            ({ $0.situation.alarms = [Alarm(memberID: 0, kind: .noSpace)] }, []),
+            ({ $0.situation.alarms = [Alarm(memberID: 0, kind: .noSpace)] }, blocked(.unmanaged, 0)),
+            ({ $0.situation.alarms = [Alarm(memberID: 9, kind: .noSpace)] }, blocked(.unmanaged, 9)),
             ({ $0.situation.alarms.append(Alarm(memberID: 2, kind: .corrupt)) }, blocked(.unhealthy, 2)),
         ]
         for (change, expected) in cases {

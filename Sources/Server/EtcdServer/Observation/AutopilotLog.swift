@@ -64,7 +64,10 @@ struct AutopilotLog {
             ("the retention forbids a compaction", "raise --quota-backend-bytes or lower --autopilot-retention")
         case .unhealthy: ("a member is down, behind or corrupt", "start, repair or remove the member")
         case .unmanaged:
-            ("a member runs without the autopilot", "run `etcdctl defrag` on it, then `etcdctl alarm disarm`")
+            (
+                "a member runs without the autopilot, or NOSPACE names none of this cluster, as after a restore",
+                "run `etcdctl defrag` on a member that is full, then `etcdctl alarm disarm`"
+            )
         case .full: ("a member has no room", "delete keys or raise --quota-backend-bytes; check its free disk space")
         }
     }
