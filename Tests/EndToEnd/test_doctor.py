@@ -196,6 +196,21 @@ def change_value(member: ClusterMember) -> None:
     member.start()
 
 
+def test_the_hash_of_an_earlier_compaction_is_not_taken_for_the_store(cluster_with):
+    cluster = cluster_with(OURS, "3.5", "3.5")
+    first, _, odd = cluster.members
+    revision = first.put("key", "the right value").header.revision
+    first.ask("KV.Compact", revision=revision, physical=True)
+    for member in cluster.members:
+        wait_until(lambda member=member: "finished scheduled compaction" in member.log(), "the compaction")
+    assert Report([first.endpoint]).code == 0
+    with (odd.data_dir / "member/snap/db").open("r+b") as file:
+        for found in re.finditer(b"the right value", file.read()):
+            file.seek(found.start())
+            file.write(b"the wrong value")
+    assert f"differ in their keys: {odd.name} (" in repr(Report([first.endpoint]))
+
+
 def test_the_commands_mend_a_leader_whose_data_differs(cluster_with, directory):
     cluster = cluster_with("3.5", "3.5", "3.5")
     odd, other, _ = cluster.members

@@ -58,6 +58,9 @@ extension Surveyor {
         let before = await each(sources) { await status(of: $0).value }.compactMap(\.self)
         let (highest, committed) = (before.map(\.revision).max() ?? 0, before.map(\.committed).max() ?? 0)
         let revisions = await byMember(sources) { await caughtUp($0, committed: committed).map(\.revision) }
+        let isIdle = revisions.allSatisfy { id, revision in
+            revision.value.map { $0 <= facts.extents[id]?.revision ?? highest } ?? true
+        }
         for case (let id, .success(let revision)) in revisions { facts.extents[id] = StoreExtent(revision: revision) }
         if aspects.contains(.revision) {
             let reached = revisions.mapValues { $0.map { Set($0 >= highest ? ["the highest"] : []) } }
@@ -66,7 +69,7 @@ extension Surveyor {
         let voters = sources.filter { !$0.isLearner }
         // First, since a compaction may soon pass the revision.
         if aspects.contains(.keys) {
-            facts.hashes.append(await hashes(voters, revisions, highest, attempt: facts.hashes.count, deadline))
+            facts.hashes.append(await hashes(voters, revisions, highest, isIdle: isIdle, deadline))
         }
         // etcd sends that call through the log, where it would end a member of 3.4.
         let view = ClusterView(facts)
@@ -89,8 +92,10 @@ extension Surveyor {
     }
 
     /// The hashes at the newest revision that most have. One that lacks revisions must not shorten what the others compare.
+    ///
+    /// - Parameter isIdle: whether no revision was made since the attempt before, or since this first one began.
     private func hashes(
-        _ voters: [Source], _ revisions: [UInt64: Observed<Int>], _ highest: Int, attempt: Int,
+        _ voters: [Source], _ revisions: [UInt64: Observed<Int>], _ highest: Int, isIdle: Bool,
         _ deadline: ContinuousClock.Instant
     ) async -> [UInt64: Observed<StoreHash>] {
         let known = voters.compactMap { revisions[$0.id]?.value }
@@ -101,9 +106,9 @@ extension Surveyor {
             guard let own = revisions[voter.id]?.value, own >= common else {
                 return .failure(Obstacle(.refusal, "it lacks revision \(common)"))
             }
-            // etcd refuses to hash at the revision of its last compaction, unless that is asked for as the latest. In a
-            // busy cluster the latest is not the same for long, so attempts take turns.
-            let isLatest = attempt % 2 == 1 && known.allSatisfy { $0 <= common }
+            // For the revision of a compaction, members repeat the hash from then, however long ago that was, or refuse. Asked for
+            // the latest, they read their stores. In a busy cluster that is not the same for long, and `common` is new.
+            let isLatest = isIdle && known.allSatisfy { $0 <= common }
             let timeout = max(deadline - .now, calls.timeout)
             return await calls.hash(voter.url, of: voter.member, at: isLatest ? 0 : common, timeout: timeout)
         }
