@@ -275,6 +275,7 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
             commands: saveAndReplaceC
         ) {
             $0.raise("memberID:2 alarm:NOSPACE ")
+            $0.status(2) { ($0.size, $0.sizeInUse) = (1_500_000_000, 1_500_000_000) }
             $0.reach([70, 70, 67])
         },
         Case(
@@ -297,13 +298,20 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
                 "\(all) compact --physical 70 --command-timeout=10m",
                 "http://b:2379,http://c:2379,http://a:2379 defrag --command-timeout=10m", "\(all) alarm disarm",
             ]
-        ) { $0.status(1, 2, 3) { $0.errors = ["memberID:2 alarm:NOSPACE "] } },
+        ) {
+            $0.raise("memberID:2 alarm:NOSPACE ")
+            $0.status(2) { ($0.size, $0.sizeInUse) = (1_500_000_000, 1_500_000_000) }
+        },
+        Case("NOSPACE is left over", ["critical alarms"], exit: 2, commands: ["\(all) alarm disarm"]) {
+            $0.raise("memberID:9 alarm:NOSPACE ")
+        },
         Case(
             "NOSPACE, and nothing to compact", ["critical alarms 1"], exit: 2,
             commands: ["http://a:2379 defrag --command-timeout=10m", "http://a:2379 alarm disarm"]
         ) {
             $0 = .healthy(1)
-            $0.status(1) { $0.errors = ["memberID:1 alarm:NOSPACE "] }
+            $0.raise("memberID:1 alarm:NOSPACE ")
+            $0.status(1) { ($0.size, $0.sizeInUse) = (1_500_000_000, 1_500_000_000) }
             $0.metrics(1) { $0.compactedRevision = 70 }
         },
         Case(
@@ -417,6 +425,16 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
         let diagnosis = Diagnosis(facts, commands: CommandWriter())
         #expect(diagnosis.level == .critical && diagnosis.findings.allSatisfy { $0.commands.count <= 1 })
         return diagnosis.findings.flatMap(\.commands)
+    }
+
+    @Test func aDisputeIsShownWithoutTheListOfMembers() {
+        var facts = ClusterFacts.healthy()
+        let json = #"{"member":"1","cluster":"c1","dataDirectory":"/a","state":"disputed","opponents":["2"]}"#
+        facts.standings = [MemberStanding(json: Array(json.utf8))].compactMap(\.self)
+        for place in facts.endpoints.indices { facts.endpoints[place].members = .failure(Self.timeout) }
+        let findings = Diagnosis(facts, commands: CommandWriter()).findings
+        #expect(findings.contains { $0.check == .members && $0.level == .critical && $0.member == 1 })
+        #expect(findings.flatMap(\.commands).isEmpty)
     }
 
     @Test func eachChoiceInADisputeCanWork() {

@@ -33,12 +33,15 @@ extension Examination {
         let others = opponents.isEmpty ? "another member" : opponents.map { described([$0]) }.joined(separator: ", ")
         let lead =
             "\(described([member])) refuses clients: it differs from \(others), and no majority shows which is right."
+        guard view.isListed else {
+            return offer(member, "\(lead) Which choices can work depends on the list of the members.", [])
+        }
         // A store is given only by a quorum that runs and agrees, and those who share this member's will not.
         let donors = view.voters.filter {
             $0.standing?.opponentIDs.contains(where: standing.opponentIDs.contains) != true
         }
         let silent = view.voters.filter { !$0.takesPart }
-        if !view.isListed || donors.count(where: \.takesPart) >= ClusterView.quorum(of: view.voters.count) {
+        if donors.count(where: \.takesPart) >= ClusterView.quorum(of: view.voters.count) {
             offer(
                 member, "\(lead) If the data of \(name) is the wrong one, let it give way; it keeps its file.",
                 deciding("--give-way", member, standing))

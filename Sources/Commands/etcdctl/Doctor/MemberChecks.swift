@@ -12,7 +12,9 @@ extension Examination {
             }
             add(.unchecked, "No list of the members (\(reasons.joined(separator: "; "))). Give all as --endpoints.")
         }
-        for member in view.members where view.isListed || member.isUnderRepair { examine(member) }
+        for member in view.members where view.isListed || member.isUnderRepair || member.awaitsDecision {
+            examine(member)
+        }
         conclude("All respond: \(Self.names(view.members)).")
     }
 
@@ -195,7 +197,8 @@ extension Examination {
                 .critical,
                 "No endpoint serves, and several members are under repair: \(view.members.map { described([$0]) }.joined(separator: ", ")). "
                     + "Give all as --endpoints. If these are a majority, no repair can end by itself: stop all, look at each db with "
-                    + "etcdutl export, and start the member with the right data once with --force-new-cluster.")
+                    + "etcdutl export, and start the member with the right data once with --force-new-cluster. That takes a whole "
+                    + "file: if all are corrupt, restore a backup, or what etcdutl salvage saves.")
         }
         guard !view.undecided.contains(where: { $0.standing?.isDisputed == true }) else {
             return add(

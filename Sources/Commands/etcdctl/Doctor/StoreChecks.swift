@@ -18,6 +18,8 @@ extension Examination {
     /// The shares of the quota from which there is a warning, and from which writes are about to stop.
     private static let nearlyFull = 0.8
     private static let full = 0.95
+    /// Below this share NOSPACE is left from before a restore, a defragmentation or a larger quota, and the history can stay.
+    private static let roomy = 0.5
     /// New data fills free pages, so defragmenting pays only if they are half of the file, and this many bytes.
     private static let leastWaste = 100_000_000.0
 
@@ -36,6 +38,11 @@ extension Examination {
             // Nothing can be compacted, and disarming clears all alarms.
             case "NOSPACE" where alarms["CORRUPT"] != nil:
                 add(.critical, only, "\(lead). Mend CORRUPT first, and run the doctor again.")
+            case "NOSPACE" where view.isListed && view.members.allSatisfy(Self.hasRoom):
+                add(
+                    .critical, only,
+                    "\(lead): puts are refused. Every database has room: disarm it, unless it was raised to stop writes.",
+                    alarms.count == 1 ? disarm : [])
             case "NOSPACE":
                 add(
                     .critical, only,
@@ -52,6 +59,11 @@ extension Examination {
             }
         }
         if findings.isEmpty { add(.ok, "None is raised.") }
+    }
+
+    private static func hasRoom(_ member: MemberView) -> Bool {
+        guard let size = member.state?.size, let quota = member.quota else { return false }
+        return quota < 0 || Double(size) < Double(quota) * roomy
     }
 
     var isCorruptRaised: Bool {
@@ -76,8 +88,7 @@ extension Examination {
 
     mutating func quota() {
         let stores = known("quota", hint: Self.metricsHint) { member -> (state: MemberState, quota: Int)? in
-            let quota = [member.state?.quota, member.metrics?.state.quota].compactMap { $0 }.first { $0 != 0 }
-            return member.state.flatMap { state in quota.map { (state, $0) } }
+            member.state.flatMap { state in member.quota.map { (state, $0) } }
         }
         var fullest = 0.0
         for (member, (state, quota)) in stores where quota > 0 {

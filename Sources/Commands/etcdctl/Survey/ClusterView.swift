@@ -108,6 +108,8 @@ struct MemberView {
     var status: MemberState? { endpoint?.status.value }
     /// Metrics need no login, which is impossible on a learner or without a quorum. Under repair they only name the member.
     var state: MemberState? { status ?? (isUnderRepair ? nil : metrics?.state) }
+    /// Negative for none.
+    var quota: Int? { [state?.quota, metrics?.state.quota].compactMap { $0 }.first { $0 != 0 } }
     var isUnderRepair: Bool { metrics?.isUnderRepair == true || standing?.hasWithdrawn == true }
     var awaitsDecision: Bool { standing.map { $0.isDisputed || $0.isUndecided } ?? false }
     fileprivate var term: UInt64 { state?.term ?? 0 }
