@@ -31,6 +31,8 @@ package struct LineEnd: Equatable, Sendable {
     var reached: BackupHeader?
     /// The log files that were listed to find the end.
     var logFiles = 0
+    /// Without `head`: the first entry of the newest log file, as its name says.
+    var named: UInt64 = 0
 
     package init(line: BackupLine, head: BackupHeader?, hasBase: Bool) {
         (self.line, self.head, self.hasBase) = (line, head, hasBase)
@@ -40,6 +42,8 @@ package struct LineEnd: Equatable, Sendable {
     var last: BackupHeader { head ?? reached ?? line.opening }
     package var start: Moment { line.opening.end }
     package var end: Moment { last.end }
+    /// An index that the line has reached, also if its files cannot be read.
+    var reach: UInt64 { max(end.index, named) }
 }
 
 /// The lines at a URL, and their files. Begin here; ``Shipper`` and ``Upkeep`` decide what is written, and
@@ -194,7 +198,9 @@ package struct BackupArchive: Sendable {
         } catch BackupError.missing(let name) {
             throw ObjectStoreError(.transient, "\(name) was removed while the backup was listed")
         } catch is BackupError {
-            return LineEnd(line: line, head: nil, hasBase: hasBase)
+            var end = LineEnd(line: line, head: nil, hasBase: hasBase)
+            end.named = newest.first
+            return end
         }
     }
 

@@ -132,6 +132,17 @@ import Testing
         #expect(names("000001/base").count == 2)
     }
 
+    /// As when one member has written a line without the key for a while, and the others have gone on in theirs.
+    @Test(arguments: [(8, false), (13, false), (14, true)] as [(UInt64, Bool)])
+    func aLineThatCannotBeReadIsPassedOnlyAsFarAsItsNamesGo(newest: UInt64, goesFurther: Bool) throws {
+        site.store.objects[try site.archive.line(1).name(of: .log(first: newest))] = []
+        for name in names("000001/") where name != "000001/line" { site.store.objects[name] = [0] }
+        let catalog = try BackupCatalog(site.archive)
+        #expect((try? catalog.line(for: .newest).line.number) == (goesFurther ? nil : 2))
+        let standby = try Succession(catalog, own: 2, origin: catalog.lines[1].end.last, wanted: nil)
+        #expect((standby.doubt != nil) == goesFurther)
+    }
+
     @Test func aLineMayBeDeletedButMustNotVanish() throws {
         _ = try site.archive.remove(1)
         #expect(!complains())

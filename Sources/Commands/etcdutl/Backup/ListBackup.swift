@@ -53,6 +53,9 @@ enum ListBackup {
                     earlier.line.number, (contents.span?.from ?? opening.end).index > earlier.end.index
                 )
                 note = gap ? "after a gap: line \(number) ends at \(earlier.end)" : "continues line \(number)"
+            } else if let heir = catalog.heirs(of: contents.end).first(where: { $0.line.number < contents.line.number })
+            {
+                note = "its history goes on in timeline \(heir.line.number)"
             } else if let fork = opening.parent,
                 let source = catalog.lines.first(where: { $0.line.opening.lineID == fork.lineID }),
                 source.line.opening.clusterID != opening.clusterID

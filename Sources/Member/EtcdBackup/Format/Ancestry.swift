@@ -21,6 +21,8 @@ struct Ancestry {
     func ancestors(of later: LineEnd, among candidates: [LineEnd]) -> [LineEnd] {
         let recorded = lines(leadingTo: [later.line.opening, later.last])
         return candidates.filter { earlier in
+            // Without its key only a line's opening can be read, and having passed that says nothing about its end.
+            guard earlier.reach <= later.reach else { return false }
             let isOlder = earlier.line.number < later.line.number
             guard earlier.last.history != nil else { return isOlder && later.beginsAfter(earlier) }
             // One whose end cannot be read may have gone further. Of two that end alike, the newer is written on.

@@ -203,6 +203,10 @@ package struct BackupCatalog {
 
     /// `reason`, and what there is.
     func refusal(_ reason: String) -> BackupError {
-        .refused(([reason] + lines.map { "  " + $0.summary }).joined(separator: "\n"))
+        let rows = lines.map { contents in
+            let causes = contents.isUnreadable ? contents.problems.prefix(1).map(\.description) : []
+            return "  " + ([contents.summary] + causes.filter { !reason.contains($0) }).joined(separator: ": ")
+        }
+        return .refused(([reason] + rows).joined(separator: "\n"))
     }
 }

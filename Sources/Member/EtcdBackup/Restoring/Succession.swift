@@ -28,7 +28,11 @@ struct Succession {
         let next = tips.count == 1 ? tips[0] : undecided
         line = next
         keepsHistory = next == own || heirs.contains { $0.line.number == next }
-        let rivals = wanted == nil ? catalog.tips(among: catalog.lines).map(\.line.number).filter { $0 > own } : tips
+        // A line that cannot be read may be where the standby's own history goes on.
+        let others = catalog.tips(among: catalog.lines).filter {
+            $0.line.number > own || $0.end.head == nil && origin?.continues($0.line.opening) == true
+        }
+        let rivals = wanted == nil ? others.map(\.line.number) : tips
         if let other = rivals.last(where: { $0 != next }) {
             doubt = catalog.refusal(
                 "timeline \(other) is another history than this standby's; choose one with --timeline")
