@@ -137,6 +137,20 @@ def test_no_member_starts_after_a_restore_that_was_refused(backing_up, member_wi
     assert [path.name for path in member.data_dir.iterdir()] == ["member"]
 
 
+@pytest.mark.parametrize(("path", "is_mounted"), [("etcd", True), ("nfs/backups/etcd", False), ("planned/etcd", False)])
+def test_a_backup_that_is_not_mounted_does_not_pass_for_none(directory, path, is_mounted):
+    for name in ("nfs", "planned"):
+        (directory / name).mkdir()
+    (directory / "etc").mkdir()
+    (directory / "etc/fstab").write_text(f"server:/backups {directory}/planned nfs\n")
+    restore = [settings.ETCDUTL_UNDER_TEST, "backup", "restore", f"file://{directory}/{path}", "--data-dir", directory / "data"]
+    done = subprocess.run(
+        ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc && exec "$@"', directory / "etc", *restore],
+        capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 1 and "mount it" in done.stderr, done
+    assert (directory / "data/member").is_file() == (not is_mounted)
+
+
 def test_a_takeover_drops_no_writes_that_it_cannot_read(with_standby, url, directory):
     typed(with_standby, "put b 1")
     with_standby.stop()

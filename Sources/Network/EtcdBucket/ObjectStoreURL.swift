@@ -50,6 +50,11 @@ package struct ObjectStoreURL: Sendable, Equatable, CustomStringConvertible {
     /// Nil for a bucket.
     package var directory: String? { if case .directory(let path) = place { path } else { nil } }
 
+    /// Whether this names a directory that no member has created yet, as opposed to one that is not mounted.
+    package var isUncreated: Bool {
+        directory.map { DirectoryStore(root: $0, access: .read, sparing: []).isUncreated } ?? false
+    }
+
     package var description: String {
         switch place {
         case .directory(let path): "file://" + path.replacing("%", with: "%25").replacing("?", with: "%3F")
@@ -65,7 +70,7 @@ package enum ObjectStoreAccess: Sendable {
 }
 
 /// Checks the settings and returns the store, which it does not contact.
-/// - Parameter spared: directories whose file systems the store must not fill.
+/// - Parameter spared: paths whose disks the store must not fill. For a file, it leaves room for a second copy.
 package func openObjectStore(
     _ url: ObjectStoreURL, access: ObjectStoreAccess, sparing spared: [String] = [],
     environment: [String: String] = ProcessInfo.processInfo.environment

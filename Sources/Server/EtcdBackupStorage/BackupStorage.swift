@@ -37,7 +37,7 @@ extension BackupArchive {
     private static let keyFileLimit = 64 << 10
 
     /// The backup at `url`. This reads `keyFile`, unless that is empty, and does not touch the store.
-    /// - Parameter spared: directories whose file systems the backup must not fill.
+    /// - Parameter spared: paths whose disks the backup must not fill.
     package init(url: String, keyFile: String, access: ObjectStoreAccess, sparing spared: [String] = []) throws {
         let keys = keyFile.isEmpty ? nil : try Self.keys(in: keyFile)
         let store = try openObjectStore(ObjectStoreURL(url), access: access, sparing: spared)
@@ -66,10 +66,8 @@ extension BackupArchive {
             store: PatientStore(store, patience: patience) { warn("\($0); retrying for \(text)") }, codec: codec)
     }
 
-    /// Whether `url` names a directory that does not exist, as before a member has created it.
-    package static func isAbsent(url: String) -> Bool {
-        (try? ObjectStoreURL(url).directory).map { access($0, F_OK) != 0 && errno == ENOENT } ?? false
-    }
+    /// Whether `url` names a directory that no member has created yet.
+    package static func isUncreated(url: String) -> Bool { (try? ObjectStoreURL(url))?.isUncreated ?? false }
 
     private static func keys(in path: String) throws(BackupError) -> AgeKeys {
         do {

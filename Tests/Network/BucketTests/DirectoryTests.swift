@@ -38,6 +38,30 @@ final class DirectoryTests: Sendable {
         #expect(try store.names() == ["a"])
     }
 
+    @Test func onlyADirectoryThatAMemberWouldCreateCountsAsUncreated() throws {
+        func isUncreated(_ path: String) throws -> Bool { try ObjectStoreURL("file://" + path).isUncreated }
+        #expect(symlink(folder.path + "/unmounted/etcd", folder.path + "/link") == 0)
+        let paths = [root, root + "/below", folder.path + "/link", folder.path]
+        #expect(try paths.map(isUncreated) == [true, false, false, false])
+    }
+
+    @Test func roomIsLeftForASecondCopyOfTheDatabase() throws {
+        let database = folder.path + "/db"
+        let store = try openObjectStore(ObjectStoreURL("file://" + root), access: .write, sparing: [database])
+        #expect(try store.create("a", [1]) == .created)
+        // Sparse, and larger than what is free.
+        let size = try #require(Room(at: root)).free + (1 << 30)
+        #expect(close(creat(database, 0o600)) == 0 && truncate(database, size) == 0)
+        #expect(throws: ObjectStoreError.self) { try store.create("b", [1]) }
+    }
+
+    @Test func roomIsLeftWhereverItIsShared() {
+        let own = Room(device: 1, free: 1 << 30)
+        #expect(own.reserve(for: [Room(device: 1, free: 0, size: 7)]) == Room.forLog + 7)
+        #expect(own.reserve(for: [Room(device: 2, free: own.free - 4096, size: 7)]) == Room.forLog + 7)
+        #expect(own.reserve(for: [Room(device: 2, free: 1 << 29, size: 7)]) == nil)
+    }
+
     @Test(arguments: [
         ("/mnt/a b/etcd", "/mnt/a b"), ("/mnt/a b", "/mnt/a b"), ("/mnt/a bc", nil), ("/srv/x", nil), ("/old/x", nil),
     ])

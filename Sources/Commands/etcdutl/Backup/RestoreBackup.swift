@@ -200,7 +200,7 @@ struct RestoreBackup {
     /// Start scripts try a restore before there has ever been a backup, and then start a new member.
     func requireBackup() throws {
         guard !invocation.has(BackupOptions.kept) else { return }
-        if BackupArchive.isAbsent(url: invocation.arguments[0]) { try directory.release() }
+        if BackupArchive.isUncreated(url: invocation.arguments[0]) { try directory.release() }
         guard try archive.lineNumbers().isEmpty else { return }
         if try archive.keptNames().isEmpty { try directory.release() }
         throw BackupError.refused("there is no backup at this URL")

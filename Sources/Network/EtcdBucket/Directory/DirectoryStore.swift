@@ -9,8 +9,6 @@ import Synchronization
 final class DirectoryStore: ObjectStore {
     /// An incomplete file that nobody has locked or written for so many seconds is left from a crash.
     static let leftoverAge = 600
-    /// What stays free on a file system that a member uses too: several segments of its WAL.
-    private static let reserve = 256 << 20
 
     private struct State {
         var isCancelled = false
@@ -91,14 +89,12 @@ final class DirectoryStore: ObjectStore {
 
     /// Refuses `count` more bytes for `file` if a member needs the room.
     func checkRoom(for count: Int, in file: OpenFile) throws(ObjectStoreError) {
-        var (own, space) = (stat(), statvfs())
-        guard count > 0, !spared.isEmpty, fstat(file.descriptor, &own) == 0, fstatvfs(file.descriptor, &space) == 0,
-            Int(clamping: space.f_bavail) * Int(clamping: space.f_frsize) - count < Self.reserve,
-            spared.contains(where: { (try? OpenFile.status($0))?.st_dev == own.st_dev })
+        guard count > 0, !spared.isEmpty, let own = Room(at: file.path),
+            let reserve = own.reserve(for: spared.compactMap(Room.init(at:))), own.free - count < reserve
         else { return }
         throw ObjectStoreError(
             .transient,
-            "\(root) leaves the last \(Self.reserve >> 20) MiB of its disk to members: make room, or move the backup")
+            "\(root) leaves the last \(reserve >> 20) MiB of its disk to members: make room, or move the backup")
     }
 
     /// Whom root gives what it creates, so that a member can still read its backup; nil for other users.
@@ -148,6 +144,15 @@ final class DirectoryStore: ObjectStore {
 
     // MARK: The directory itself
 
+    /// Whether the directory is missing, and a member would create it. Otherwise a backup may be there once it is mounted.
+    var isUncreated: Bool {
+        var status = stat()
+        return lstat(root, &status) != 0 && errno == ENOENT && (try? OpenFile.status(parent))?.isDirectory == true
+            && (try? checkMounts()) != nil
+    }
+
+    private var parent: String { "/" + root.split(separator: "/").dropLast().joined(separator: "/") }
+
     private var gone: ObjectStoreError {
         ObjectStoreError(
             .transient, "\(root) was unmounted or emptied: mount it again, or create \(incomplete) to use it as it is")
@@ -181,7 +186,6 @@ final class DirectoryStore: ObjectStore {
 
     private func checkMounts() throws(ObjectStoreError) {
         let tables = ["/etc/fstab", "/proc/self/mounts"].map { (try? OpenFile.text($0)) ?? [] }
-        let parent = "/" + root.split(separator: "/").dropLast().joined(separator: "/")
         guard let resolved = realpath(root, nil) ?? realpath(parent, nil) else { return }
         defer { free(resolved) }
         if let point = MountTable.missing(above: String(cString: resolved), planned: tables[0], mounted: tables[1]) {

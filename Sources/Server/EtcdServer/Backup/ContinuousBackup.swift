@@ -12,7 +12,7 @@ import Synchronization
 /// Checks the flags of the backup, and returns what opens it. The executable supplies this, so that programs which embed a member need
 /// no libzstd.
 package typealias BackupOpener =
-    @Sendable (BackupSettings, _ memberDirectories: [String]) throws -> @Sendable () throws -> BackupArchive
+    @Sendable (BackupSettings, _ memberPaths: [String]) throws -> @Sendable () throws -> BackupArchive
 
 /// The two threads of a member's continuous backup: `etcd-backup` owns the ``Shipper``, and `etcd-upkeep` the ``Upkeep``, so that a
 /// long upload of a base delays no log file. The member's thread only adds to the journal.
@@ -62,7 +62,7 @@ final class ContinuousBackup: Sendable {
         guard !configuration.backup.url.isEmpty else { return nil }
         guard let open else { throw StartError("--backup-url is not available in an embedded member") }
         let paths = MemberPaths(configuration)
-        do { return try open(configuration.backup, [paths.data, paths.wal]) } catch {
+        do { return try open(configuration.backup, [paths.data, paths.wal, paths.database]) } catch {
             throw StartError("cannot use --backup-url: \(error)")
         }
     }
