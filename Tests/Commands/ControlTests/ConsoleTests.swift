@@ -73,4 +73,15 @@ struct ConsoleTests {
         let finding = try #require(overview.findings.first { $0.check == "backup" })
         #expect(overview.level == level && finding.level == level && finding.text.hasPrefix(text))
     }
+
+    @Test(arguments: [false, true])
+    func oneMembersBackupDoesNotHideAnothersFailure(isOnDuty: Bool) {
+        var facts = ClusterFacts.healthy()
+        facts.metrics(1) { $0.backup = .init(age: 0, revision: 69, isOnDuty: true) }
+        facts.metrics(2) { $0.backup = .init(age: 90, revision: 12, isOnDuty: isOnDuty) }
+        let findings = ClusterOverview(Diagnosis(facts, commands: CommandWriter())).findings.filter {
+            $0.check == "backup"
+        }
+        #expect(findings.map(\.level) == ["warning"] && findings.allSatisfy { $0.text.hasPrefix("b does not find") })
+    }
 }

@@ -5,7 +5,7 @@ extension Examination {
 
     mutating func backup() {
         let backups = view.members.compactMap { member in member.metrics?.backup.map { (member: member, state: $0) } }
-        // Only writers read files back. One that is cut off from the store does not matter while another writes.
+        // Only writers read files back. One that is cut off from the store is no emergency while another writes.
         guard let age = backups.filter(\.state.isOnDuty).map(\.state.age).min() ?? backups.map(\.state.age).min(),
             let revision = backups.map(\.state.revision).max()
         else { return }
@@ -19,7 +19,15 @@ extension Examination {
             )
         }
         guard age > Self.backupTolerance else {
-            if hasHoles { return }
+            // Where each member has a directory of its own, the others' backups say nothing about this one's.
+            let behind = backups.filter { $0.state.age > Self.backupTolerance }
+            for (member, state) in behind {
+                add(
+                    .warning,
+                    "\(member.label) does not find the changes of the last \(Int(state.age)) s at its --backup-url, "
+                        + "though another member does. Its log has the errors.")
+            }
+            if hasHoles || !behind.isEmpty { return }
             return add(revision > 0 ? .ok : .note, "\(restorable) \(writer ?? "No member writes it at the moment.")")
         }
         add(
