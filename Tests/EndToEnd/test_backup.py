@@ -124,7 +124,7 @@ def test_a_mistake_is_undone_and_clients_do_not_keep_their_caches(backing_up, me
     # A member that stops writes what it has.
     member.stop()
     restored = member_with(None, "--backup-url", url)
-    assert "would restore line 1 at revision 2 " in succeeds(
+    assert "would restore timeline 1 at revision 2 " in succeeds(
         "backup", "restore", url, "--data-dir", restored.data_dir, "--at-time", before, "--dry-run")
     assert not restored.data_dir.exists()
     succeeds("backup", "restore", url, "--data-dir", restored.data_dir, "--at-time", before)
@@ -134,11 +134,11 @@ def test_a_mistake_is_undone_and_clients_do_not_keep_their_caches(backing_up, me
         assert watch.next().compact_revision > seen
     backed_up(restored)
     first, second = lines(url)
-    assert first["note"] == "" and second["note"].startswith("restored from line 1 at index ")
+    assert first["note"] == "" and second["note"].startswith("restored from timeline 1 at index ")
     assert "choose one with --timeline" in utl("backup", "restore", url, "--dry-run").stderr
-    assert "would restore line 1 " in succeeds("backup", "restore", url, "--dry-run", "--at-revision", 2)
-    assert "deleted: line 1 " in succeeds("backup", "delete", url, "--line", 1)
-    assert "would restore line 2 " in succeeds("backup", "restore", url, "--dry-run")
+    assert "would restore timeline 1 " in succeeds("backup", "restore", url, "--dry-run", "--at-revision", 2)
+    assert "deleted: timeline 1 " in succeeds("backup", "delete", url, "--line", 1)
+    assert "would restore timeline 2 " in succeeds("backup", "restore", url, "--dry-run")
     assert "this one is kept" in utl("backup", "delete", url, "--line", 2).stderr
 
 
@@ -252,9 +252,9 @@ def test_a_fresh_cluster_with_the_same_id_does_not_pass_for_the_lost_one(backing
     lost.stop()
     backing_up().stop()
     first, second = lines(url)
-    assert (first["cluster"], second["note"]) == (second["cluster"], "another history than line 1")
+    assert (first["cluster"], second["note"]) == (second["cluster"], "another history than timeline 1")
     assert "choose one with --timeline" in utl("backup", "restore", url, "--dry-run").stderr
-    assert "line 1 at revision 2 " in succeeds("backup", "restore", url, "--dry-run", "--line", 1)
+    assert "timeline 1 at revision 2 " in succeeds("backup", "restore", url, "--dry-run", "--line", 1)
 
 
 def test_writes_go_on_while_the_store_is_away(backing_up, url, directory):
@@ -394,8 +394,8 @@ def test_another_cluster_at_the_url_hides_nothing_of_a_line(with_standby, backin
         backed_up(with_standby)
     with_standby.stop()
     backing_up(*flags).stop()
-    assert "line 1 at revision 4 " in succeeds("backup", "restore", url, "--dry-run", "--line", 1)
-    assert "restored line 1 at revision 4 " in succeeds(
+    assert "timeline 1 at revision 4 " in succeeds("backup", "restore", url, "--dry-run", "--line", 1)
+    assert "restored timeline 1 at revision 4 " in succeeds(
         "backup", "restore", url, "--data-dir", directory / "standby", "--line", 1)
     max((directory / "backup/000001/log").iterdir()).write_bytes(b"damaged")
     assert "choose one with --timeline" in utl("backup", "restore", url, "--dry-run", "--key-file", KEY).stderr
@@ -421,7 +421,7 @@ def test_a_takeover_needs_the_key_of_a_later_line(with_standby, url, directory):
     backed_up(with_standby)
     restore = ["backup", "restore", url, "--data-dir", directory / "standby"]
     assert "cannot catch up" in utl(*restore).stderr
-    assert "restored line 2 at revision 3 " in succeeds(*restore, "--key-file", KEY)
+    assert "restored timeline 2 at revision 3 " in succeeds(*restore, "--key-file", KEY)
 
 
 @pytest.mark.parametrize("token", ["etcd-cluster", "other"])
@@ -451,7 +451,7 @@ def test_a_drill_with_the_same_url_does_not_pass_for_production(with_standby, me
     restore = ["backup", "restore", url, "--data-dir", directory / "standby"]
     done = utl(*restore)
     assert done.returncode == 1 and "choose one with --timeline" in done.stderr, done
-    assert "restored line 1 at revision 3 " in succeeds(*restore, "--line", 1)
+    assert "restored timeline 1 at revision 3 " in succeeds(*restore, "--line", 1)
 
 
 def test_a_follower_goes_on_after_a_takeover_that_is_refused(with_standby, url, directory):
@@ -478,7 +478,7 @@ def test_a_store_that_hangs_does_not_hold_up_a_takeover(with_standby, directory)
                 [settings.ETCDUTL_UNDER_TEST, "backup", "restore", server.url(), "--data-dir", directory / "standby"],
                 capture_output=True, text=True, env=clean_environment() | server.environment, timeout=60, check=True)
             says("stopped for a takeover")
-    assert "has not responded" in done.stderr and "restored line 1 at revision 2 " in done.stdout
+    assert "has not responded" in done.stderr and "restored timeline 1 at revision 2 " in done.stdout
 
 
 def falsify_last_effect(path: Path) -> None:
@@ -554,7 +554,7 @@ def test_a_member_with_wrong_keys_saves_no_base(cluster_with, url, directory):
     _, right, wrong = cluster.members
     wrong.options["backup-url"] = right.options["backup-url"] = url
     wrong.start()
-    wait_until(lambda: "no base is saved" in wrong.log(), "the others to contradict it")
+    wait_until(lambda: "no base snapshot is saved" in wrong.log(), "the others to contradict it")
     assert not list(directory.glob("backup/*/base/*")) and metric(wrong, "age_seconds") > 0
     wrong.stop()
     right.stop()

@@ -41,7 +41,7 @@ def test_any_member_saves_a_base_with_all_acknowledged_writes(cluster_with, url)
         revision = cluster.leader().put("key", member.name).header.revision
         done = etcdctl([member.endpoint], "backup", "base", "-w", "json")
         assert done.returncode == 0 and json.loads(done.stdout)["revision"] == revision, done
-        assert f"from the base at revision {revision} " in succeeds("backup", "restore", url, "--dry-run")
+        assert f"from the base snapshot at revision {revision} " in succeeds("backup", "restore", url, "--dry-run")
 
 
 def test_a_base_that_cannot_be_saved_is_refused(member_with, backing_up, directory):
@@ -72,7 +72,7 @@ def test_a_kept_moment_outlasts_its_timeline(backing_up, member_with, url, direc
     assert "kept as v1.2: intact" in succeeds("backup", "verify", url, *key, *scratch)
     assert "encrypted" in utl("export", url, "--kept", "v1.2", *scratch).stderr
     (directory / "backup/000001").rename(directory / "expired")
-    assert succeeds("backup", "list", url, *key).startswith("kept as v1.2: line 1 at revision 2 ")
+    assert succeeds("backup", "list", url, *key).startswith("kept as v1.2: timeline 1 at revision 2 ")
     assert "precious" in succeeds("export", url, "--kept", "v1.2", *key, *scratch)
     restored = member_with()
     succeeds("backup", "restore", url, "--kept", "v1.2", *key, "--data-dir", restored.data_dir)
@@ -111,12 +111,12 @@ def test_a_forced_copy_begins_another_history(backing_up, member_with, url, dire
     typed(drill.start(), "put a drill", "put b drill")
     for member in (drill, production.start()):
         backed_up(member)
-    assert [(line["toRevision"], line["note"][:18]) for line in lines(url)] == [(2, ""), (4, "forced from line 1")]
+    assert [(line["toRevision"], line["note"][:22]) for line in lines(url)] == [(2, ""), (4, "forced from timeline 1")]
     for command in (["restore", "--dry-run"], ["verify", "--max-age=1h", "--scratch-dir", directory]):
         assert "choose one with --timeline" in utl("backup", *command, url).stderr
 
     shutil.rmtree(directory / "backup/000001/base")
-    assert "line 1: there is nothing to restore" in utl("backup", "verify", url, "--scratch-dir", directory).stdout
+    assert "timeline 1: there is nothing to restore" in utl("backup", "verify", url, "--scratch-dir", directory).stdout
 
     # The wrong one is deleted.
     succeeds("backup", "delete", url, "--timeline", 1)
@@ -176,11 +176,11 @@ def test_a_timeline_names_the_whole_history_of_a_standby(with_standby, url, dire
     flags = ["--timeline", 1, "--key-file", KEY]
     restore = ["backup", "restore", url, *flags]
     assert "use --timeline 2" in utl(*restore, "--dry-run").stderr
-    assert "line 2 at revision 3 " in succeeds(*restore, "--data-dir", directory / "standby")
+    assert "timeline 2 at revision 3 " in succeeds(*restore, "--data-dir", directory / "standby")
     with following(url, directory / "new", *flags) as says:
         says("line 2 at revision 3 ")
     succeeds("backup", "delete", url, *flags)
-    assert "line 2 at revision 3 " in succeeds(*restore, "--data-dir", directory / "new")
+    assert "timeline 2 at revision 3 " in succeeds(*restore, "--data-dir", directory / "new")
 
 
 def test_a_refused_takeover_leaves_the_standby_its_history(with_standby, backing_up, url, directory):
@@ -188,7 +188,7 @@ def test_a_refused_takeover_leaves_the_standby_its_history(with_standby, backing
     restore = ["backup", "restore", url, "--data-dir", directory / "standby"]
     assert "not at --at-index" in utl(*restore, "--timeline", 2, "--at-index", 999).stderr
     assert "of timeline 1 with --at-index" in utl(*restore).stderr
-    assert "restored line 2 " in succeeds(*restore, "--timeline", 2)
+    assert "restored timeline 2 " in succeeds(*restore, "--timeline", 2)
 
 
 def test_a_standby_remembers_the_revisions_of_a_rival(with_standby, member_with, url, directory):

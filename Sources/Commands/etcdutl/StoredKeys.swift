@@ -139,7 +139,7 @@ enum StoredKeys {
                 try restoration.replay(to: $0 + "/db", on: $1).replay
             }
             progress.finish()
-            complain("exporting line \(restoration.contents.line.number) at \(replay.moment)")
+            complain("exporting timeline \(restoration.contents.line.number) at \(replay.moment)")
             try withExtendedLifetime(replay) { try write(prefix, in: replay.applier.store.view(), at: 0, check: check) }
         }
     }

@@ -7,7 +7,7 @@ extension MemberConfiguration {
             "backup-url", "Where to back up continuously: file:///directory or s3://bucket/prefix; empty disables it."),
         .duration("backup-retention", "168h", "How far back the backup can restore; 0 keeps everything."),
         .duration(
-            "backup-base-interval", "6h", "Time between two full snapshots in the backup, while there are writes."),
+            "backup-base-interval", "6h", "Time between two base snapshots in the backup, while there are writes."),
         .text("backup-key-file", "File from age-keygen whose key encrypts the backup; empty leaves it unencrypted."),
     ]
 }

@@ -85,6 +85,7 @@ extension RestoreBackup {
             if let moment = standby.replay?.moment, moment != shown {
                 Self.metrics.revision.set(Int(moment.revision))
                 Self.metrics.timeline.set(standby.lineNumber)
+                // Scripts wait for these words, as they were released.
                 StandardOutput.write("following line \(standby.lineNumber) at \(moment)\n")
                 StandardOutput.flush()
                 shown = moment

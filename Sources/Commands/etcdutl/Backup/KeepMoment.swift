@@ -28,7 +28,7 @@ enum KeepMoment {
                 try archive.keep(restoration, as: name, directory: $0, on: $1, reserve: DiskReserve(in: $0).bytes)
             }
             progress.finish()
-            StandardOutput.write("kept line \(restoration.contents.line.number) at \(moment) as \(name)\n")
+            StandardOutput.write("kept timeline \(restoration.contents.line.number) at \(moment) as \(name)\n")
         }
     }.with {
         $0.argumentCount = 2

@@ -34,7 +34,7 @@ enum ListBackup {
 
     private struct Row {
         static let headings = [
-            "line", "cluster", "from", "revision", "to", "revision", "bases", "files", "size", "note",
+            "timeline", "cluster", "from", "revision", "to", "revision", "base snapshots", "files", "size", "note",
         ]
 
         let contents: LineContents
@@ -52,7 +52,7 @@ enum ListBackup {
                 let (number, gap) = (
                     earlier.line.number, (contents.span?.from ?? opening.end).index > earlier.end.index
                 )
-                note = gap ? "after a gap: line \(number) ends at \(earlier.end)" : "continues line \(number)"
+                note = gap ? "after a gap: timeline \(number) ends at \(earlier.end)" : "continues timeline \(number)"
             } else if let heir = catalog.heirs(of: contents.end).first(where: { $0.line.number < contents.line.number })
             {
                 note = "its history goes on in timeline \(heir.line.number)"
@@ -62,11 +62,11 @@ enum ListBackup {
                     || source.line.opening.history?.forcing != opening.history?.forcing
             {
                 let how = source.line.opening.clusterID == opening.clusterID ? "forced" : "restored"
-                note = "\(how) from line \(source.line.number) at index \(fork.index)"
+                note = "\(how) from timeline \(source.line.number) at index \(fork.index)"
             } else {
                 note =
                     catalog.lines.last { $0.line.number < contents.line.number }.map {
-                        "another history than line \($0.line.number)"
+                        "another history than timeline \($0.line.number)"
                     } ?? ""
             }
         }
@@ -76,9 +76,9 @@ enum ListBackup {
 
         var sentence: String {
             if name != nil, let moment = contents.span?.to {
-                return "\(note): line \(contents.line.number) at \(moment); size: \(NumberText.size(size))"
+                return "\(note): timeline \(contents.line.number) at \(moment); size: \(NumberText.size(size))"
             }
-            return "\(contents.summary); bases: \(contents.bases.count), size: \(NumberText.size(size))"
+            return "\(contents.summary); base snapshots: \(contents.bases.count), size: \(NumberText.size(size))"
                 + (note.isEmpty ? "" : "; \(note)")
         }
 

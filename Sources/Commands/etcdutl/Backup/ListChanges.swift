@@ -51,7 +51,9 @@ enum ListChanges {
     private static func row(_ change: LoggedChange, line: Int, isJSON: Bool) -> String {
         let (time, index) = (GoTime.text(change.moment.time), change.moment.index)
         let revision = change.moment.revision > 0 ? "\(change.moment.revision)" : nil
-        guard isJSON else { return "\(time) line \(line) index \(index) revision \(revision ?? "?"): \(change.text)" }
+        guard isJSON else {
+            return "\(time) timeline \(line) index \(index) revision \(revision ?? "?"): \(change.text)"
+        }
         return BackupCommands.object([
             ("line", "\(line)"), ("index", "\(index)"), ("revision", revision ?? "null"),
             ("time", JSONString.quoted(time)), ("change", JSONString.quoted(change.text)),

@@ -172,7 +172,7 @@ struct RestoreBackup {
             let (moment, base) = try restoration.rehearse()
             line.finish()
             return StandardOutput.write(
-                "would restore line \(number) at \(moment), from the base at \(base.end) and "
+                "would restore timeline \(number) at \(moment), from the base snapshot at \(base.end) and "
                     + "\(moment.index - base.end.index) entries\n")
         }
         try directory.checkEmpty()
@@ -229,7 +229,7 @@ struct RestoreBackup {
         var member = member
         try member.write(
             from: database, origin: line.origin, moment: moment, bump: bump, scratch: scratch, on: OwnerKeepingDisk())
-        StandardOutput.write("restored line \(line.number) at \(moment) to \(directory.path)\n")
+        StandardOutput.write("restored timeline \(line.number) at \(moment) to \(directory.path)\n")
         if bump > 0 {
             StandardOutput.write(
                 "the revision is raised to \(moment.revision + bump); earlier ones count as compacted\n")

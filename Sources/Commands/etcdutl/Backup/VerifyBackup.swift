@@ -43,8 +43,9 @@ enum VerifyBackup {
     }.with {
         $0.argumentCount = 1
         $0.details = """
-            Replays each timeline from its oldest base. Every write is compared with the checksum that the cluster recorded, and the state
-            at each later base with that base: keys, history, leases, users and roles. Exits with 1 if anything is missing or differs.
+            Replays each timeline from its oldest base snapshot. Every write is compared with the checksum that the cluster recorded,
+            and the state at each later snapshot with that snapshot: keys, history, leases, users and roles. Exits with 1 if anything
+            is missing or differs.
             """
     }
 
@@ -57,7 +58,7 @@ enum VerifyBackup {
         var name: String?
         var hasLostParent: Bool
 
-        var label: String { name.map { "kept as \($0)" } ?? "line \(contents.line.number)" }
+        var label: String { name.map { "kept as \($0)" } ?? "timeline \(contents.line.number)" }
     }
 
     private static func parts(of archive: BackupArchive, _ invocation: Invocation) throws -> [Part] {
@@ -124,10 +125,10 @@ enum VerifyBackup {
 
         var text: String {
             let summary = result.end.map { end in
-                "\(result.problems.isEmpty ? "intact up to" : "the replay ended at") \(end); bases: \(result.bases), "
+                "\(result.problems.isEmpty ? "intact up to" : "the replay ended at") \(end); base snapshots: \(result.bases), "
                     + "entries: \(result.entries), writes compared: \(result.comparedWrites)"
             }
-            return (problems + [summary ?? "has no usable base"]).map { "\(part.label): \($0)\n" }.joined()
+            return (problems + [summary ?? "has no usable base snapshot"]).map { "\(part.label): \($0)\n" }.joined()
         }
 
         var json: String {

@@ -70,8 +70,8 @@ package struct LineContents {
     }
 
     package var summary: String {
-        "line \(line.number) (cluster \(String(line.opening.clusterID, radix: 16))) "
-            + (span.map { "has \($0.from) to \($0.to)" } ?? (isUnreadable ? "cannot be read" : "has no base"))
+        "timeline \(line.number) (cluster \(String(line.opening.clusterID, radix: 16))) "
+            + (span.map { "has \($0.from) to \($0.to)" } ?? (isUnreadable ? "cannot be read" : "has no base snapshot"))
     }
 }
 

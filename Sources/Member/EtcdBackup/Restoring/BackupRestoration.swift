@@ -103,7 +103,7 @@ package struct BackupRestoration {
         problems += contents.files.unfinishedBases.filter { $0.index < contents.bases.first?.end.index ?? .max }.map {
             .missing(line.name(of: .info($0)))
         }
-        let reason = "timeline \(line.number) has no usable base at or before \(target.text)"
+        let reason = "timeline \(line.number) has no usable base snapshot at or before \(target.text)"
         throw catalog.refusal((problems.map(\.description) + [reason]).joined(separator: "\n"))
     }
 

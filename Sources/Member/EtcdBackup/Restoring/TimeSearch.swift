@@ -152,7 +152,8 @@ extension BackupCatalog {
         let text = GoTime.text(time)
         guard let (contents, crossing) = found.first else {
             let problems = searched.flatMap(\.problems).map(\.description)
-            throw refusal((problems + ["there is no usable base at or before \(text)"]).joined(separator: "\n"))
+            throw refusal(
+                (problems + ["there is no usable base snapshot at or before \(text)"]).joined(separator: "\n"))
         }
         let step = lines.filter { continues($0, contents) }.compactMap { searches[$0.line.number]?.step }.first
         guard found.count == 1, step == nil, crossing.to.index == crossing.from.index else {

@@ -43,7 +43,8 @@ package struct Upkeep {
         case failed(String)
 
         package static let unconfirmed = Outcome.failed(
-            "no base is saved until other members confirm this one's keys; they are down, lag, or have another hash")
+            "no base snapshot is saved until other members confirm this one's keys; they are down, lag, or have another hash"
+        )
     }
 
     /// A base that an operator has asked for.

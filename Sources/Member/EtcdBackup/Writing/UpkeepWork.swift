@@ -78,7 +78,7 @@ extension BackupArchive {
                 try write(base.file.read(at: offset, count: min(Self.chunkSize, base.size - offset)))
             }
         }
-        guard let size else { throw BackupError.refused("another member has saved the same base") }
+        guard let size else { throw BackupError.refused("another member has saved the same base snapshot") }
         var info = base.header
         info.storedSize = size
         return info

@@ -97,7 +97,8 @@ struct Refusal: Sendable {
             case _ where Self.credentialCodes.contains(code): "check or renew the credentials"
             case ("AuthorizationHeaderMalformed", _), (_, 300..<400): "check AWS_REGION and AWS_ENDPOINT_URL"
             case (_, 401), (_, 403): "the credentials need the permission \(permission)"
-            case (_, 501): "the server must support conditional writes (If-None-Match) and ListObjectsV2"
+            case (_, 501):
+                "the server must support conditional writes (If-None-Match), ListObjectsV2 and any AWS_S3_SSE"
             case ("", 400..<500): "check that AWS_ENDPOINT_URL names an S3 server, with the right scheme"
             default: nil
             }

@@ -33,7 +33,7 @@ struct BackupLog {
                 if failureLoggedAt.take() != nil { logger.info("the backup is written again") }
             case .savedBase(let name, let moment):
                 metrics.bases.add()
-                logger.info("saved a base of the backup", metadata: Self.fields(moment, "file", name))
+                logger.info("saved a base snapshot of the backup", metadata: Self.fields(moment, "file", name))
             case .removed(let files):
                 logger.debug("removed merged or expired files of the backup", metadata: ["files": "\(files)"])
             case .unusable(let error):

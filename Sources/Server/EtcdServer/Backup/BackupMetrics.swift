@@ -24,7 +24,7 @@ struct BackupMetrics: Sendable {
         failures = registry.counter(
             name + "failures_total", "The total number of failed operations and unusable files.")
         lines = registry.counter(name + "lines_total", "The total number of timelines that this member began.")
-        bases = registry.counter(name + "bases_total", "The total number of bases that this member saved.")
+        bases = registry.counter(name + "bases_total", "The total number of base snapshots that this member saved.")
         writtenBytes = registry.counter(
             name + "written_bytes_total", "The total number of bytes written to the backup.")
     }
