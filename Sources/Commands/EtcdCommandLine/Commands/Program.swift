@@ -38,14 +38,6 @@ package enum Program {
         guard !words.contains(where: { $0.utf8.contains(0) }) else {
             throw CommandFailure(.error, "exec: an argument contains a NUL byte")
         }
-        let names = Set(variables.map(\.0))
-        var environment = variables.map { RawText.bytes("\($0)=\($1)") }
-        var entry = environ
-        while let text = entry.pointee {
-            entry += 1
-            let variable = RawText.decode(cString: text)
-            if !names.contains(String(variable.prefix { $0 != "=" })) { environment.append(RawText.bytes(variable)) }
-        }
         var process = pid_t()
         // Reset the signals that this process handles. Signals that `nohup` ignores stay ignored.
         var attributes = posix_spawnattr_t()
@@ -64,7 +56,7 @@ package enum Program {
         posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
         for descriptor in clientDescriptors() { posix_spawn_file_actions_addclose(&actions, descriptor) }
         let failure = withPointers(words.map { RawText.bytes($0) }) { arguments in
-            withPointers(environment) { environment in
+            withPointers(environment(adding: variables)) { environment in
                 arguments[0].map { posix_spawnp(&process, $0, &actions, &attributes, arguments, environment) } ?? ENOMEM
             }
         }
@@ -113,6 +105,37 @@ package enum Program {
             }
         }
         return CommandFailure(.error, "\(programs.last ?? "") is not installed; this command needs it")
+    }
+
+    /// Replaces this process with the program at `path`, which gets none of its sockets. Returns only if that fails.
+    package static func replace(with path: String, variables: [(String, String)]) -> CommandFailure {
+        StandardOutput.flush()
+        for descriptor in clientDescriptors() { _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC) }
+        // The program inherits this thread's mask, and those of Swift's tasks block SIGTERM.
+        var none = sigset_t()
+        sigemptyset(&none)
+        pthread_sigmask(SIG_SETMASK, &none, nil)
+        let failure = withPointers([RawText.bytes(path)]) { arguments in
+            withPointers(environment(adding: variables)) { environment -> Int32 in
+                guard let program = arguments[0] else { return ENOMEM }
+                execve(program, arguments, environment)
+                return errno
+            }
+        }
+        return CommandFailure(.error, "exec \(path): \(String(cString: strerror(failure)).lowercased())")
+    }
+
+    /// This process's environment, with `variables` in the place of those of the same names.
+    private static func environment(adding variables: [(String, String)]) -> [[UInt8]] {
+        let names = Set(variables.map(\.0))
+        var environment = variables.map { RawText.bytes("\($0)=\($1)") }
+        var entry = environ
+        while let text = entry.pointee {
+            entry += 1
+            let variable = RawText.decode(cString: text)
+            if !names.contains(String(variable.prefix { $0 != "=" })) { environment.append(RawText.bytes(variable)) }
+        }
+        return environment
     }
 
     /// The strings as a null-terminated array of C strings.

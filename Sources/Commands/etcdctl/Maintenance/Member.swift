@@ -10,7 +10,7 @@ enum Member {
 
     static let command = Command(
         "member", "Manages the cluster's membership",
-        commands: [add, remove, update, list, promote, MemberReplace.command])
+        commands: [add, remove, update, list, promote, MemberReplace.command, MemberRun.command])
 
     private static let add = Command(
         cluster: "add", "<memberName> [options]", "Adds a member and prints the settings to start it with",

@@ -104,7 +104,7 @@ enum MemberReplace {
         }
     }
 
-    private static func request(
+    static func request(
         for change: Replacement.Change, _ wish: Replacement.Wish
     ) -> (EtcdMethod, WireWriter, report: String) {
         var request = WireWriter()

@@ -1,0 +1,181 @@
+import EtcdCommandLine
+import EtcdDisk
+import EtcdMembership
+import EtcdTLS
+import Glibc
+import NIOCore
+
+/// `etcdctl member run`: finds a member's place in its cluster by a ``Founding`` or a ``Replacement``, and becomes the member.
+enum MemberRun {
+    private static let expected = Flag(
+        "bootstrap-expect", nil, 0, "begin a new cluster if the --endpoints are this many members, all without data")
+
+    /// Between two looks at the cluster while there is nothing to do.
+    private static let pause = Duration.milliseconds(500)
+
+    static let command = Command(
+        cluster: "run", "[options]", "Runs etcd as a member, which first joins the cluster if it has no data",
+        flags: [expected.definition]
+    ) { invocation in
+        guard invocation.arguments.isEmpty else {
+            throw CommandFailure(.badArguments, "member run takes the server's settings from ETCD_ variables only")
+        }
+        let settings = try Settings()
+        // The first process of a container is not ended by a signal that it does not trap.
+        try await Signals.trapping({ _exit(1) }) {
+            var variables = [("ETCD_INITIAL_CLUSTER_STATE", "existing")]
+            if try !settings.hasLog { variables = try await findPlace(settings, invocation) }
+            throw Program.replace(with: (ProcessEnvironment.directoryOfProgram ?? ".") + "/etcd", variables: variables)
+        }
+    }.with {
+        $0.isAddition = true
+        $0.details = """
+            Runs the etcd beside this program, with its settings from ETCD_ variables. A member that has data starts at once.
+            One without waits for a quorum at --endpoints, removes the member of its name if that is shown to be down, and
+            joins as a learner; set ETCD_AUTOPILOT and ETCD_AUTOPILOT_PROMOTE to have it promoted. A new cluster begins only
+            with --bootstrap-expect, and only when every endpoint is this command, waiting without data.
+            """
+    }
+
+    /// The server's settings. They come from the variables that it will read itself, so both mean the same directory.
+    private struct Settings: Sendable {
+        let wish: Replacement.Wish
+        let listenURLs: [ServiceURL]
+        let memberDirectory: String
+
+        init() throws {
+            guard ProcessEnvironment.value("ETCD_CONFIG_FILE") == nil else {
+                throw CommandFailure(.badArguments, "member run cannot be used with ETCD_CONFIG_FILE")
+            }
+            let name = try Self.required("ETCD_NAME")
+            guard Replacement.isUsable(name: name) else {
+                throw CommandFailure(.badArguments, "ETCD_NAME cannot contain , = or control characters")
+            }
+            let peerURLs = Set(try Self.urls("ETCD_INITIAL_ADVERTISE_PEER_URLS").map(\.text)).sorted()
+            wish = Replacement.Wish(name: name, peerURLs: peerURLs, staysLearner: true, isRemoved: true)
+            listenURLs = try Self.urls("ETCD_LISTEN_CLIENT_URLS").filter { $0.scheme == .http || $0.scheme == .https }
+            memberDirectory = try Self.required("ETCD_DATA_DIR") + "/member"
+        }
+
+        var hasLog: Bool {
+            get throws {
+                let directory = ProcessEnvironment.value("ETCD_WAL_DIR") ?? memberDirectory + "/wal"
+                return try Self.names(in: directory).contains { $0.hasSuffix(".wal") }
+            }
+        }
+
+        var hasDatabase: Bool {
+            get throws { try Self.names(in: memberDirectory + "/snap").contains("db") }
+        }
+
+        /// A directory that cannot be read is not an empty one.
+        private static func names(in directory: String) throws -> [String] {
+            do throws(DiskError) {
+                return try POSIXDisk().list(directory)
+            } catch {
+                guard error.code == ENOENT else { throw CommandFailure(.error, error.description) }
+                return []
+            }
+        }
+
+        private static func required(_ variable: String) throws -> String {
+            guard let value = ProcessEnvironment.value(variable) else {
+                throw CommandFailure(.badArguments, "member run needs the variable \(variable)")
+            }
+            return value
+        }
+
+        private static func urls(_ variable: String) throws -> [ServiceURL] {
+            var urls: [ServiceURL] = []
+            for text in try required(variable).split(separator: ",", omittingEmptySubsequences: false) {
+                do { urls.append(try ServiceURL(parsing: String(text))) } catch {
+                    throw CommandFailure(.badArguments, "\(variable): \(error)")
+                }
+            }
+            return urls
+        }
+    }
+
+    /// Returns the variables that a member without a log starts with, however long that takes.
+    private static func findPlace(_ settings: Settings, _ invocation: Invocation) async throws -> [(String, String)] {
+        guard try !settings.hasDatabase else {
+            throw CommandFailure(
+                .error, "\(settings.memberDirectory) has a database, but there is no write-ahead log",
+                hint: "Check ETCD_WAL_DIR. If the other members have the data, move this directory aside.")
+        }
+        let connection = try await Connection(invocation)
+        let founding = Founding(
+            token: String(UInt64.random(in: .min ... .max), radix: 16),
+            endpoints: connection.configuration.endpoints.map(\.description))
+        let count = invocation[expected]
+        guard count == 0 || count == founding.endpoints.count else {
+            throw CommandFailure(
+                .badArguments, "--bootstrap-expect=\(count) needs as many --endpoints, one for each member")
+        }
+        let tls = TLSSettings(
+            identity: TLSSettings.Pair(
+                certificateFile: ProcessEnvironment.value("ETCD_CERT_FILE") ?? "",
+                keyFile: ProcessEnvironment.value("ETCD_KEY_FILE") ?? ""))
+        var listeners: [any Channel] = []
+        for url in settings.listenURLs {
+            do { listeners.append(try await EmptyMember.listen(at: url, tls, statement: founding.statement)) } catch {
+                throw CommandFailure(.error, "cannot listen at \(url.text): \(error)")
+            }
+        }
+        let variables = try await wait(settings.wish, founding, mayFound: count > 0, connection)
+        for listener in listeners { try await listener.close().get() }
+        return variables
+    }
+
+    private static func wait(
+        _ wish: Replacement.Wish, _ founding: Founding, mayFound: Bool, _ connection: Connection
+    ) async throws -> [(String, String)] {
+        let surveyor = try Surveyor(connection)
+        let began = ContinuousClock.now
+        var (founding, replacement, said) = (founding, Replacement(wish), "")
+        func say(_ text: String) {
+            if text != said { complain(TerminalText.oneLine("\(wish.name) has no data: \(text)")) }
+            said = text
+        }
+        while true {
+            let statements = await surveyor.each(founding.endpoints) {
+                await EmptyMember.statement(at: $0, surveyor.calls)
+            }
+            switch founding.next(statements) {
+            case .found where mayFound:
+                say("nor has any other member, so it begins a new cluster")
+                // With IDs of its own, the cluster cannot be mixed up with an earlier one at these addresses.
+                return [
+                    ("ETCD_INITIAL_CLUSTER", wish.peerURLs.map { "\(wish.name)=\($0)" }.joined(separator: ",")),
+                    ("ETCD_INITIAL_CLUSTER_STATE", "new"), ("ETCD_INITIAL_CLUSTER_TOKEN", founding.token),
+                ]
+            case .found, .wait:
+                say("nor has any other member; waiting for the first to be restored, or to begin by --bootstrap-expect")
+            case .join(let unknown):
+                let view = ClusterView(await surveyor.members())
+                switch replacement.next(view, now: .now - began) {
+                case .announce(let id, let cluster):
+                    say("joining as the learner \(NumberText.hex(id))")
+                    return [("ETCD_INITIAL_CLUSTER", cluster), ("ETCD_INITIAL_CLUSTER_STATE", "existing")]
+                case .change(let change, let url):
+                    let (method, request, report) = MemberReplace.request(for: change, wish)
+                    let outcome = await surveyor.calls.call(
+                        url, method, request, isRepeatable: false, timeout: connection.answerTimeout)
+                    if let obstacle = outcome.failure { replacement.failed(obstacle) } else { say(report) }
+                    continue
+                case .wait(let reason):
+                    let others = unknown.joined(separator: ", ")
+                    say(view.hasQuorum ? reason : "\(others) may have some; \(reason)")
+                case .done(let id, _):
+                    say("the member \(NumberText.hex(id)) serves under its name; stop one of the two")
+                    replacement = Replacement(wish)
+                case .refuse(let reason):
+                    // Nobody is there to run the command again.
+                    say(reason)
+                    replacement = Replacement(wish)
+                }
+            }
+            try await Task.sleep(for: pause)
+        }
+    }
+}

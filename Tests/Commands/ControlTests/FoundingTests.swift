@@ -1,0 +1,41 @@
+import Testing
+
+@testable import etcdctl
+
+@Suite struct FoundingTests {
+    private static let endpoints = ["a:2379", "b:2379", "c:2379"]
+
+    private func empty(_ token: String, among endpoints: [String] = FoundingTests.endpoints) -> String? {
+        Founding(token: token, endpoints: endpoints).statement
+    }
+
+    private func steps(of token: String, _ rounds: [[String?]]) -> [Founding.Step] {
+        var founding = Founding(token: token, endpoints: Self.endpoints.reversed())
+        return rounds.map { founding.next($0) }
+    }
+
+    @Test func onlyTheFirstFoundsAndOnlyAfterTwoEqualRounds() {
+        let all = [empty("1"), empty("2"), empty("3")]
+        #expect(steps(of: "1", [all, all]) == [.wait, .found])
+        for token in ["2", "3", "unlisted"] { #expect(steps(of: token, [all, all, all]) == [.wait, .wait, .wait]) }
+    }
+
+    @Test func aMemberThatWasAwayMayHaveHadDataMeanwhile() {
+        let (all, restarted) = ([empty("1"), empty("2"), empty("3")], [empty("1"), empty("2"), empty("4")])
+        #expect(steps(of: "1", [all, restarted, restarted]) == [.wait, .wait, .found])
+        #expect(steps(of: "1", [all, [empty("1"), nil, empty("3")], all]) == [.wait, .join(["b:2379"]), .wait])
+    }
+
+    @Test func nothingButItsOwnWordShowsAMemberEmpty() {
+        let others = [nil, "", "ok", empty("3", among: Self.endpoints + ["d:2379"]), empty("3", among: ["c:2379"])]
+        for other in others {
+            let round = [empty("1"), empty("2"), other]
+            #expect(steps(of: "1", [round, round]) == [.join(["c:2379"]), .join(["c:2379"])])
+        }
+    }
+
+    @Test func aMemberAtTwoAddressesSpeaksForNeither() {
+        let round = [empty("1"), empty("2"), empty("2")]
+        #expect(steps(of: "1", [round, round]).last == .join(["b:2379", "c:2379"]))
+    }
+}
