@@ -133,6 +133,13 @@ package final class WatchHub {
 
     var isBatchFull: Bool { batch.byteCount + batch.previousBytes > options.responseByteLimit }
 
+    /// Whether a stream takes events of `revision` now.
+    private func hasRoom(on stream: Int32, for revision: Int64) -> Bool {
+        guard !streams[Int(stream)].isHeld else { return false }
+        return currentRevision - revision <= options.recentRevisions || streams[Int(stream)].watchers.count == 1
+            || streams[Int(stream)].pendingBytes <= allowance
+    }
+
     /// Adds `change` to the batch for every watcher of an index that it concerns.
     func match(_ change: WatchChange, index: Int, history: any WatchHistory) {
         chains.removeAll(keepingCapacity: true)
@@ -145,7 +152,7 @@ package final class WatchHub {
             while slot >= 0 {
                 let next = table[slot].nextSame
                 if table[slot].needed <= change.revision, !table[slot].traits.contains(unwanted) {
-                    if streams[Int(table[slot].stream)].isHeld {
+                    if !hasRoom(on: table[slot].stream, for: change.revision) {
                         setAside(slot, needed: change.revision)
                     } else {
                         if event < 0 { event = batch.append(change) }
@@ -168,8 +175,9 @@ package final class WatchHub {
         var lastHead: (watchID: Int64, bytes: [UInt8]) = (0, ResponseHead(watchID: 0).encoded(header: header))
         for slot in batch.touched {
             let stream = table[slot].stream
-            if streams[Int(stream)].isHeld {
-                setAside(slot, needed: batch.firstRevision(of: slot, in: table))
+            let first = batch.firstRevision(of: slot, in: table)
+            guard hasRoom(on: stream, for: first) else {
+                setAside(slot, needed: first)
                 continue
             }
             let watchID = table[slot].watchID

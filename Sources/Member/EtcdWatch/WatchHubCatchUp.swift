@@ -28,7 +28,7 @@ extension WatchHub {
     /// Sends the next fragment of a response that is in progress, and reads a bounded part of history for one of the
     /// scans and delivers its events.
     ///
-    /// Scans take turns. A watcher joins the scan that will be the first to reach the revision it needs, or starts one.
+    /// Scans take turns. A watcher joins the scan that will be the first to reach the revision it needs, or starts one if that is far behind.
     /// When all scans are taken it waits for the next one to end. A scan that has reached ``currentRevision`` ends, and
     /// its watchers are synced.
     ///
@@ -61,9 +61,12 @@ extension WatchHub {
     /// Puts a lagging watcher that is in no list or index into one from which it will catch up.
     func enrol(_ slot: Int32) {
         let needed = table[slot].needed
-        if let scan = latestScan(atOrBefore: needed) {
+        let isScanFree = scans.count < options.maximumScans && !freeIndexes.isEmpty
+        // A scan that is far behind would make the watcher wait for another's replay.
+        let detour = isScanFree ? max(options.recentRevisions, currentRevision - needed) : .max
+        if let scan = latestScan(atOrBefore: needed), needed - scans[scan].cursor <= detour {
             insert(slot, index: scans[scan].index)
-        } else if scans.count < options.maximumScans, let index = freeIndexes.popLast() {
+        } else if isScanFree, let index = freeIndexes.popLast() {
             scans.append(HistoryScan(index: index, cursor: needed))
             insert(slot, index: index)
         } else {
@@ -132,11 +135,12 @@ extension WatchHub {
     private func cancelCompacted(_ turn: Int, compactedRevision: Int64) {
         let cursor = scans[turn].cursor
         guard cursor < compactedRevision else { return }
+        // First, since the end of a watch lets others of its stream continue, which must not join a scan that skips their events.
+        scans[turn].cursor = compactedRevision
         for slot in indexes[scans[turn].index].members.members(in: table)
         where max(table[slot].needed, cursor) < compactedRevision {
             cancel(slot, compactedRevision: compactedRevision)
         }
-        scans[turn].cursor = compactedRevision
     }
 
     /// Ends a watch that needs compacted revisions.

@@ -150,9 +150,13 @@ extension WatchHub {
         guard let stream = streamSlots[id] else { return }
         let pending = max(0, streams[Int(stream)].pendingBytes - max(0, bytes))
         setPendingBytes(pending, of: stream)
-        guard streams[Int(stream)].isBlocked, pending <= allowance / 2 else { return }
-        streams[Int(stream)].isBlocked = false
-        if streams[Int(stream)].unfinished != nil { continuing.append(stream) } else { release(stream) }
+        guard pending <= allowance / 2 else { return }
+        let wasBlocked = exchange(&streams[Int(stream)].isBlocked, with: false)
+        if streams[Int(stream)].unfinished != nil {
+            if wasBlocked { continuing.append(stream) }
+        } else if wasBlocked || streams[Int(stream)].setAside.count > 0 {
+            release(stream)
+        }
     }
 
     /// Sends the waiting responses while the stream has room, and then lets its watchers continue.
@@ -164,7 +168,13 @@ extension WatchHub {
         }
         streams[Int(stream)].held.removeFirst(sent)
         guard !streams[Int(stream)].isHeld else { return }
-        for slot in streams[Int(stream)].setAside.members(in: table) {
+        var slots = streams[Int(stream)].setAside.members(in: table)
+        // The first scan takes the room, so the replay with the least left goes first.
+        let replays = slots.indices.filter { currentRevision - table[slots[$0]].needed > options.recentRevisions }
+        if let shortest = replays.max(by: { table[slots[$0]].needed < table[slots[$1]].needed }) {
+            slots.insert(slots.remove(at: shortest), at: 0)
+        }
+        for slot in slots {
             streams[Int(stream)].setAside.remove(slot, in: &table)
             enrol(slot)
         }

@@ -16,6 +16,9 @@ package struct WatchOptions: Sendable {
     /// What the streams with unwritten bytes divide among them, if they are too many for ``streamByteLimit`` each. Events do not wait
     /// for memory, so this keeps a crowd of slow watchers from taking that of other calls.
     package var crowdByteLimit = 64 << 20
+    /// Events that are more revisions behind than this are a *replay*. It gets none of ``sharedByteLimit`` on a stream with other
+    /// watchers, whose events would queue behind it. etcd sends a watcher as many revisions at once.
+    package var recentRevisions: Int64 = 1_000
     /// When a revision brings a batch over this many bytes of events, the next revision begins a new response, so that
     /// a busy applier does not make one giant response.
     package var responseByteLimit = 1 << 20

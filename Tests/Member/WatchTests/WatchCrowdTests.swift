@@ -33,6 +33,43 @@ import Testing
         #expect(events == 500 * count)
     }
 
+    /// The client reads one round's worth at a time. Beside the replays it has a watch that is synced, and later adds one that
+    /// begins `behind` revisions ago.
+    @Test(arguments: [1, 20], [3, 150] as [Int64])
+    func replaysHoldUpNoOtherWatcherOfTheirStream(replays: Int, behind: Int64) throws {
+        var (options, store) = (WatchOptions(clusterID: 1, memberID: 1), TestStore())
+        (options.streamByteLimit, options.sharedByteLimit, options.recentRevisions) = (1_000, 64_000, 100)
+        for _ in 0..<3_000 { store.apply([("old", String(repeating: "v", count: 100))]) }
+        for _ in 0..<behind { store.apply([("late", "v")]) }
+        let (hub, stream) = (WatchHub(options: options, currentRevision: store.currentRevision), WatchStreamID(0))
+        func watch(_ key: String, id: Int64, from revision: Int64) {
+            var request = WatchCreate(key: Array(key.utf8), rangeEnd: [])
+            (request.watchID, request.startRevision) = (id, revision)
+            hub.create(request, on: stream)
+        }
+        hub.openStream(stream)
+        watch("live", id: 1, from: 0)
+        for number in 0..<replays { watch("old", id: 10 + Int64(number), from: 2) }
+        var (events, unread): ([Int64: Int], Int) = ([:], 0)
+        for round in 1...10_000 where events[9 + Int64(replays), default: 0] < 3_000 || hub.slowWatcherCount > 0 {
+            if round == 3 { watch("late", id: 2, from: 3_002) }
+            while try hub.catchUpStep(history: store, byteBudget: 1_000) {}
+            if round <= 20 {
+                store.apply([("live", "v")])
+                hub.commit(
+                    revision: store.currentRevision, changes: store.posted(after: hub.currentRevision), history: store)
+            }
+            for delivery in hub.drainOutput() {
+                events[delivery.watchID, default: 0] += delivery.eventCount
+                unread += delivery.byteCount
+            }
+            if round <= 20 { try #require(events[1] == round && unread < 16_000) }
+            if round == 60 { #expect(events[2] == Int(behind)) }
+            hub.streamWritten(stream, bytes: exchange(&unread, with: 0))
+        }
+        #expect((0..<replays).allSatisfy { events[10 + Int64($0)] == 3_000 })
+    }
+
     /// Many clients take no message above 4 MiB, and one that resumes would get the same again.
     @Test(arguments: [false, true])
     func previousValuesCountForTheSizeOfAResponse(isSynced: Bool) throws {

@@ -59,6 +59,8 @@ private struct WatchSchedule {
         options.responseByteLimit = [10, 100, 1 << 20].randomElement(using: &random) ?? 10
         options.fragmentBytes = [80, 150, 1 << 20].randomElement(using: &random) ?? 80
         options.maximumScans = [1, 2, 8].randomElement(using: &random) ?? 1
+        options.sharedByteLimit = [0, 0, 2_000].randomElement(using: &random) ?? 0
+        options.recentRevisions = [0, 5, 1_000].randomElement(using: &random) ?? 0
         self.options = options
         hub = WatchHub(options: options, currentRevision: 1)
     }
