@@ -180,6 +180,38 @@ def test_made_up_tokens_keep_no_login_from_being_known(cluster_with):
 
 
 @pytest.mark.ours_only
+def test_a_member_without_a_leader_calls_no_token_invalid_that_may_be_new(cluster_with):
+    """It cannot know whether the others have issued it, so the call waits until it can."""
+    cluster = cluster_with(OURS, OURS, OURS, **{"bcrypt-cost": 4})
+    *others, alone = cluster.leader(), *cluster.followers()
+    calls = UserCalls(others[0])
+    set_up(calls)
+    client, known = Client(alone.endpoint), [("token", log_in(alone.endpoint, "root", "root"))]
+
+    def leader() -> int:
+        return client.method("Maintenance.Status")(api().messages.StatusRequest(), timeout=30, metadata=known).leader
+
+    assert leader() != 0
+    pool = ThreadPoolExecutor(1)
+    try:
+        for other in others:
+            halt(other.process.pid)
+        renewals = client.method("Lease.LeaseKeepAlive")(
+            iter([api().messages.LeaseKeepAliveRequest(ID=1)]), timeout=100, metadata=[("token", "madeUpmadeUptoke.999999")])
+        answer = pool.submit(list, renewals)
+        wait_until(lambda: leader() == 0, "the leader to be lost")
+        # This response comes behind any that the loss has brought the stream.
+        assert leader() == 0 and not answer.done()
+    finally:
+        for other in others:
+            os.kill(other.process.pid, signal.SIGCONT)
+    pool.shutdown()
+    assert Failure(renewals.code().name, renewals.details()) == UNKNOWN
+    client.close()
+    calls.close()
+
+
+@pytest.mark.ours_only
 def test_a_late_member_tells_no_key_of_a_lease_that_its_asker_may_not_read(cluster_with):
     """The leader, which such a member asks, knows of a key that has just been attached; the member does not yet."""
     cluster = cluster_with(OURS, OURS, OURS, **{"bcrypt-cost": 4})

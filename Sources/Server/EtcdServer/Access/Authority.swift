@@ -14,12 +14,21 @@ protocol Identifiable: Sendable {
     var peerIdentity: String? { get }
     var shownIdentity: String? { get }
     var eventLoop: any EventLoop { get }
+    /// Whether the client is known to be still waiting.
+    var isAwaited: Bool { get }
 }
 
-extension UnaryCall: Identifiable {}
-extension StreamCall: Identifiable {}
+extension UnaryCall: Identifiable {
+    var isAwaited: Bool { !isCancelled }
+}
+
+extension StreamCall: Identifiable {
+    var isAwaited: Bool { !isCancelled }
+}
 
 extension HTTPCall: Identifiable {
+    /// A plain request does not learn that its client has gone.
+    var isAwaited: Bool { false }
     /// The fields that name a user.
     var metadata: Metadata {
         var metadata = Metadata()

@@ -11,12 +11,15 @@ extension RequestBatchers {
     /// A client gets its token only after the token's log entry is applied where it logged in. So if this member still
     /// does not know the token after it has applied everything that was committed when the call arrived, the token was
     /// never issued. This takes one linearizable read, which all calls of that moment share, whatever index their
-    /// tokens name: made-up tokens delay no other calls.
+    /// tokens name: made-up tokens delay no other calls. A read that fails proves nothing, so the call waits for another.
     func whenTokenIsKnown(_ call: some Identifiable, _ body: @escaping @Sendable () -> Void) {
         guard authority.isAhead(call) else { return body() }
-        self[call.eventLoop].readLinearizably { [self] _ in
-            // Without a leader to ask, the token stays unknown, and the call is refused because of that.
-            body()
+        self[call.eventLoop].readLinearizably { [self] view in
+            if case .failure(let error) = view, error != .stopped, call.isAwaited {
+                whenTokenIsKnown(call, body)
+            } else {
+                body()
+            }
             self[call.eventLoop].flush()
         }
     }
