@@ -101,6 +101,21 @@ import Testing
         #expect(try client.readFrames() == updates.map { Frame(.windowUpdate, stream: 1, Frame.word($0)) })
     }
 
+    /// A distant client sends one window in each round trip. Messages that wait for memory add nothing to it.
+    @Test(arguments: [(256, 28), (16, 8), (4, 0)])
+    func theConnectionsWindowGrowsWithItsGrants(limit: Int, growth: Int) throws {
+        let client = try connectRaw(RequestMemory(limit: limit << 20, holdsBackFrom: 0))
+        for number in 0..<50 as Range<UInt32> { try Self.announce(1 << 20, stream: 2 * number + 1, on: client) }
+        let updates = try client.frames(.windowUpdate).filter { $0.stream == 0 }
+        #expect(updates == Array(repeating: Frame(.windowUpdate, stream: 0, Frame.word(4 << 20)), count: growth / 4))
+    }
+
+    @Test func burstsPassAWindowThatGrowsAndShrinks() throws {
+        let wire = try connect()
+        for times in [40, 3, 9, 40, 1] { try call("Now", bytes: 1 << 20, times: times, on: wire) }
+        #expect(ended.value == Array(repeating: .ok, count: 93))
+    }
+
     @Test func windowsAreNarrowWhileRequestsWait() throws {
         let client = try connectRaw(RequestMemory(limit: 1 << 20, holdsBackFrom: 0))
         func initialWindows() throws -> [[UInt8]] { try client.frames(.settings).map { Array($0.payload.suffix(4)) } }

@@ -270,6 +270,11 @@ final class HTTP2Session: @unchecked Sendable {
         if let raw { nghttp2_session_consume_connection(raw, count) }
     }
 
+    /// Changes the size of the connection's window. A smaller one takes effect as the peer uses up what it has.
+    func setConnectionWindow(_ size: Int) {
+        if let raw { nghttp2_session_set_local_window_size(raw, Self.noFlags, 0, Int32(min(size, Self.largestWindow))) }
+    }
+
     /// Opens the window of `stream` by `count` bytes that the application has taken.
     func consume(_ stream: HTTP2Stream, _ count: Int) {
         guard let raw, stream.session != nil, count > 0 else { return }

@@ -61,7 +61,7 @@ public final class Server: Sendable {
         /// whose requests have to wait for memory.
         public var streamWindow: Int32 = 256 * 1024
         /// The flow-control window of a connection, in bytes. It opens as bytes arrive, so streams that wait do not use
-        /// it up. Linux lets a TCP sender have as much in flight.
+        /// it up. It grows for messages whose memory is granted.
         public var connectionWindow: Int32 = 4 * 1024 * 1024
         /// How long a connection may be silent before it gets a keepalive ping (etcd: `grpc-keepalive-interval`).
         public var keepaliveInterval = TimeAmount.hours(2)

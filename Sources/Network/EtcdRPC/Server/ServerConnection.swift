@@ -34,13 +34,26 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     private let backlogLimit: Int
     /// Watches the client while it has been granted memory for messages that are still arriving.
     let sending: StallDetector
-    /// How many such messages there are.
-    var grantedMessages = 0 { didSet { sending.isHolding = grantedMessages > 0 } }
+    /// The length of those messages. They have their memory, so the connection's window grows by as much: it would limit a
+    /// distant client to one window in each round trip.
+    var grantedBytes = 0 {
+        didSet {
+            sending.isHolding = grantedBytes > 0
+            let usual = max(1, Int(server.configuration.connectionWindow))
+            let factor = min(1 + grantedBytes / usual, Self.maximumWindowFactor)
+            guard factor != windowFactor else { return }
+            windowFactor = factor
+            sessionIfOpen?.setConnectionWindow(factor * usual)
+        }
+    }
+    private var windowFactor = 1
     /// The window with which streams begin.
     private(set) var streamWindow: Int
     private var deadlineTimer: Scheduled<Void>?
     private var timerDeadline = NIODeadline.distantFuture
 
+    /// A window opens when half of it is used. So by default 16 MiB are then free, which is the largest window of etcd.
+    private static let maximumWindowFactor = 8
     /// Expired calls are looked for at most this often, so that many short deadlines do not mean many searches.
     private static let deadlineGrain = TimeAmount.milliseconds(5)
     /// How many oversized heads a client may send at once. Each costs as much as hundreds of requests.

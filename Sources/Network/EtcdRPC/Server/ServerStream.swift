@@ -235,20 +235,20 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
 
     private func beginGranted() {
         incoming.phase = .open
-        connection.grantedMessages += 1
+        connection.grantedBytes += incoming.length
     }
 
     private var isReceivingGranted: Bool { incoming.phase == .open && incoming.claim != nil }
 
     private func completeMessage() {
-        if isReceivingGranted { connection.grantedMessages -= 1 }
+        if isReceivingGranted { connection.grantedBytes -= incoming.length }
         incoming.complete()
     }
 
     /// The client does not send what it was granted, and others wait. What it does send is backlog from now on.
     func forfeitGrant() {
         guard isReceivingGranted else { return }
-        connection.grantedMessages -= 1
+        connection.grantedBytes -= incoming.length
         incoming.claim = nil
         guard let refusal = noteHeld() else { return }
         // A streamed body's handler learns of it when it next keeps more.
