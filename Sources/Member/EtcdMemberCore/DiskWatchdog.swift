@@ -65,9 +65,10 @@ struct DiskWatchdog {
     var isStalled: Bool { silence >= electionTicks }
 
     /// Whether a write has taken more than a whole heartbeat interval, and is not hopeless yet: this member's own, or by its last
-    /// one that of the peer which it waits for.
-    func isInSlowWrite(_ peer: PeerWrites) -> Bool {
+    /// one that of the peer which it waits for. No series of writes explains that a quorum is silent for longer than one may take.
+    func isInSlowWrite(_ peer: PeerWrites, voters: Int) -> Bool {
         let (longest, peerTicks) = (Self.maximumElectionDelay * electionTicks, peer.presentWrite(tick: ticks))
+        guard peer.isQuorumHeard(of: voters, since: ticks - longest) else { return false }
         return silence > 1 && silence <= longest
             || peerTicks > 0 && peerTicks <= min(longest, Self.outpacedFactor * peer.lastWrite)
     }

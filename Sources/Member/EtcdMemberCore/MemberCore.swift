@@ -221,7 +221,8 @@ package final class MemberCore {
         standstill.tick(watchdog.ticks, raft.status, isWriting: watchdog.isWriting)
         if isLeader {
             // Followers of etcd answer no heartbeat while they sync.
-            if watchdog.isInSlowWrite(peerWrites) || watchdog.awaitsTransferee { raft.beat() } else { raft.tick() }
+            let excusesSilence = watchdog.isInSlowWrite(peerWrites, voters: confState.voters.count)
+            if excusesSilence || watchdog.awaitsTransferee { raft.beat() } else { raft.tick() }
         } else if !awaitsDisks {
             raft.tick()
         }
@@ -495,7 +496,7 @@ package final class MemberCore {
         followed = current
         followedSince = now
         hasNewLeader = true
-        peerWrites = PeerWrites()
+        peerWrites = PeerWrites(start: watchdog.ticks)
         if isLeader { electedAt = now }
         membershipChanges.noteLeaderLost()
         reads.askAgain()

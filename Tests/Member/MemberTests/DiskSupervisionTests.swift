@@ -125,6 +125,23 @@ import Testing
         #expect(first.core.isLeader == stillLeads)
     }
 
+    /// Its clients go on writing, so it is always in a slow write.
+    @Test(arguments: [5, 20, 40])
+    func aLeaderThatIsCutOffStepsDownHoweverSlowItsDisk(ticksOfWrite: Int) throws {
+        var trio = try Trio(seed: 7)
+        let first = try trio.elect()
+        trio.cut = Set(trio.members.map { id($0) }).subtracting([id(first)])
+        for tick in 0..<75 {
+            first.diskStalls = tick % ticksOfWrite != 0
+            try trio.settle()
+            first.diskStalls = true
+            first.put("a", "\(tick)")
+            try trio.settle()
+            try trio.tick()
+        }
+        #expect(!first.core.isLeader)
+    }
+
     @Test func aTransferOutlastsItsTargetsWriteOfItsVote() throws {
         let trio = try Trio(seed: 7)
         let first = try trio.elect()

@@ -17,6 +17,10 @@ struct PeerWrites {
     /// The ticks that its last write took, and whether that is news.
     private(set) var lastWrite = 0
     private var isNew = false
+    /// The tick at which the leader last changed.
+    private let start: Int
+
+    init(start: Int = 0) { self.start = start }
 
     /// Raft does not use this field of a heartbeat response, here or in etcd.
     static func markAsWriting(_ heartbeatResponse: inout Message) { heartbeatResponse.rejectHint = 1 }
@@ -45,6 +49,11 @@ struct PeerWrites {
 
     /// How many voters have shown since `tick` began that they are not held up by a write.
     func freeVoters(tick: Int) -> Int { peers.count { $0.heardAt == tick } }
+
+    /// Whether enough of `voters` for a quorum with this member have shown that since `tick`, or the leader is newer than that.
+    func isQuorumHeard(of voters: Int, since tick: Int) -> Bool {
+        start >= tick || 1 + peers.count { $0.heardAt >= tick } > voters / 2
+    }
 
     /// The ticks that the present one has taken so far.
     func presentWrite(tick: Int) -> Int { peers.first { $0.id == awaited }.map { max(0, tick - $0.heardAt - 1) } ?? 0 }
