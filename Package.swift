@@ -32,7 +32,7 @@ let reviewedFunctions: [String] =
     Context.environment["SWIFT_ETCD_LINKER"] != "gold"
     ? []
     : [
-        "dlopen", "getaddrinfo", "getgrgid_r", "getgrnam_r", "gethostbyaddr_r", "getpwnam_r", "getpwuid_r", "mktemp",
+        "dlopen", "getaddrinfo", "getgrgid_r", "getgrnam_r", "getpwnam_r", "getpwuid_r", "mktemp",
     ].flatMap { name in
         ["--undefined=\(name)", "--wrap=\(name)", "--defsym=__wrap_\(name)=\(name)"].flatMap { ["-Xlinker", $0] }
     }
@@ -271,17 +271,17 @@ let networkTargets = group(
     "Network",
     [
         library("EtcdDNS"),
-        library("EtcdServiceRecords", ["CEtcdResolver"]),
+        library("EtcdResolver", ["CEtcdResolver"]),
         library(
             "EtcdTLS",
             [
-                "EtcdFileText", crypto, .product(name: "CryptoExtras", package: "swift-crypto"),
+                "EtcdFileText", "EtcdResolver", crypto, .product(name: "CryptoExtras", package: "swift-crypto"),
                 .product(name: "NIOSSL", package: "swift-nio-ssl"), .product(name: "NIOTLS", package: "swift-nio"),
                 .product(name: "SwiftASN1", package: "swift-asn1"),
                 .product(name: "X509", package: "swift-certificates"),
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
-        library("EtcdSockets", ["EtcdThreads"] + nio),
+        library("EtcdSockets", ["EtcdResolver", "EtcdThreads"] + nio),
         library("EtcdBucket", ["EtcdFileText", "EtcdGoText", "EtcdObjectStore", "EtcdTLS", crypto] + nio),
         library(
             "EtcdRPC",
@@ -323,7 +323,7 @@ let clientTargets = group(
         .target(
             name: "EtcdClient",
             dependencies: [
-                "EtcdMessages", "EtcdRPCClient", "EtcdServiceRecords", "EtcdTLS", "EtcdWireFormat", log,
+                "EtcdMessages", "EtcdRPCClient", "EtcdResolver", "EtcdTLS", "EtcdWireFormat", log,
                 .product(name: "NIOCore", package: "swift-nio"),
                 .product(name: "NIOPosix", package: "swift-nio"),
                 .product(name: "Metrics", package: "swift-metrics"),
@@ -367,7 +367,7 @@ let serverTargets = group(
     [
         library(
             "EtcdLogOutput", ["CEtcdZlib", "EtcdConfiguration", "EtcdGoText", "EtcdInvariants", "EtcdThreads", log]),
-        library("EtcdDiscovery", ["EtcdGoText", "EtcdMembership", "EtcdServiceRecords", "EtcdStoreV2"]),
+        library("EtcdDiscovery", ["EtcdGoText", "EtcdMembership", "EtcdResolver", "EtcdStoreV2"]),
         library(
             "EtcdAuthToken",
             [
@@ -401,7 +401,7 @@ let serverTargets = group(
                 "EtcdDisk", "EtcdFlags", "EtcdGoText", "EtcdInvariants", "EtcdJSONGateway", "EtcdJSONMapping",
                 "EtcdLease", "EtcdLogOutput", "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC",
                 "EtcdPassword", "EtcdPeerTransport", "EtcdPlainHTTP", "EtcdRaft", "EtcdRaftMessages", "EtcdReflection",
-                "EtcdRPC", "EtcdRPCClient", "EtcdServiceRecords", "EtcdSockets", "EtcdStoreV2", "EtcdThreads",
+                "EtcdRPC", "EtcdRPCClient", "EtcdResolver", "EtcdSockets", "EtcdStoreV2", "EtcdThreads",
                 "EtcdTLS", "EtcdTracing", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog", crypto, log, protobuf,
                 lifecycle, "EtcdBolt", "EtcdProfiling",
             ] + nio),
@@ -414,7 +414,7 @@ let serverTargets = group(
                 "EtcdClient", "EtcdServer", "EtcdTesting", log,
                 .product(name: "ServiceLifecycle", package: "swift-service-lifecycle"),
             ]),
-        tests("DiscoveryTests", ["EtcdDiscovery", "EtcdMembership", "EtcdServiceRecords", "EtcdStoreV2"]),
+        tests("DiscoveryTests", ["EtcdDiscovery", "EtcdMembership", "EtcdResolver", "EtcdStoreV2"]),
         tests("LogOutputTests", ["EtcdConfiguration", "EtcdLogOutput", log]),
         tests(
             "EtcdServerTests",
@@ -457,7 +457,7 @@ let commandsTargets = group(
         library(
             "EtcdGateway",
             [
-                "CEtcdShims", "EtcdCommandLine", "EtcdServiceRecords", "EtcdSockets", "EtcdThreads", log,
+                "CEtcdShims", "EtcdCommandLine", "EtcdResolver", "EtcdSockets", "EtcdThreads", log,
                 .product(name: "NIOSSL", package: "swift-nio-ssl"), .product(name: "NIOTLS", package: "swift-nio"),
             ] + nio),
         library(
@@ -465,7 +465,7 @@ let commandsTargets = group(
             [
                 "EtcdAPI", "EtcdClient", "EtcdCommandLine", "EtcdConfiguration", "EtcdCoordination", "EtcdGoText",
                 "EtcdJSONGateway", "EtcdMessages", "EtcdMetrics", "EtcdPlainHTTP", "EtcdRPC",
-                "EtcdServiceRecords", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", "EtcdProfiling", log,
+                "EtcdResolver", "EtcdSockets", "EtcdTLS", "EtcdWatch", "EtcdWireFormat", "EtcdProfiling", log,
             ] + nio),
         library(
             "EtcdServices",

@@ -1,4 +1,4 @@
-import EtcdServiceRecords
+import EtcdResolver
 import Logging
 import NIOCore
 import NIOPosix

@@ -1,3 +1,4 @@
+import EtcdResolver
 import Glibc
 
 /// Asks the system for the addresses of a host, as `getaddrinfo` does. `localhost` is this machine (RFC 6761), even where no file
@@ -11,15 +12,9 @@ package func lookUpAddresses(
 
 /// The first address of the host `name` as text, or why it has none. Blocks until the system has responded.
 package func firstAddress(of name: String) -> (address: String?, problem: String?) {
-    var hints = addrinfo()
-    hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-    var list: UnsafeMutablePointer<addrinfo>?
-    let result = lookUpAddresses(name, nil, &hints, &list)
-    defer { if let list { freeaddrinfo(list) } }
-    guard result == 0, let first = list else { return (nil, String(cString: gai_strerror(result))) }
-    var text = [CChar](repeating: 0, count: Int(NI_MAXHOST))
-    let named = getnameinfo(
-        first.pointee.ai_addr, first.pointee.ai_addrlen, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST)
-    guard named == 0 else { return (nil, String(cString: gai_strerror(named))) }
-    return (String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self), nil)
+    do {
+        return (try NameService.addresses(of: name).first?.description, nil)
+    } catch {
+        return (nil, error.description)
+    }
 }

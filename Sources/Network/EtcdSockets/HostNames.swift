@@ -1,5 +1,5 @@
+import EtcdResolver
 import EtcdThreads
-import Glibc
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -80,27 +80,8 @@ public final class HostNames: @unchecked Sendable {
 
     /// Looks up a name with the system's resolver.
     public static let system: Lookup = { host, port in
-        var hints = addrinfo()
-        hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-        hints.ai_protocol = Int32(IPPROTO_TCP)
-        var list: UnsafeMutablePointer<addrinfo>?
-        let result = lookUpAddresses(host, String(port), &hints, &list)
-        guard result == 0 else {
-            return .failure(Refused(description: "lookup \(host): \(String(cString: gai_strerror(result)))"))
-        }
-        defer { freeaddrinfo(list) }
-        var addresses: [SocketAddress] = []
-        var next = list
-        while let entry = next {
-            let address = UnsafeRawPointer(entry.pointee.ai_addr)
-            switch entry.pointee.ai_family {
-            case AF_INET: if let address { addresses.append(.init(address.load(as: sockaddr_in.self), host: host)) }
-            case AF_INET6: if let address { addresses.append(.init(address.load(as: sockaddr_in6.self), host: host)) }
-            default: break
-            }
-            next = entry.pointee.ai_next
-        }
-        return .success(addresses)
+        Result { try NameService.addresses(of: host).map { try SocketAddress(ipAddress: "\($0)", port: port) } }
+            .mapError { Refused(description: "lookup \(host): \($0)") }
     }
 }
 

@@ -1,4 +1,4 @@
-import EtcdServiceRecords
+import EtcdResolver
 
 /// Finds the members of a new cluster through the DNS: each record under `_etcd-server-ssl._tcp` and
 /// `_etcd-server._tcp` is a member.

@@ -1,5 +1,5 @@
 import EtcdMembership
-import EtcdServiceRecords
+import EtcdResolver
 import EtcdStoreV2
 import Testing
 
@@ -352,6 +352,32 @@ private struct Service {
     private func record(_ type: UInt8, _ data: [UInt8]) -> [UInt8] {
         // Its name is that of the question.
         [0xc0, 12, 0, type, 0, 1, 0, 0, 0, 60, UInt8(data.count >> 8), UInt8(data.count & 255)] + data
+    }
+
+    @Test func everyReverseNameIsRead() throws {
+        let bytes = answer([
+            record(12, name("a", "x")), record(5, name("alias")), record(12, name("no host")), record(12, name("b")),
+        ])
+        #expect(try DNSAnswer.pointers(in: bytes) == ["a.x", "b"])
+        for length in bytes.indices {
+            #expect(throws: DNSAnswer.Malformed.self) { try DNSAnswer.pointers(in: Array(bytes.prefix(length))) }
+        }
+    }
+
+    @Test(arguments: [
+        ("10.0.0.1", "1.0.0.10.in-addr.arpa."),
+        ("fd00::1a", "a.1." + String(repeating: "0.", count: 28) + "d.f.ip6.arpa."),
+    ])
+    func reverseNames(address: String, name: String) {
+        #expect(NumericHost(address)?.reverseName == name)
+    }
+
+    @Test func everyLineOfTheHostsFileCounts() throws {
+        let text = "# 10.0.0.9 a\n10.0.0.1\tA b # c\r\nnonsense a\n\nfd00:0::1 a.\n10.0.0.1 d"
+        let hosts = HostsFile(Array(text.utf8))
+        #expect(hosts.addresses(of: "a").map(\.description) == ["10.0.0.1", "fd00::1"])
+        #expect(hosts.addresses(of: "c").isEmpty)
+        #expect(hosts.names(of: try #require(NumericHost("10.0.0.1"))) == ["A", "b", "d"])
     }
 
     @Test func recordsAreReadInOrder() throws {

@@ -1,4 +1,4 @@
-internal import EtcdServiceRecords
+internal import EtcdResolver
 
 extension Etcd.Endpoint {
     /// Discovers a cluster's endpoints from the DNS SRV records `_etcd-client-ssl._tcp` and `_etcd-client._tcp` of

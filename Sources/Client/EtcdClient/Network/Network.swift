@@ -1,14 +1,6 @@
-internal import Dispatch
+internal import EtcdResolver
 internal import NIOCore
 internal import NIOPosix
-
-#if canImport(Glibc)
-    internal import Glibc
-#elseif canImport(Musl)
-    internal import Musl
-#else
-    internal import Darwin
-#endif
 
 /// The surroundings of a real client: an event loop of SwiftNIO, the system's resolver and sockets.
 final class Network: Surroundings {
@@ -56,7 +48,7 @@ final class Network: Surroundings {
         }
         // Resolving names and reading TLS files may block.
         let isName = endpoint.host.map { (try? SocketAddress(ipAddress: $0, port: 0)) == nil } ?? false
-        if isName || tls != nil { DispatchQueue.global().async(execute: work) } else { work() }
+        if isName || tls != nil { NameService.apart(work) } else { work() }
     }
 
     private static func addresses(of endpoint: Endpoint) throws -> [SocketAddress] {
@@ -70,24 +62,13 @@ final class Network: Surroundings {
 
     /// The addresses of a name in the system's order, interleaving the two families (RFC 8305, section 4).
     private static func resolve(_ host: String, _ port: Int) throws -> [SocketAddress] {
-        var hints = addrinfo()
-        hints.ai_protocol = Int32(IPPROTO_TCP)
-        var list: UnsafeMutablePointer<addrinfo>?
-        let status = getaddrinfo(host, String(port), &hints, &list)
-        // RFC 6761, also where there is no /etc/hosts.
-        if status != 0, host == "localhost" { return try resolve("127.0.0.1", port) }
-        guard status == 0, let first = list else {
-            throw EtcdError(.unavailable, "lookup \(host): \(String(cString: gai_strerror(status)))")
+        let found: [NumericHost]
+        do {
+            found = try NameService.addresses(of: host)
+        } catch {
+            throw EtcdError(.unavailable, "lookup \(host): \(error)")
         }
-        defer { freeaddrinfo(first) }
-        let all = sequence(first: first) { $0.pointee.ai_next }.compactMap { entry -> SocketAddress? in
-            guard let raw = UnsafeRawPointer(entry.pointee.ai_addr) else { return nil }
-            return switch entry.pointee.ai_family {
-            case AF_INET: SocketAddress(raw.load(as: sockaddr_in.self), host: host)
-            case AF_INET6: SocketAddress(raw.load(as: sockaddr_in6.self), host: host)
-            default: nil
-            }
-        }
+        let all = try found.map { try SocketAddress(ipAddress: "\($0)", port: port) }
         let preferred = all.filter { $0.protocol == all.first?.protocol }
         let others = all.filter { $0.protocol != all.first?.protocol }
         return all.indices.flatMap { preferred.dropFirst($0).prefix(1) + others.dropFirst($0).prefix(1) }

@@ -2,7 +2,7 @@ import EtcdClient
 import EtcdCommandLine
 import EtcdConfiguration
 import EtcdProfiling
-import EtcdServiceRecords
+import EtcdResolver
 import EtcdTLS
 import Logging
 

@@ -1,5 +1,5 @@
 import EtcdMembership
-import EtcdSockets
+import EtcdResolver
 import Logging
 
 /// Resolves host names with the system's resolver.
@@ -12,13 +12,10 @@ enum HostResolver {
     static func addresses(of names: Set<String>, logger: Logger) async -> [String: String] {
         var found: [String: String] = [:]
         for attempt in 0..<attempts {
-            for name in names where found[name] == nil {
-                let (address, problem) = await Task.detached { firstAddress(of: name) }.value
-                found[name] = address
-                guard let problem else { continue }
-                logger.warning(
-                    "failed to resolve URL Host",
-                    metadata: ["host": .string(name), "retry-interval": "1s", "error": .string(problem)])
+            let missing = names.subtracting(found.keys)
+            await withTaskGroup(of: (String, String?).self) { group in
+                for name in missing { group.addTask { (name, await address(of: name, logger: logger)) } }
+                for await (name, address) in group { found[name] = address }
             }
             if found.count == names.count || attempt == attempts - 1 { break }
             try? await Task.sleep(for: pause)
@@ -27,7 +24,14 @@ enum HostResolver {
     }
 
     /// An address of `name`, or nil when it has none now.
-    static func address(of name: String) async -> String? {
-        await Task.detached { firstAddress(of: name).address }.value
+    static func address(of name: String, logger: Logger? = nil) async -> String? {
+        do {
+            return try await NameService.result { try NameService.addresses(of: name) }.first?.description
+        } catch {
+            logger?.warning(
+                "failed to resolve URL Host",
+                metadata: ["host": .string(name), "retry-interval": "1s", "error": .string("\(error)")])
+            return nil
+        }
     }
 }

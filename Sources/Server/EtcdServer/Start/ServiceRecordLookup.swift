@@ -3,7 +3,7 @@ import EtcdDataDirectory
 import EtcdDiscovery
 import EtcdMemberCore
 import EtcdMembership
-import EtcdServiceRecords
+import EtcdResolver
 import Logging
 
 /// Looks up the members of a new cluster in DNS.

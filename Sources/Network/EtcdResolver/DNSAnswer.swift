@@ -15,15 +15,19 @@ package struct ServiceRecord: Equatable, Sendable {
     }
 }
 
-/// Parses the SRV records in a DNS response (RFC 1035). It comes from the network, so nothing in it is trusted.
+/// Parses the SRV and PTR records in a DNS response (RFC 1035). It comes from the network, so nothing in it is trusted.
 package enum DNSAnswer {
     /// What is wrong with a response.
     package struct Malformed: Error, Equatable, CustomStringConvertible {
         package var description: String
     }
 
+    enum RecordType: Int {
+        case pointer = 12
+        case service = 33
+    }
+
     private static let headerBytes = 12
-    private static let serviceType = 33
     /// Pointers lead backwards, so no name needs more of them than it has labels.
     private static let mostLabels = 128
     private static let longestName = 255
@@ -33,6 +37,22 @@ package enum DNSAnswer {
     /// The service records in the response, in ascending order of priority and, within one priority, in descending
     /// order of weight.
     package static func services(in bytes: [UInt8]) throws(Malformed) -> [ServiceRecord] {
+        try records(.service, in: bytes) { reader throws(Malformed) in
+            let (priority, weight, port) = (try reader.number(), try reader.number(), try reader.number())
+            let target = try reader.name()
+            guard isHost(target) else { throw Malformed(description: "a record's target is not a valid host name") }
+            return ServiceRecord(priority: priority, weight: weight, port: port, target: target)
+        }.sorted { ($0.priority, -$0.weight, $0.target) < ($1.priority, -$1.weight, $1.target) }
+    }
+
+    /// The host names in the response's PTR records, without the trailing dot.
+    package static func pointers(in bytes: [UInt8]) throws(Malformed) -> [String] {
+        try records(.pointer, in: bytes) { reader throws(Malformed) in try reader.name() }.filter(isHost)
+    }
+
+    private static func records<Record>(
+        _ wanted: RecordType, in bytes: [UInt8], _ read: (inout Reader) throws(Malformed) -> Record
+    ) throws(Malformed) -> [Record] {
         var reader = Reader(bytes: bytes)
         reader.position = 4
         let questions = try reader.number()
@@ -42,7 +62,7 @@ package enum DNSAnswer {
             _ = try reader.name()
             try reader.skip(4)
         }
-        var records: [ServiceRecord] = []
+        var records: [Record] = []
         for _ in 0..<answers {
             _ = try reader.name()
             let type = try reader.number()
@@ -51,21 +71,19 @@ package enum DNSAnswer {
             let length = try reader.number()
             let end = reader.position + length
             guard end <= bytes.count else { throw Malformed(description: "a record extends beyond the response") }
-            if type == serviceType {
-                let (priority, weight, port) = (try reader.number(), try reader.number(), try reader.number())
-                let target = try reader.name()
+            if type == wanted.rawValue {
+                let record = try read(&reader)
                 guard reader.position <= end else {
                     throw Malformed(description: "a record exceeds its declared length")
                 }
-                guard isHost(target) else { throw Malformed(description: "a record's target is not a valid host name") }
                 guard records.count < mostRecords else {
                     throw Malformed(description: "there are more than \(mostRecords) records")
                 }
-                records.append(ServiceRecord(priority: priority, weight: weight, port: port, target: target))
+                records.append(record)
             }
             reader.position = end
         }
-        return records.sorted { ($0.priority, -$0.weight, $0.target) < ($1.priority, -$1.weight, $1.target) }
+        return records
     }
 
     /// Whether a name has only characters of host names (RFC 1123, and underscores), because it becomes part of a URL

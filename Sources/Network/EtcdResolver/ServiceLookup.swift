@@ -1,23 +1,7 @@
-import CEtcdResolver
-
 extension ServiceRecord {
-    /// The longest response that DNS over TCP allows.
-    private static let answerBytes = 65_535
-
-    /// A failed DNS query, with the system's message.
-    private struct Failure: Error, CustomStringConvertible {
-        var description: String
-    }
-
     /// Queries the system's name servers for the SRV records of a service, such as `_etcd-client._tcp.example.com`.
     package static func records(of name: String) async throws -> [ServiceRecord] {
-        // The system's resolver blocks its thread.
-        try await Task.detached {
-            var answer = [UInt8](repeating: 0, count: answerBytes)
-            let length = resolver_services(name, &answer, Int32(answer.count))
-            guard length >= 0 else { throw Failure(description: String(cString: hstrerror(-length))) }
-            return try DNSAnswer.services(in: Array(answer[..<Int(length)]))
-        }.value
+        try await NameService.result { try DNSAnswer.services(in: NameService.query(name, .service)) }
     }
 
     /// The client SRV records of a cluster: `_etcd-client-ssl._tcp`, and `_etcd-client._tcp` for members without TLS.

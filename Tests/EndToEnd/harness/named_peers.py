@@ -1,0 +1,68 @@
+"""named_peers.py CASE DIRECTORY BINARY HOST CERTIFICATE KEY AUTHORITY, in network and mount namespaces of its own.
+
+Starts three members with peer TLS whose certificate has only a name, beside a name server and a hosts file that CASE describes.
+Exits with 0 when all are healthy.
+"""
+
+import socketserver
+import struct
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+from domain import CLIENT_PORTS, PEER_PORTS, encoded, is_healthy
+
+CASE, DIRECTORY, BINARY, HOST, CERTIFICATE, KEY, AUTHORITY = sys.argv[1:]
+ADDRESS, POINTER = 1, 12
+# Nothing listens at the first address, and the first name of the second is not in the certificate.
+HOSTS = f"127.0.0.9 {HOST}\n127.0.0.1 localhost\n127.0.0.1 {HOST}\n" if "hosts file" in CASE else ""
+
+
+class NameServer(socketserver.BaseRequestHandler):
+    def handle(self) -> None:
+        query, socket = self.request
+        end = query.index(b"\0", 12) + 5
+        (kind,) = struct.unpack_from(">H", query, end - 4)
+        if kind == POINTER and CASE == "no reverse lookups":
+            return
+        if kind == POINTER and CASE == "slow reverse lookups":
+            time.sleep(3)
+        known = {ADDRESS: [bytes([127, 0, 0, 1])], POINTER: [encoded("m.clients.test"), encoded(HOST)]}
+        records = [] if HOSTS else known.get(kind, [])
+        answers = b"".join(struct.pack(">HHHIH", 0xC00C, kind, 1, 5, len(record)) + record for record in records)
+        socket.sendto(query[:2] + struct.pack(">HHHHH", 0x8580, 1, len(records), 0, 0) + query[12:end] + answers, self.client_address)
+
+
+def main() -> int:
+    directory = Path(DIRECTORY)
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    for name, text in {"resolv.conf": "nameserver 127.0.0.1\n", "hosts": HOSTS}.items():
+        (directory / name).write_text(text)
+        subprocess.run(["mount", "--bind", str(directory / name), f"/etc/{name}"], check=True)
+    socketserver.ThreadingUDPServer.daemon_threads = True
+    threading.Thread(target=socketserver.ThreadingUDPServer(("127.0.0.1", 53), NameServer).serve_forever, daemon=True).start()
+    peers = [f"https://{HOST}:{port}" for port in PEER_PORTS]
+    processes = [subprocess.Popen([
+        BINARY, f"--name=m{number}", f"--data-dir={directory}/m{number}", "--log-level=warn",
+        f"--listen-client-urls=http://127.0.0.1:{port}", f"--advertise-client-urls=http://127.0.0.1:{port}",
+        f"--listen-peer-urls=https://127.0.0.1:{PEER_PORTS[number]}", f"--initial-advertise-peer-urls={peers[number]}",
+        "--initial-cluster=" + ",".join(f"m{one}={url}" for one, url in enumerate(peers)), "--peer-client-cert-auth",
+        f"--peer-cert-file={CERTIFICATE}", f"--peer-key-file={KEY}", f"--peer-trusted-ca-file={AUTHORITY}",
+    ]) for number, port in enumerate(CLIENT_PORTS)]
+    try:
+        end = time.monotonic() + 60
+        while time.monotonic() < end and all(process.poll() is None for process in processes):
+            if all(is_healthy(number, []) for number in range(3)):
+                return 0
+            time.sleep(0.1)
+        return 1
+    finally:
+        for process in processes:
+            process.kill()
+            process.wait()
+
+
+if __name__ == "__main__":
+    sys.exit(main())
