@@ -252,6 +252,16 @@ def test_a_removed_leader_leaves_another_one_behind(cluster_with):
     load.check_everywhere()
 
 
+@pytest.mark.parametrize("leads", (True, False), ids=("leader", "follower"))
+def test_a_member_that_removes_itself_responds(cluster_with, leads):
+    """The others may shut it out before it learns of the commit."""
+    cluster = cluster_with(*THREE)
+    wait_connected(cluster)
+    leaving = cluster.leader() if leads else cluster.followers()[0]
+    rest = {member.id for member in cluster.members if member is not leaving}
+    assert {member.ID for member in leaving.ask("Cluster.MemberRemove", ID=leaving.id).members} == rest
+
+
 @pytest.mark.parametrize("asked", (OURS, GO))
 def test_a_member_that_was_removed_while_it_was_down_ends_when_it_comes_back(cluster_with, asked):
     """It has not applied its removal; the others tell it."""

@@ -49,6 +49,8 @@ struct MembershipCalls {
 
     private var state = State.member
     private var changes: [UInt64: LoopAction.Then<Changed>] = [:]
+    /// Those of the changes that remove this member.
+    private var ownRemovals: Set<UInt64> = []
     private var handovers: [UInt64: Handover] = [:]
     private var lastHandover: UInt64 = 0
 
@@ -87,6 +89,12 @@ struct MembershipCalls {
         case .removed:
             if case .removed = state { return }
             state = .removed
+            // The others shut a removed member out, often before it learns of the commit. That they do is the result.
+            let rest = core.applier.cluster.sortedMembers.filter { $0.id != core.settings.memberID }
+            for (id, then) in changes.sorted(by: { $0.key < $1.key }) {
+                context.add(then(ownRemovals.contains(id) ? .success(rest) : .failure(.timedOut(.stopped))))
+            }
+            changes = [:]
             context.actions += [.note(.removed), .stopAsRemoved]
         }
     }
@@ -107,18 +115,25 @@ struct MembershipCalls {
             return PromotionCall(learner: id, token: token, deadline: context.requestDeadline, then: then).advance(
                 &context)
         }
-        change(propose, then: then, &context)
+        let id = change(propose, then: then, &context)
+        if let id, case .remove(context.core.settings.memberID) = wanted { ownRemovals.insert(id) }
     }
 
-    mutating func change(_ propose: Proposing, then: @escaping LoopAction.Then<Changed>, _ context: inout LoopContext) {
+    /// Returns the id of the change, unless it is refused.
+    @discardableResult
+    mutating func change(
+        _ propose: Proposing, then: @escaping LoopAction.Then<Changed>, _ context: inout LoopContext
+    ) -> UInt64? {
         do throws(MembershipChangeError) {
             let id = try propose(context.core, context.now)
             invariant(changes[id] == nil, "two membership changes have one id")
             changes[id] = then
             context.actions += [.proposeAll, .turn]
+            return id
         } catch {
             if case .refused(let refusal) = error { context.add(.note(.refusedMembershipChange(refusal))) }
             context.add(then(.failure(error)))
+            return nil
         }
     }
 
@@ -139,6 +154,7 @@ struct MembershipCalls {
     /// Takes the results of a turn.
     mutating func follow(_ output: borrowing MemberCore.Output, _ context: inout LoopContext) {
         for result in output.changes {
+            ownRemovals.remove(result.id)
             if let then = changes.removeValue(forKey: result.id) { context.add(.deferred(then(result.members))) }
         }
         for (token, error) in output.handovers {
