@@ -3,6 +3,7 @@
 Genuine 3.6 and 3.7 take part where they are there (see harness/settings.py); 3.4 and 3.5 always are."""
 
 import re
+import subprocess
 from contextlib import closing
 from pathlib import Path
 
@@ -11,6 +12,7 @@ import pytest
 from harness import settings
 from harness.api import Failure
 from harness.cluster import GO, OURS, Cluster
+from harness.load import Load
 from harness.v2 import V2
 from harness.waiting import wait_until
 from test_cluster_requests import version
@@ -102,6 +104,40 @@ def test_a_learner_with_other_urls_is_promoted_everywhere(cluster_with, kind):
         return [len(voters.findall(member.log())[-1].split()) for member in cluster.members]
 
     wait_until(lambda: counted() == [5] * 5, "all to count five voters")
+
+
+@pytest.mark.parametrize("old", [GO, "3.5"])
+def test_one_members_setting_keeps_the_way_back_open(cluster_with, old):
+    """Under writes, from etcd to ours and back without a downgrade, whoever leads."""
+    cluster = cluster_with(old, old, old)
+    first = cluster.members[0]
+    first.options["max-cluster-version"] = old
+    with Load(cluster) as load:
+        for member in cluster.members:
+            cluster.exchange(member, OURS)
+            load.wait_progress()
+        # Each new leader asks for the versions at once.
+        for member in cluster.members:
+            cluster.move_leader(member)
+            load.wait_progress()
+        assert [version(member)["etcdcluster"] for member in cluster.members] == [f"{old}.0"] * 3
+        assert version(first)["etcdserver"] == "3.7.1"
+        doctor = [str(Path(settings.UNDER_TEST).with_name("etcdctl")), f"--endpoints={first.endpoint}", "doctor"]
+        assert f"The cluster version is {old}," in subprocess.run(doctor, capture_output=True, text=True, check=False).stdout
+        del first.options["max-cluster-version"]
+        for member in reversed(cluster.members):
+            cluster.exchange(member, old)
+            load.wait_progress()
+    load.check_everywhere()
+
+
+def test_a_maximum_below_the_clusters_version_is_reported(cluster_with):
+    cluster = cluster_with(OURS)
+    (member,) = cluster.members
+    member.stop()
+    member.start("--max-cluster-version=3.5")
+    wait_until(lambda: "etcdctl downgrade enable 3.5" in member.log(), "the advice")
+    assert version(member)["etcdcluster"] == "3.7.0"
 
 
 def test_one_of_four_may_be_down_when_a_fifth_is_added(cluster_with):

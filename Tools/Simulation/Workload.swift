@@ -44,9 +44,8 @@ extension World {
         var flags: [String] = []
         if workloads.contains(.filling) { flags += ["--quota-backend-bytes", "\(random.pick([140_000, 250_000]))"] }
         if workloads.contains(.longLeases) {
-            flags += random.pick([
-                [], ["--experimental-enable-lease-checkpoint", "--experimental-enable-lease-checkpoint-persist"],
-            ])
+            flags.append("--experimental-enable-lease-checkpoint")
+            flags += random.pick([[], ["--experimental-enable-lease-checkpoint-persist"]])
         }
         if workloads.contains(.changingMembers) && random.one(in: 2) { flags.append("--strict-reconfig-check=false") }
         if workloads.contains(.hashChecks) {

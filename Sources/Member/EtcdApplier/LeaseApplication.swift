@@ -24,7 +24,7 @@ extension Applier {
     }
 
     /// Whether all members of the cluster's version keep lease checkpoints over a restart.
-    package var clusterPersistsCheckpoints: Bool { cluster.version.map { $0 >= Self.persistentCheckpoints } ?? false }
+    private var clusterPersistsCheckpoints: Bool { cluster.version.map { $0 >= Self.persistentCheckpoints } ?? false }
 
     func checkpointLeases(_ bytes: UnsafeRawBufferPointer, now: Int64) throws(EtcdError) -> [UInt8] {
         let request: Etcdserverpb_LeaseCheckpointRequest = try message(bytes)

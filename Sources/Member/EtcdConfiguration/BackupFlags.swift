@@ -29,4 +29,13 @@ package struct BackupSettings: Equatable, Sendable {
         if retention < 0 { settings.note("--backup-retention must not be negative") }
         if baseInterval <= 0 { settings.note("--backup-base-interval must be >0") }
     }
+
+    /// The variables that are not read, because there is no backup. Operators' own scripts use such names in the environment
+    /// file that they share with etcd, which only warns of them.
+    static func foreignVariables(in environment: [String: String], _ arguments: Settings) -> [String] {
+        guard arguments.text("backup-url").isEmpty, environment["ETCD_BACKUP_URL", default: ""].isEmpty else {
+            return []
+        }
+        return environment.keys.filter { $0.hasPrefix("ETCD_BACKUP_") && $0 != "ETCD_BACKUP_URL" }.sorted()
+    }
 }

@@ -29,6 +29,10 @@ extension MemberConfiguration {
             "Reject membership changes that could lose quorum."),
         .signed("max-learners", 1, "Maximum number of learners in the cluster; must be the same on all members.")
             .formerly("experimental-max-learners"),
+        .text(
+            "max-cluster-version",
+            "Keep the cluster version from rising above 3.4, 3.5 or 3.6, so that such an etcd can join; one member's setting holds for all."
+        ),
         .duration("downgrade-check-time", "5s", "Interval between checks of a downgrade's status.")
             .formerly("experimental-downgrade-check-time")
             .withoutEffect("downgrade status is tracked without polling"),

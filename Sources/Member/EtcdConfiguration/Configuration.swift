@@ -39,6 +39,8 @@ package struct MemberConfiguration: Sendable {
     package var strictReconfigurationCheck: Bool
     /// The learners that the cluster may have; the same on all members.
     package var maximumLearners: Int
+    /// The version that this member tells the leader as its server's, and so the highest that the cluster's rises to.
+    package var maximumClusterVersion: ClusterVersion
     /// The largest backend file in bytes; a negative number means no limit.
     package var quotaBackendBytes: Int64
     package var maxTxnOperations: Int
@@ -130,7 +132,10 @@ package struct MemberConfiguration: Sendable {
         var path = settings.text("config-file")
         if path.isEmpty { path = environment["ETCD_CONFIG_FILE"] ?? "" }
         if path.isEmpty {
-            notes += EnvironmentReading.read(environment, into: settings).map { variable in
+            let foreign = BackupSettings.foreignVariables(in: environment, settings)
+            notes += foreign.map { .warning("\($0) has no effect without --backup-url") }
+            notes += EnvironmentReading.read(environment.filter { !foreign.contains($0.key) }, into: settings).map {
+                variable in
                 switch variable {
                 case .used(let name): .usedVariable(name)
                 case .unknown(let name): .unknownVariable(name)
@@ -171,6 +176,7 @@ package struct MemberConfiguration: Sendable {
         preVote = settings.isOn("pre-vote")
         strictReconfigurationCheck = settings.isOn("strict-reconfig-check")
         maximumLearners = settings.number("max-learners")
+        maximumClusterVersion = Self.maximumClusterVersion(settings)
         let quota: Int64 = settings.number("quota-backend-bytes")
         quotaBackendBytes = quota == 0 ? Self.defaultQuotaBytes : quota
         maxTxnOperations = settings.number("max-txn-ops")
@@ -225,6 +231,17 @@ package struct MemberConfiguration: Sendable {
         }
         check(settings)
         checkAdvertised(clients: advertisedClients, peers: advertisedPeers, settings)
+    }
+
+    private static func maximumClusterVersion(_ settings: Settings) -> ClusterVersion {
+        let text = settings.text("max-cluster-version")
+        guard !text.isEmpty else { return .server }
+        if let version = ClusterVersion(text, isLenient: true), version >= .oldestTarget {
+            return min(version, .server)
+        }
+        settings.note(
+            "--max-cluster-version must be a version from \(ClusterVersion.oldestTarget.series) on, such as 3.5")
+        return .server
     }
 
     /// Notes what is contradictory or missing, in etcd's order.

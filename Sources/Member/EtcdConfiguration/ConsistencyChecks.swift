@@ -22,15 +22,15 @@ package struct CorruptionChecks: Equatable, Sendable {
 
 /// The remaining TTL of long leases in the log.
 package struct LeaseCheckpoints: Equatable, Sendable {
-    /// Whether they are recorded; nil leaves it to the cluster's version.
-    package var recorded: Bool?
+    /// Whether they are recorded.
+    package var recorded: Bool
     /// Whether they survive a restart even if the cluster's version does not require it.
     package var persisted: Bool
     /// The interval between checkpoints in milliseconds, which the simulator sets shorter than a server does.
     package var interval: Int64?
 
     /// The checkpoints that these values describe.
-    package init(recorded: Bool?, persisted: Bool) {
+    package init(recorded: Bool, persisted: Bool) {
         self.recorded = recorded
         self.persisted = persisted
     }
@@ -51,9 +51,9 @@ extension CorruptionChecks {
 
 extension LeaseCheckpoints {
     init(_ settings: Settings, gates: FeatureGates) {
-        recorded = gates["LeaseCheckpoint"]
         persisted = gates.isOn("LeaseCheckpointPersist")
-        if persisted && recorded == false {
+        recorded = gates["LeaseCheckpoint"] ?? persisted
+        if persisted && !recorded {
             settings.note("enabling feature gate LeaseCheckpointPersist requires enabling feature gate LeaseCheckpoint")
         }
     }

@@ -28,7 +28,7 @@ extension MemberConfiguration {
             .formerly("experimental-compact-hash-check-time"),
         .toggle(
             "experimental-enable-lease-checkpoint", false,
-            "Checkpoint the remaining TTL of long leases through Raft; if unset, enabled from cluster version 3.6."
+            "Checkpoint the remaining TTL of long leases through Raft, so that a new leader does not renew them."
         )
         .switching("LeaseCheckpoint"),
         .toggle(

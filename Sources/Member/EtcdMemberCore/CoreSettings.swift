@@ -14,8 +14,10 @@ extension MemberCore {
         package var quotaBytes: Int64
         /// Whether membership changes that would put the quorum at risk are refused.
         package var strictReconfigurationCheck = true
-        /// Whether the remaining TTL of long leases is recorded in the log; nil leaves it to the cluster's version.
-        package var leaseCheckpoints: Bool?
+        /// Whether the remaining TTL of long leases is recorded in the log.
+        package var leaseCheckpoints = false
+        /// What this member's server counts as when the cluster's version is decided.
+        package var maximumClusterVersion = ClusterVersion.server
         /// Whether ``Output/compactedViews`` is filled, so that members can compare their hashes of compactions.
         package var keepsCompactedViews = false
         /// How many learners the cluster may have; the same on all members.

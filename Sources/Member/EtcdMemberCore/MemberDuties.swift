@@ -35,12 +35,11 @@ extension MemberCore {
         return requests.count
     }
 
-    /// Proposes checkpoints of the leases that a change of leader would extend by much, at most `limit` of them. They
-    /// are recorded if the settings ask for it or, without a setting, if all members persist them.
+    /// Proposes checkpoints of the leases that a change of leader would extend by much, at most `limit` of them.
     func checkpointLeases(limit: Int, now: Int64) {
         let lessor = applier.lessor
         guard isLeader, lessor.isPrimary else { return }
-        lessor.recordsCheckpoints = settings.leaseCheckpoints ?? applier.clusterPersistsCheckpoints
+        lessor.recordsCheckpoints = settings.leaseCheckpoints
         let due = lessor.dueCheckpoints(now: now, limit: limit)
         guard !due.isEmpty else { return }
         // Like revocations, these are not kept for the next leader: it may have renewed the leases since.

@@ -134,6 +134,7 @@ extension DataDirectory {
             catchUpEntries: configuration.snapshotCatchUpEntries)
         settings.strictReconfigurationCheck = configuration.strictReconfigurationCheck
         settings.maximumLearners = configuration.maximumLearners
+        settings.maximumClusterVersion = configuration.maximumClusterVersion
         settings.catchesUpFromWAL =
             surroundings.thresholds.catchesUpFromWAL
             ?? (settings.catchUpEntries >= MemberCore.Settings.usualCatchUpEntries)

@@ -225,6 +225,7 @@ import Testing
         if name.hasPrefix("backup-") { return "only here: etcd has no continuous backup" }
         if name.hasPrefix("audit-log-") { return "only here: etcd has no audit log" }
         if name == "scrub-interval" { return "only here: etcd has no checksums to verify" }
+        if name == "max-cluster-version" { return "only here: an etcd holds the cluster at its own version" }
         if name == "event-loops" { return "only here: etcd has GOMAXPROCS" }
         if name.hasPrefix("autopilot") { return "only here: etcd has no autopilot" }
         if name == "grpc-gateway-errors" {

@@ -40,13 +40,13 @@ import Testing
 
     @Test(
         arguments: [
-            ([], nil, false),
+            ([], false, false),
             (["--experimental-enable-lease-checkpoint"], true, false),
             (["--experimental-enable-lease-checkpoint=false"], false, false),
             (["--feature-gates=LeaseCheckpoint=false"], false, false),
-            (["--experimental-enable-lease-checkpoint-persist"], nil, true),
-        ] as [([String], Bool?, Bool)])
-    func leaseCheckpoints(arguments: [String], recorded: Bool?, persisted: Bool) throws {
+            (["--experimental-enable-lease-checkpoint-persist"], true, true),
+        ] as [([String], Bool, Bool)])
+    func leaseCheckpoints(arguments: [String], recorded: Bool, persisted: Bool) throws {
         #expect(try parse(arguments).leaseCheckpoints == LeaseCheckpoints(recorded: recorded, persisted: persisted))
     }
 

@@ -15,6 +15,7 @@ import Testing
         "heartbeat-interval": "50", "host-whitelist": "a,b", "initial-cluster": "default=http://localhost:2380",
         "log-format": "console", "log-level": "warn", "log-outputs": "stdout",
         "log-rotation-config-json": #"{"maxsize": 7}"#, "metrics": "extensive",
+        "max-cluster-version": "3.5",
         "raft-read-timeout": "7s", "raft-write-timeout": "7s", "tls-max-version": "TLS1.3",
         "tls-min-version": "TLS1.3", "experimental-enable-v2v3": "", "logger": "zap",
         "self-signed-cert-validity": "3",
@@ -22,6 +23,9 @@ import Testing
     /// What a flag needs beside it to be accepted, or to show.
     private static let companions: [String: [String: String]] = [
         "auto-compaction-mode": ["auto-compaction-retention": "5"],
+        "backup-base-interval": ["backup-url": "file:///backup"],
+        "backup-key-file": ["backup-url": "file:///backup"],
+        "backup-retention": ["backup-url": "file:///backup"],
         "discovery-endpoints": ["discovery-token": "t"],
         "discovery-fallback": ["discovery": "http://127.0.0.1:1/t"],
         "enable-log-rotation": ["log-outputs": "/tmp/log"],

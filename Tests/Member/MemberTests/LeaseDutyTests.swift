@@ -20,8 +20,8 @@ import Testing
         }
     }
 
-    private func start(version: ClusterVersion, seed: UInt64) throws -> (Trio, SimulatedMember) {
-        let trio = try Trio(seed: seed)
+    private func start(version: ClusterVersion, seed: UInt64, _ arguments: [String]) throws -> (Trio, SimulatedMember) {
+        let trio = try Trio(seed: seed, arguments: arguments)
         let leader = try trio.elect()
         leader.core.decideClusterVersion([version, version, version], now: leader.now)
         leader.propose(.leaseGrant, Requests.grant(7, ttl: 300))
@@ -31,7 +31,7 @@ import Testing
 
     @Test(arguments: [ClusterVersion(3, 6), ClusterVersion(3, 7)])
     func aNewLeaderKeepsWhatIsLeftOfALease(version: ClusterVersion) throws {
-        var (trio, first) = try start(version: version, seed: 21)
+        var (trio, first) = try start(version: version, seed: 21, ["--feature-gates=LeaseCheckpoint=true"])
         try pass(130, trio)
         #expect(try remaining(first) == 170)
         for member in trio.members where member !== first {
@@ -56,8 +56,9 @@ import Testing
         #expect((299...301).contains(try remaining(third)))
     }
 
-    @Test func belowVersion36NothingIsRecorded() throws {
-        var (trio, first) = try start(version: ClusterVersion(3, 4), seed: 22)
+    @Test(arguments: [ClusterVersion(3, 4), ClusterVersion(3, 7)])
+    func withoutTheFeatureGateNothingIsRecorded(version: ClusterVersion) throws {
+        var (trio, first) = try start(version: version, seed: 22, [])
         let applied = first.core.appliedIndex
         try pass(130, trio)
         #expect(first.core.appliedIndex == applied)

@@ -173,7 +173,7 @@ import Testing
     }
 
     @Test func aSlowLogDoesNotHoldUpTheRenewalOfALeaseWithACheckpoint() throws {
-        let script = try LoopTranscript()
+        let script = try LoopTranscript(arguments: ["--feature-gates=LeaseCheckpoint=true"])
         try script.play(["grant 7 300", "pass 70000", "renew 7"])
         #expect(try script.play(["b"]).isEmpty)
         // The followers get the entry that clears the checkpoint, and only one has it on disk.

@@ -211,7 +211,7 @@ import Testing
     /// A leader that was replaced without knowing it would promise time that its successor does not give. The same goes for
     /// a recorded checkpoint, which says that less is left of the lease: it is cleared on a quorum first.
     @Test func aRenewalIsAnsweredWhenNoOtherLeaderWouldEndTheLeaseEarlier() throws {
-        try LoopTranscript().check(
+        try LoopTranscript(arguments: ["--feature-gates=LeaseCheckpoint=true"]).check(
             """
             grant 7 300
             ----

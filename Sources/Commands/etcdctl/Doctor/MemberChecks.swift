@@ -1,4 +1,5 @@
 import EtcdCommandLine
+import EtcdMembership
 
 /// Who is there, who works, and whether that is enough.
 extension Examination {
@@ -247,10 +248,14 @@ extension Examination {
             add(.warning, member, "\(member.label) runs \(version), which can lose writes in a crash. Upgrade it.")
         }
         let groups = Dictionary(grouping: versions, by: \.value).sorted { $0.key < $1.key }
+        let agreed = view.members.compactMap { $0.metrics?.clusterVersion }.max()
+        let joining = agreed.map { " The cluster version is \($0.series), so no etcd older than that can join." } ?? ""
         if groups.count > 1 {
             let list = groups.map { "\($0.key) (\(Self.names($0.value.map(\.member))))" }.joined(separator: ", ")
-            add(.note, "Members run \(list). The cluster has the features of the oldest until all are upgraded.")
+            add(
+                .note,
+                "Members run \(list). The cluster has the features of the oldest until all are upgraded.\(joining)")
         }
-        conclude("All run \(groups.first?.key ?? "").")
+        conclude("All run \(groups.first?.key ?? "").\(joining)")
     }
 }

@@ -1,4 +1,5 @@
 import EtcdGoText
+import EtcdMembership
 
 /// What a member's `/metrics` say, of all that matters here.
 struct MemberMetrics: Equatable, Sendable {
@@ -21,6 +22,7 @@ struct MemberMetrics: Equatable, Sendable {
     var commits = Durations()
     /// Whether the member is swift-etcd, whose metrics name all its certificates.
     var isSwiftEtcd = false
+    var clusterVersion: ClusterVersion?
     /// When each certificate file expires, in seconds since 1970.
     var certificates: [String: Double] = [:]
     /// Whether it has withdrawn to repair its store.
@@ -62,6 +64,10 @@ extension MemberMetrics {
         switch sample.name {
         case "etcd_server_id": state.id = sample.id("server_id") ?? 0
         case "etcd_server_version": state.version = sample.labels["server_version"] ?? ""
+        case "etcd_cluster_version" where whole > 0:
+            // Some releases of etcd still show the versions that the cluster had before.
+            let version = ClusterVersion(sample.labels["cluster_version"] ?? "", isLenient: true)
+            clusterVersion = [clusterVersion, version].compactMap(\.self).max()
         case "etcd_server_has_leader": state.hasLeader = whole > 0
         case "etcd_server_is_leader": state.isLeader = whole > 0
         case "etcd_server_is_learner": state.isLearner = whole > 0

@@ -121,6 +121,8 @@ package enum MemberNote {
     case failedDefragmentation(DefragmentationError)
     case defragmentationOvertaken
     case clusterVersion(ClusterVersion, before: ClusterVersion?)
+    /// The cluster's version is above this one, which the member was told to hold it at.
+    case aboveMaximumVersion(ClusterVersion)
     /// A downgrade to this version has begun, or has ended.
     case downgrade(to: ClusterVersion?)
     case readyToDowngrade(to: ClusterVersion)

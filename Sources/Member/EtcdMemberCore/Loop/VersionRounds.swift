@@ -33,6 +33,8 @@ struct VersionRounds {
         guard now != seen else { return false }
         if let version = now.version, version != seen.version {
             notes.append(.clusterVersion(version, before: seen.version))
+            let maximum = core.settings.maximumClusterVersion
+            if version > maximum, maximum < .server { notes.append(.aboveMaximumVersion(maximum)) }
         }
         if now.downgradeTarget != seen.downgradeTarget { notes.append(.downgrade(to: now.downgradeTarget)) }
         if let target = now.downgradeTarget, now.isReadyToDowngrade, !seen.isReadyToDowngrade {
@@ -48,13 +50,13 @@ struct VersionRounds {
         guard now >= nextQuestion, !isAsking, core.isLeader, core.hasAppliedInTerm else { return [] }
         nextQuestion = now + (core.clusterVersion == nil ? Self.firstInterval : Self.interval)
         let others = core.applier.cluster.sortedMembers.filter { $0.id != core.settings.memberID }
-        if others.isEmpty { core.decideClusterVersion([.server], now: now) } else { isAsking = true }
+        if others.isEmpty { take([], core, now: now) } else { isAsking = true }
         return others
     }
 
     /// Takes the server versions that the members reported, if they did.
     mutating func take(_ servers: [ClusterVersion?], _ core: MemberCore, now: Int64) {
         isAsking = false
-        core.decideClusterVersion([.server] + servers, now: now)
+        core.decideClusterVersion([core.settings.maximumClusterVersion] + servers, now: now)
     }
 }

@@ -83,6 +83,7 @@ package struct MemberOverview: Sendable {
     package var appliedIndex: UInt64
     /// As etcd reports it.
     package var storageVersion: ClusterVersion
+    package var maximumClusterVersion: ClusterVersion
     package var fileSize: Int
     package var sizeInUse: Int
     package var alarms: [Alarm]
@@ -166,6 +167,7 @@ extension MemberOverview {
         self.init(
             header: header, cluster: applier.cluster, leader: core.leader, committedIndex: core.committedIndex,
             appliedIndex: core.appliedIndex, storageVersion: applier.toldStorageVersion,
+            maximumClusterVersion: core.settings.maximumClusterVersion,
             fileSize: applier.backend.fileSize, sizeInUse: applier.backend.sizeInUse, alarms: applier.raisedAlarms,
             contents: core.contents, opponents: core.history.record.opponents,
             hasUnknownOpponent: core.history.record.opponents.contains { core.applier.cluster.members[$0] == nil },

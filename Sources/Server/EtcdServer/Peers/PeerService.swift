@@ -65,7 +65,7 @@ final class PeerService: Sendable {
                     PeerResponse(
                         status: 200,
                         headers: [("content-type", "application/json"), ("server", PeerQueries.Versions.ownProduct)],
-                        body: overview.versions))
+                        body: overview.versionsForPeers))
             })
     }
 

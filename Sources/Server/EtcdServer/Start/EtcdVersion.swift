@@ -1,4 +1,5 @@
 import EtcdMemberCore
+import EtcdMembership
 
 /// The version that this member reports.
 package enum EtcdVersion {
@@ -10,11 +11,17 @@ package enum EtcdVersion {
 }
 
 extension MemberOverview {
-    /// The response of `/version` on the client ports and on the peer ports.
-    var versions: [UInt8] {
+    /// The response of `/version` on the client ports.
+    var versions: [UInt8] { versions(server: EtcdVersion.server) }
+
+    /// The same on the peer ports. Every leader, etcd's too, takes the lowest server version there for the cluster's.
+    var versionsForPeers: [UInt8] {
+        maximumClusterVersion < .server ? versions(server: maximumClusterVersion.description) : versions
+    }
+
+    private func versions(server: String) -> [UInt8] {
         let agreed = cluster.version?.description ?? "not_decided"
         return Array(
-            "{\"etcdserver\":\"\(EtcdVersion.server)\",\"etcdcluster\":\"\(agreed)\",\"storage\":\"\(storageVersion)\"}"
-                .utf8)
+            "{\"etcdserver\":\"\(server)\",\"etcdcluster\":\"\(agreed)\",\"storage\":\"\(storageVersion)\"}".utf8)
     }
 }

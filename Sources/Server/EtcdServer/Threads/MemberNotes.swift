@@ -63,7 +63,7 @@ extension MemberThread {
                 "\(reason.what); giving up leadership before stopping", metadata: ["error": .string("\(reason.error)")])
         case .startsDefragmentation, .finishedDefragmentation, .failedDefragmentation, .defragmentationOvertaken:
             logDefragmentation(note)
-        case .clusterVersion, .downgrade, .readyToDowngrade: logVersion(note)
+        case .clusterVersion, .aboveMaximumVersion, .downgrade, .readyToDowngrade: logVersion(note)
         }
     }
 
@@ -212,6 +212,10 @@ extension MemberThread {
             // Programs that wait for a cluster's version look for this line.
             logger.info(
                 "enabled capabilities for version", metadata: ["cluster-version": .string(version.series)])
+        case .aboveMaximumVersion(let maximum):
+            logger.warning(
+                "the cluster version is above --max-cluster-version, which does not lower it",
+                metadata: ["advice": .string("run `etcdctl downgrade enable \(maximum.series)`")])
         case .downgrade(let target?):
             logger.warning(
                 "cluster is downgrading to target version",
