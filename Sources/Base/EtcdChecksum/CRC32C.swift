@@ -39,11 +39,11 @@ public enum CRC32C {
             while count - offset >= 8 {
                 let low = UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: offset, as: UInt32.self)) ^ state
                 let high = UInt32(littleEndian: bytes.loadUnaligned(fromByteOffset: offset + 4, as: UInt32.self))
-                state =
-                    table[0x700 + Int(low & 0xff)] ^ table[0x600 + Int((low >> 8) & 0xff)]
-                    ^ table[0x500 + Int((low >> 16) & 0xff)] ^ table[0x400 + Int(low >> 24)]
-                    ^ table[0x300 + Int(high & 0xff)] ^ table[0x200 + Int((high >> 8) & 0xff)]
-                    ^ table[0x100 + Int((high >> 16) & 0xff)] ^ table[Int(high >> 24)]
+                // In four statements, since Swift 6.2 cannot type-check one with all eight terms.
+                state = table[0x700 + Int(low & 0xff)] ^ table[0x600 + Int((low >> 8) & 0xff)]
+                state ^= table[0x500 + Int((low >> 16) & 0xff)] ^ table[0x400 + Int(low >> 24)]
+                state ^= table[0x300 + Int(high & 0xff)] ^ table[0x200 + Int((high >> 8) & 0xff)]
+                state ^= table[0x100 + Int((high >> 16) & 0xff)] ^ table[Int(high >> 24)]
                 offset += 8
             }
             while offset < count {

@@ -62,7 +62,7 @@ struct Etcd {
                 logger.warning("discovery cluster is full, falling back to proxy")
                 await runProxyV2(configuration, signals, logger, writer)
             } catch {
-                fail("\(error)", configuration.logging, logger, writer)
+                fail("\(error)", logger, writer)
             }
             ServiceManager.tell("READY=1", logger)
             let signal = await signals.next()
@@ -93,7 +93,7 @@ struct Etcd {
         do {
             try await ProxyV2.start(configuration, logger: logger)
         } catch {
-            fail("\(error)", configuration.logging, logger, writer)
+            fail("\(error)", logger, writer)
         }
         signals.arm()
         ServiceManager.tell("READY=1", logger)
@@ -138,13 +138,9 @@ struct Etcd {
     }
 
     /// Ends the process of a member that cannot start.
-    private static func fail(
-        _ message: String, _ settings: LoggingSettings, _ logger: Logger, _ writer: LogWriter
-    ) -> Never {
-        // Those who read the log alone must find it there.
-        if !settings.outputs.contains(.standardError) {
-            logger.critical("failed to start etcd", metadata: ["error": .string(message)])
-        }
+    private static func fail(_ message: String, _ logger: Logger, _ writer: LogWriter) -> Never {
+        // Start scripts and alerts wait for a fatal line in the log; people read the plain one.
+        logger.critical("failed to start etcd", metadata: ["error": .string(message)])
         // Earlier log lines come before the reason.
         writer.flush()
         complain(message + "\n")

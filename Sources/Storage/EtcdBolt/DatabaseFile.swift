@@ -27,8 +27,12 @@ final class DatabaseFile {
         self.isVerified = isVerified
         let length = try onDisk { () throws(DiskError) in try file.size() }
         self.length = length
-        let mapped = max(mapLength, Self.mapLength(for: length))
-        self.mapping = try onDisk { () throws(DiskError) in try file.map(length: mapped) }
+        let needed = Self.mapLength(for: length)
+        // The room to grow only saves mapping again, so a limit on the address space does without it.
+        let roomy = mapLength > needed ? try? file.map(length: mapLength) : nil
+        self.mapping = try onDisk { () throws(DiskError) in
+            if let roomy { roomy } else { try file.map(length: needed) }
+        }
         if isVerified { mapping = GuardedMapping(mapping) }
     }
 

@@ -43,7 +43,7 @@ extension CommandFailure {
         case EtcdMessages.EtcdError.noSpace.message:
             "The store is at its quota. Make room (compact, then defrag) and disarm the alarm: etcdctl alarm disarm"
         case EtcdMessages.EtcdError.compacted.message:
-            "That revision has been compacted. Omit --rev, or use a newer revision."
+            "That revision has been compacted. Use a newer one; the current revision is in: etcdctl endpoint status -w fields"
         case EtcdMessages.EtcdError.permissionDenied.message:
             "See what the user may do: etcdctl user get NAME --detail"
         case EtcdMessages.EtcdError.userEmpty.message: "If authentication is enabled, pass --user NAME"
