@@ -1,5 +1,7 @@
 #include "CEtcdStaticLink.h"
 
+#include <limits.h>
+
 // The C library starts threads and processes with clone3, and falls back to clone only on ENOSYS. The seccomp profiles of Docker
 // before 20.10.10 refuse clone3 with EPERM. Nothing here needs it, so in a static executable this takes the place of its wrapper.
 #if defined(__linux__) && defined(__GLIBC__)

@@ -32,7 +32,8 @@ class NameServer(socketserver.BaseRequestHandler):
         known = {ADDRESS: [bytes([127, 0, 0, 1])], POINTER: [encoded("m.clients.test"), encoded(HOST)]}
         records = [] if HOSTS else known.get(kind, [])
         answers = b"".join(struct.pack(">HHHIH", 0xC00C, kind, 1, 5, len(record)) + record for record in records)
-        socket.sendto(query[:2] + struct.pack(">HHHHH", 0x8580, 1, len(records), 0, 0) + query[12:end] + answers, self.client_address)
+        head = query[:2] + struct.pack(">HHHHH", 0x8580, 1, len(records), 0, 0)
+        socket.sendto(head + query[12:end] + answers, self.client_address)
 
 
 def main() -> int:
