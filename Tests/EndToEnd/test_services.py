@@ -687,8 +687,9 @@ def test_long_polls_staleness_and_a_second_cluster(start, member, member_with):
     after(lambda: run(member, "del", "/services/web/near"), lambda: last["cluster"] == "fallback")
 
 
-def test_a_restored_cluster_whose_revision_has_caught_up(start, member, directory):
-    """A watch cannot tell it from the cluster that it has left."""
+@pytest.mark.parametrize("is_noticed", [True, False])
+def test_a_restored_cluster_whose_revision_has_caught_up(start, member, directory, is_noticed):
+    """A watch cannot tell it from the cluster that it has left, and a quick restore fails no read."""
     def put(name, host):
         run(member, "put", f"/services/web/{name}", f'{{"address":"10.0.0.{host}:80"}}')
 
@@ -700,7 +701,8 @@ def test_a_restored_cluster_whose_revision_has_caught_up(start, member, director
     put("a", 2)
     server.finds("web.service.etcd", "10.0.0.2")
     member.kill()
-    wait_until(lambda: "connection refused" in server.get("/health")[1].lower(), "the outage to be noticed", interval=0.1)
+    if is_noticed:
+        wait_until(lambda: "connection refused" in server.get("/health")[1].lower(), "the outage to be noticed", interval=0.1)
     halt(server.program.process.pid)
     shutil.rmtree(member.data_dir)
     shutil.move(directory / "backup", member.data_dir)

@@ -16,7 +16,8 @@ struct ClusterFollower: Sendable {
     /// Never returns. Its reads also let the client notice a frozen member, and move the watches away from it.
     func run() async {
         var followers = layouts.indices.map { index in Task { await follow(index) } }
-        defer { for follower in followers { follower.cancel() } }
+        let observer = Task { await reportLostConnections() }
+        defer { for task in followers + [observer] { task.cancel() } }
         let client = etcd.timingOut(after: Freshness.timeout)
         var lastRead = ContinuousClock.now
         repeat {
@@ -34,6 +35,16 @@ struct ClusterFollower: Sendable {
                 followers[index] = Task { await follow(index) }
             }
         } while (try? await Task.sleep(for: Freshness.interval)) != nil
+    }
+
+    /// A restore ends all connections, but may be over between two reads, or while one waits.
+    private func reportLostConnections() async {
+        var wasReady = false
+        for await state in etcd.connectionStates {
+            // States may be skipped, so `ready` after `ready` is a loss, too.
+            if wasReady { server.change(origin) { $0[origin].freshness.read(failure: "the connection was lost") } }
+            wasReady = state == .ready
+        }
     }
 
     private func follow(_ index: Int) async {
