@@ -41,6 +41,7 @@ package final class MemberCore {
     }
     /// Receives the applied entries, if the member has a continuous backup.
     package var backupJournal: BackupJournal?
+    private var commitProbes = CommitProbes()
     package let settings: Settings
     /// Opens the state machine from a leader's snapshot.
     package let stateMachine: StateMachineFiles
@@ -358,6 +359,7 @@ package final class MemberCore {
         repeat {
             noteLeader(now: now)
             askForReads(now: now)
+            probeCommit(now: now)
             proposeMembershipChange(now: now)
             takeReady(now: now)
             tellStateMachine()
@@ -460,12 +462,23 @@ package final class MemberCore {
         raft.readIndex((0..<8).map { UInt8(truncatingIfNeeded: context >> (56 - 8 * $0)) })
     }
 
+    private func probeCommit(now: Int64) {
+        guard backupJournal != nil, leader != 0, !isLeader else { return }
+        let context = commitProbes.context(
+            now: now, member: settings.memberID, electionTimeout: settings.electionMilliseconds, newID: nextRequestID)
+        if let context { raft.readIndex(context) }
+    }
+
     private func takeReady(now: Int64) {
         guard raft.hasReady else { return }
         let ready = raft.ready()
         if ready.softState != nil { output.leaderChanged = true }
         for state in ready.readStates where Self.flight(ofReceipt: state.context) == nil {
-            reads.confirm(state.context.reduce(0) { $0 << 8 | UInt64($1) }, index: state.index)
+            if !CommitProbes.isProbe(state.context) {
+                reads.confirm(state.context.reduce(0) { $0 << 8 | UInt64($1) }, index: state.index)
+            } else if let time = commitProbes.sendingTime(of: state.context) {
+                backupJournal?.note(commit: state.index, askedAt: time)
+            }
         }
         if !ready.readStates.isEmpty { askForReads(now: now) }
         var votes: [Message] = []

@@ -68,7 +68,7 @@ import Testing
         var dates = EntryDates()
         func hear(commit: UInt64, applied: UInt64, from start: Int64, to end: Int64) {
             for now in stride(from: start, through: end, by: 100) {
-                dates.note(.init(term: 2, commit: commit, isLeader: false), applied: applied, now: now)
+                dates.confirm(commit: commit, applied: applied, askedAt: now)
             }
         }
         func earliest(_ index: UInt64, at now: Int64) -> Int64? {
@@ -78,9 +78,10 @@ import Testing
         hear(commit: 1, applied: 1, from: 5_000, to: 8_000)
         #expect(earliest(2, at: 8_050) == nil)
         // It was paused for a minute, and catches up.
-        hear(commit: 9, applied: 2, from: 68_000, to: 70_000)
-        #expect(earliest(3, at: 70_000) == 8_000)
-        #expect(earliest(10, at: 70_000) == nil)
+        hear(commit: 9, applied: 2, from: 68_000, to: 68_400)
+        #expect(earliest(3, at: 68_400) == 8_000)
+        #expect(earliest(10, at: 68_500) == nil)
+        #expect(earliest(10, at: 70_000) == 68_000, "it has taken two seconds to get here")
     }
 
     @Test(arguments: [1, 280, 5_000] as [UInt64])

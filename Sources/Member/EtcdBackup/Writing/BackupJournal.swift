@@ -177,11 +177,11 @@ package final class BackupJournal: Sendable {
     }
 
     /// A turn has ended.
-    /// - Parameter commit: the cluster's commit index and its term, while the member leads or hears its leader.
+    /// - Parameter commit: the cluster's commit index and its term, while the member leads.
     package func note(
         _ status: Status, history: Lineage, commit: (index: UInt64, term: UInt64)?, electionTimeout: Int64, now: Int64
     ) {
-        let contact = commit.map { EntryDates.Contact(term: $0.term, commit: $0.index, isLeader: status.isLeader) }
+        let contact = commit.map { EntryDates.Contact(term: $0.term, commit: $0.index) }
         let isNews = state.withLock { state in
             let isNews = status.index != state.status.index || status.isLeader != state.status.isLeader
             // Sharing its array would cost a copy in every turn.
@@ -193,6 +193,11 @@ package final class BackupJournal: Sendable {
             return isNews
         }
         if isNews { wake() }
+    }
+
+    /// The leader has confirmed that no entry after `commit` was committed when the member asked.
+    package func note(commit: UInt64, askedAt: Int64) {
+        state.withLock { $0.dates.confirm(commit: commit, applied: $0.status.index, askedAt: askedAt) }
     }
 
     // MARK: The backup's side

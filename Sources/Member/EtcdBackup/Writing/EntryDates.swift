@@ -6,11 +6,10 @@ import EtcdWireFormat
 /// Finds out how early an entry that is applied now may have been committed. Entries have no time of their own, and a member that
 /// catches up or replays its log applies them long after. `now` is in milliseconds of the monotonic clock.
 struct EntryDates {
-    /// What a member knows about its cluster while it leads, or hears its leader.
+    /// What a member knows about its cluster while it leads.
     struct Contact {
         var term: UInt64
         var commit: UInt64
-        var isLeader: Bool
     }
 
     /// The last time at which the next entry was seen not to be committed.
@@ -34,7 +33,7 @@ struct EntryDates {
     /// An entry that is applied within this time is dated well. It is the election timeout: no member notices a shorter absence.
     var tolerance: Int64 = 1_000
     private var unbroken: (since: Int64, until: Int64)?
-    /// By a contact that has lasted long enough for the member to learn what it had missed.
+    /// By the leader's confirmation, or by leading for long enough to have learnt of a successor.
     private var settled = Horizon()
     /// A leader commits the entries of its term itself.
     private var leading = (term: UInt64(0), horizon: Horizon())
@@ -44,9 +43,12 @@ struct EntryDates {
         let since = unbroken.flatMap { now - $0.until < tolerance / 2 ? $0.since : nil } ?? now
         unbroken = (since, now)
         if now - since >= tolerance { settled.see(commit: contact.commit, applied: applied, now: now) }
-        guard contact.isLeader else { return }
         if leading.term != contact.term { leading = (contact.term, Horizon()) }
         leading.horizon.see(commit: contact.commit, applied: applied, now: now)
+    }
+
+    mutating func confirm(commit: UInt64, applied: UInt64, askedAt: Int64) {
+        settled.see(commit: commit, applied: applied, now: askedAt)
     }
 
     /// ``BackupRecord/notBefore`` for an entry that is applied at `time`, in nanoseconds since 1970.

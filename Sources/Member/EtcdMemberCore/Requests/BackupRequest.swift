@@ -71,11 +71,9 @@ extension BackupJournal {
         let status = Status(
             index: core.appliedIndex, revision: core.applier.store.currentRevision, isLeader: core.isLeader,
             isAlone: isAlone)
-        let timeout = core.settings.electionMilliseconds
-        let isInTouch = core.isLeader || core.leader != 0 && now - core.leaderHeardAt < timeout / 2
         note(
             status, history: core.history.record.lineage,
-            commit: isInTouch ? (max(core.committedIndex, core.announcedCommit), core.term) : nil,
-            electionTimeout: timeout, now: now)
+            commit: core.isLeader ? (core.committedIndex, core.term) : nil,
+            electionTimeout: core.settings.electionMilliseconds, now: now)
     }
 }
