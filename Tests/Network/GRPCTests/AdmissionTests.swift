@@ -265,6 +265,29 @@ import Testing
         #expect(!stalled.serverChannel.isActive && ended.value == [.ok])
     }
 
+    /// The link takes so many microseconds of each second.
+    @Test(arguments: [(0, 0), (100_000, 0), (1_000_000, StallDetector.longestLinkWait)] as [(UInt64, Int)])
+    func theTimeOfAFullLinkIsNotHeldAgainstAReader(linkShare: UInt64, excused: Int) {
+        let (loop, budget) = (EmbeddedEventLoop(), SharedBudget(limit: 1))
+        let claims = [1, 2].map { budget.claim(1, for: $0, user: { 0 }, on: loop) {} }
+        let detector = StallDetector(budget, connection: 1, seconds: 5, isSending: false, on: loop)
+        var (time, isStalled) = (UInt64(0), false)
+        detector.linkTime = {
+            time += linkShare
+            return time
+        }
+        detector.start { isStalled = true }
+        detector.isHolding = true
+        for _ in 0..<3 {
+            detector.note(moved: StallDetector.progress)
+            loop.advanceTime(by: .seconds(Int64(excused + 5)))
+        }
+        #expect(!isStalled)
+        loop.advanceTime(by: .seconds(1))
+        #expect(isStalled)
+        withExtendedLifetime(claims) { detector.stop() }
+    }
+
     @Test func aFrozenReaderCannotKeepHalfOfTheMemory() throws {
         let (requests, memory) = (RequestMemory(limit: .max), ResponseMemory(limit: 4_000_000))
         let (frozen, other) = (try connect(requests, memory), try connect(requests, memory))

@@ -97,7 +97,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         self.context = context
         unread = UnreadResponses(
             of: server.configuration.responseMemory, connection: intake.number, on: context.eventLoop)
-        unread?.onStall { [self] in closeUnread() }
+        unread?.onStall(of: context.channel) { [self] in closeUnread() }
         let operations = context.pipeline.syncOperations
         do {
             encoder = try operations.context(handlerType: HTTPResponseEncoder.self)

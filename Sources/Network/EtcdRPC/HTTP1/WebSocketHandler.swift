@@ -65,7 +65,7 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
         intake.expect(nil)
         unread = UnreadResponses(
             of: server.configuration.responseMemory, connection: intake.number, on: context.eventLoop)
-        unread?.onStall { [self] in self.context?.close(promise: nil) }
+        unread?.onStall(of: context.channel) { [self] in self.context?.close(promise: nil) }
         encoder = try? context.pipeline.syncOperations.context(handlerType: WebSocketFrameEncoder.self)
         let interval = server.configuration.idleTimeout
         keepalive = context.eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { [self] _ in

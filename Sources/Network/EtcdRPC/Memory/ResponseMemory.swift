@@ -61,7 +61,8 @@ final class UnreadResponses {
 
     /// Sets how the connection of a stalled client is closed. One that holds no more than its share, such as a paused
     /// watcher, is spared until the whole budget is used up.
-    func onStall(_ close: @escaping () -> Void) {
+    func onStall(of channel: any Channel, _ close: @escaping () -> Void) {
+        stall.linkTime = { LinkTime.microseconds(of: channel) }
         stall.start { [budget, connection] in if !budget.hasRoom(for: connection) { close() } }
     }
 

@@ -13,6 +13,10 @@ final class StallDetector: @unchecked Sendable {
     /// to others, who would send through that link too. It does not count for one that has sent nothing at all.
     private static let jointProgress = 2 << 20
 
+    /// How long a reader's progress may wait for its link. Clients that share a thin one are each slow, through no fault of theirs. But
+    /// so is a host that has vanished.
+    static let longestLinkWait = 60
+
     private let budget: SharedBudget
     private let isSending: Bool
     /// The budget's count of arrived bytes at the last joint progress.
@@ -24,7 +28,12 @@ final class StallDetector: @unchecked Sendable {
     private var moved = 0
     /// Counted by a timer and not read from the clock, so that a pause of the server is not held against clients.
     private var idleSeconds = 0
+    /// The seconds that went into the link instead.
+    private var linkSeconds = 0
     private var onStall: (() -> Void)?
+    /// Reads the ``LinkTime`` of a reader's connection.
+    var linkTime: (() -> UInt64)?
+    private var lastLinkTime: UInt64 = 0
 
     /// - Parameter isSending: whether the memory is for requests. Then the progress of all senders counts for each.
     init(_ budget: SharedBudget, connection: UInt64, seconds: Int, isSending: Bool, on eventLoop: any EventLoop) {
@@ -39,14 +48,14 @@ final class StallDetector: @unchecked Sendable {
     func start(_ onStall: @escaping () -> Void) { self.onStall = onStall }
 
     func stop() {
-        onStall = nil
+        (onStall, linkTime) = (nil, nil)
         timer.take()?.cancel()
     }
 
     /// Whether the server is waiting for the client.
     var isHolding = false {
         didSet {
-            if !isHolding { (moved, idleSeconds) = (0, 0) }
+            if !isHolding { (moved, idleSeconds, linkSeconds) = (0, 0, 0) }
             if isHolding, !oldValue { arrived = budget.arrived.load(ordering: .relaxed) }
             schedule()
         }
@@ -56,7 +65,13 @@ final class StallDetector: @unchecked Sendable {
         guard isHolding else { return }
         if isSending { budget.arrived.wrappingAdd(count, ordering: .relaxed) }
         moved += count
-        if moved >= Self.progress { (moved, idleSeconds) = (0, 0) }
+        if moved >= Self.progress { (moved, idleSeconds, linkSeconds) = (0, 0, 0) }
+    }
+
+    /// Whether the link has taken most of the last second.
+    private func waitedForLink() -> Bool {
+        guard let time = linkTime?() else { return false }
+        return time > exchange(&lastLinkTime, with: time) + 500_000
     }
 
     private func schedule() {
@@ -64,7 +79,7 @@ final class StallDetector: @unchecked Sendable {
         timer = eventLoop.scheduleTask(in: .seconds(1)) { [self] in
             timer = nil
             guard isHolding else { return }
-            idleSeconds += 1
+            if waitedForLink(), linkSeconds < Self.longestLinkWait { linkSeconds += 1 } else { idleSeconds += 1 }
             let total = budget.arrived.load(ordering: .relaxed)
             if moved > 0, total &- arrived >= Self.jointProgress { (arrived, moved, idleSeconds) = (total, 0, 0) }
             // A sender loses only its grants, and behind a proxy those who wait for them share its connection.

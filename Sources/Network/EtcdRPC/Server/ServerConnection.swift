@@ -95,8 +95,10 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     // MARK: Session
 
     override func opened() {
-        if let channel = context?.channel { server.register(self, on: channel) }
-        unread.onStall { [self] in rejectUnread() }
+        if let channel = context?.channel {
+            server.register(self, on: channel)
+            unread.onStall(of: channel) { [self] in rejectUnread() }
+        }
         sending.start { [self] in
             for case let stream as ServerStream in sessionIfOpen?.streams ?? [] {
                 stream.forfeitGrant()
