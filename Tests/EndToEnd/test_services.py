@@ -241,21 +241,27 @@ def test_running_the_service(start, member, directory):
 
 
 def test_an_instance_has_no_gap_after_a_long_outage(start, member_with):
-    """The client has given its lease up, and the new leader has extended it."""
-    member = member_with().start()
+    """The keepalive has given up, the new leader has extended the lease, and under NOSPACE there is no other to be had."""
+    member = member_with(settings.UNDER_TEST, "--quota-backend-bytes=300000").start()
 
     def pair():
         return json.loads(run(member, "get", "--prefix", "/services/", "-w", "json").stdout).get("kvs", [{}])[0]
 
     start(*control(member, "register", "web", "10.0.0.1:80", "--ttl=3"))
     before = wait_until(pair, "the registration", interval=0.1)
+    wait_until(lambda: "space exceeded" in run(member, "put", "large", stdin="x" * 200_000, check=False).stderr, "NOSPACE")
     member.kill()
     # Nothing shows that the TTL is over.
     time.sleep(4)
     # Leases are extended by the election timeout, which leaves the client time to come back.
-    member.start("--election-timeout=50000")
-    wait_until(lambda: f"{before['lease']:x}" not in run(member, "lease", "list").stdout, "the old lease to end", interval=0.1)
-    assert pair().get("create_revision") == before["create_revision"]
+    member.launch("--election-timeout=50000")
+
+    def is_renewed():
+        status = run(member, "lease", "timetolive", f"{before['lease']:x}", "-w", "json", check=False).stdout
+        return status and 0 < json.loads(status)["ttl"] <= 3
+
+    wait_until(is_renewed, "a renewal, which takes the extension back", interval=0.1)
+    assert pair() == before
 
 
 def stored(member, key="/services/web/one"):
@@ -572,6 +578,9 @@ def test_which_instances_a_name_stands_for(start, member):
     assert len(short(server.dns, "web.service.etcd", "SRV")) == 3
     assert len(server.json("/v1/services/WEB?tag=aDMIN")["instances"]) == 1
     assert run(member, "services", "WEB", "--tag=aDMIN").stdout.count("\n") == 1
+    # The form of a tag never stands for another service.
+    run(member, "del", "/services/web/1")
+    server.finds("_web._admin.service.etcd")
 
 
 def test_unbound_as_the_manual_sets_it_up(start, member, directory):

@@ -142,6 +142,18 @@ import Testing
         #expect(unused == nil)
     }
 
+    @Test func addressesOutlastAFailingResolverForAWhile() throws {
+        var hosts = HostTable()
+        let (name, start) = (try #require(DNSName("db.example")), ContinuousClock.now)
+        let address = try #require(IPAddress("10.0.0.1"))
+        hosts.count(name, 1)
+        _ = hosts.found([address], for: name, at: start)
+        _ = hosts.found(nil, for: name, at: start + HostTable.refresh)
+        #expect(hosts.addresses(of: name) == [address])
+        let isLost = hosts.found(nil, for: name, at: start + HostTable.maximumStaleness)
+        #expect(isLost && hosts.addresses(of: name).isEmpty)
+    }
+
     @Test func namesThatKeepFailingTakeFewLookupsAndComeLast() throws {
         var (hosts, now) = (HostTable(), ContinuousClock.now)
         let (sound, address) = (try #require(DNSName("sound.example")), try #require(IPAddress("10.0.0.1")))

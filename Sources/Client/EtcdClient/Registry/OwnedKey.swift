@@ -158,7 +158,7 @@ final class OwnedKey: Sendable {
 
     /// Returns the revision from which to watch, as ``remove(isFinal:)`` does; nil if the user may not.
     private func write(_ value: Bytes) async throws -> Int? {
-        if state.withLock({ $0.current?.loss.value }) != nil { retireLease() }
+        try await resumeLease()
         let listing = try await read()
         let found = listing == nil ? state.withLock { $0.written } : listing?.first
         let foreign = foreignLease(of: found)
@@ -232,13 +232,29 @@ final class OwnedKey: Sendable {
     private func lease() async throws -> LeaseID {
         if let id = state.withLock({ $0.current?.id }) { return id }
         try await revokeRetired(keeping: Self.mostRetired)
-        let (lease, loss) = (try await etcd.grantLease(duration), Latch<Bool>())
+        let lease = try await etcd.grantLease(duration)
+        keep(lease.id, lasting: lease.duration)
+        return lease.id
+    }
+
+    private func keep(_ lease: LeaseID, lasting duration: Duration) {
+        let loss = Latch<Bool>()
         let keeper = etcd.spawn { [etcd] in
-            _ = await etcd.keepAlive(lease).failure()
+            _ = await etcd.keepAlive(lease, lasting: duration, age: .zero).failure()
             loss.open(true)
         }
-        state.withLock { $0.current = KeptLease(id: lease.id, loss: loss, keeper: keeper) }
-        return lease.id
+        state.withLock { $0.current = KeptLease(id: lease, loss: loss, keeper: keeper) }
+    }
+
+    /// A keepalive gives up by this machine's clock, but only the cluster knows whether the lease is gone. It outlasts an outage, and
+    /// a cluster that is out of space would grant no other.
+    private func resumeLease() async throws {
+        guard let lease = state.withLock({ $0.current }), lease.loss.value != nil else { return }
+        do {
+            keep(lease.id, lasting: try await etcd.renewLease(lease.id))
+        } catch let error where !Etcd.isWorthRetrying(error) {
+            retireLease()
+        }
     }
 
     private func retireLease() {

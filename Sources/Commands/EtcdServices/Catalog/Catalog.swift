@@ -95,10 +95,9 @@ struct Catalog: Sendable {
     /// What a name relative to the zone stands for; nil if it does not exist.
     func node(_ name: DNSName, asTag: Bool = false) -> Node? {
         var node = nodes[name]
-        // Where no instance has the tag, the form stands for the plain name, whatever that is.
-        if asTag, node?.taggedCount ?? 0 > 0 {
+        if asTag {
             node?.namedCount = 0
-            return node
+            return node?.taggedCount ?? 0 > 0 ? node : nil
         }
         for layout in layouts {
             guard let key = Self.key(of: name, in: layout), let instance = stored[key]?.first, instance.hasHost

@@ -8,11 +8,15 @@ struct HostTable: Sendable {
     /// resolver's slots meanwhile.
     static let mostRetries = 8
 
+    /// How long addresses outlast a resolver that fails, as RFC 8767 lets a cache serve stale data: its restart must empty no service.
+    static let maximumStaleness = Duration.seconds(60)
+
     private typealias Queue = ArraySlice<(name: DNSName, due: ContinuousClock.Instant)>
 
     private struct Host {
         var instances = 0
         var addresses: [IPAddress]?
+        var answeredAt: ContinuousClock.Instant?
     }
 
     /// Each is in one of the queues, or is being looked up. One without instances stays until its turn, so that a key that is written
@@ -59,8 +63,12 @@ struct HostTable: Sendable {
     }
 
     /// Returns whether the name is newly without addresses.
-    mutating func found(_ addresses: [IPAddress], for name: DNSName, at now: ContinuousClock.Instant) -> Bool {
+    /// - Parameter answer: nil if the resolver has failed, which says nothing about the name.
+    mutating func found(_ answer: [IPAddress]?, for name: DNSName, at now: ContinuousClock.Instant) -> Bool {
         let before = hosts[name]?.addresses
+        if answer != nil { hosts[name]?.answeredAt = now }
+        let isRecent = hosts[name]?.answeredAt.map { now - $0 < Self.maximumStaleness } ?? false
+        let addresses = answer ?? (isRecent ? before : nil) ?? []
         hosts[name]?.addresses = addresses
         retried.remove(name)
         if addresses.isEmpty, before == addresses {

@@ -40,7 +40,7 @@ final class HostLookups: Sendable {
                     threads.withLock { $0.running -= 1 }
                 }
                 guard isRunning else {
-                    server.directory.withLock { _ = $0[origin].catalog.hosts.found([], for: first, at: .now) }
+                    server.directory.withLock { _ = $0[origin].catalog.hosts.found(nil, for: first, at: .now) }
                     return
                 }
                 pool.running += 1
@@ -51,7 +51,7 @@ final class HostLookups: Sendable {
     private func lookUp(_ name: DNSName, _ server: ServicesServer, _ origin: Directory.Origin) {
         // The zone itself knows the names inside it.
         let isNeeded = domain.withLock { $0.map { name.relative(to: $0) == nil } ?? false }
-        let addresses = isNeeded ? Self.addresses(of: name) : []
+        let addresses: [IPAddress]? = isNeeded ? Self.addresses(of: name) : []
         let isLost = server.directory.withLock { $0[origin].catalog.hosts.found(addresses, for: name, at: .now) }
         if isNeeded, isLost {
             server.logger.warning(
@@ -59,13 +59,14 @@ final class HostLookups: Sendable {
         }
     }
 
-    /// Empty if the resolver has failed, or its answer holds only for this machine.
-    private static func addresses(of name: DNSName) -> [IPAddress] {
+    /// Nil if the resolver has failed. Empty if the name has none, or they hold only for this machine.
+    private static func addresses(of name: DNSName) -> [IPAddress]? {
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var list: UnsafeMutablePointer<addrinfo>?
         // With the dot, no search domain is tried: the name means what it does as an SRV record's target.
-        guard getaddrinfo("\(name).", nil, &hints, &list) == 0, let list else { return [] }
+        let status = getaddrinfo("\(name).", nil, &hints, &list)
+        guard status == 0, let list else { return [EAI_AGAIN, EAI_FAIL, EAI_SYSTEM].contains(status) ? nil : [] }
         defer { freeaddrinfo(list) }
         let texts = sequence(first: list, next: { $0.pointee.ai_next }).compactMap { entry -> String? in
             var text = [CChar](repeating: 0, count: Int(INET6_ADDRSTRLEN))
