@@ -152,7 +152,16 @@ class Release:
             folder = self.data(name)
             self.end(name, signal.SIGKILL)
             shutil.rmtree(folder)
-        self.node.kubectl("delete", *(f"pvc/data-{name}" for name in names), *(f"pod/{name}" for name in names))
+        self.delete(*(f"persistentvolumeclaims/data-{name}" for name in names), *(f"pods/{name}" for name in names))
+
+    def delete(self, *paths: str) -> None:
+        """Waits by UID, since the controllers soon make objects of the same names, and kubectl may then wait for those."""
+        def uids() -> set[str]:
+            return {found["metadata"]["uid"] for path in paths if (found := self.node.api("GET", f"{OBJECTS}/{path}"))}
+
+        before = uids()
+        self.node.kubectl("delete", "--wait=false", *paths)
+        wait_until(lambda: not before & uids(), f"{paths} to be deleted", timeout=180, interval=0.1)
 
     def close(self) -> None:
         for name in list(self.containers):
@@ -217,7 +226,7 @@ def test_members_come_and_come_back_but_never_on_a_guess(image, directory, endin
     manual = (settings.REPOSITORY / "docs/operating/kubernetes.md").read_text()
     peer, command = re.search(r"^peer=(\S+)\nkubectl exec etcd-0 -- (.*)$", manual, re.M).groups()
     release.exec("etcd-0", *command.replace("$peer", peer).replace("URL", BACKUP).split())
-    node.kubectl("delete", "pod/etcd-0")
+    release.delete("pods/etcd-0")
     release.until_settled(3)
     assert sorted(release.voters("etcd-2")) == three
     assert release.exec("etcd-2", "etcdctl", "get", "greeting") == "greeting\nhello\n"
