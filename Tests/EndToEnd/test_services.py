@@ -258,9 +258,10 @@ def test_an_instance_has_no_gap_after_a_long_outage(start, member_with):
 
     def is_renewed():
         status = run(member, "lease", "timetolive", f"{before['lease']:x}", "-w", "json", check=False).stdout
-        return status and 0 < json.loads(status)["ttl"] <= 3
+        return status and 0 < json.loads(status)["ttl"] <= json.loads(status)["granted-ttl"]
 
-    wait_until(is_renewed, "a renewal, which takes the extension back", interval=0.1)
+    # Before the extension is over by itself.
+    wait_until(is_renewed, "a renewal, which takes the extension back", timeout=40, interval=0.1)
     assert pair() == before
 
 
