@@ -1,4 +1,5 @@
 import EtcdDisk
+import Glibc
 
 /// The file under a database: its length and its mapping. Owned by the writer.
 final class DatabaseFile {
@@ -28,10 +29,14 @@ final class DatabaseFile {
         let length = try onDisk { () throws(DiskError) in try file.size() }
         self.length = length
         let needed = Self.mapLength(for: length)
-        // The room to grow only saves mapping again, so a limit on the address space does without it.
-        let roomy = mapLength > needed ? try? file.map(length: mapLength) : nil
         self.mapping = try onDisk { () throws(DiskError) in
-            if let roomy { roomy } else { try file.map(length: needed) }
+            do throws(DiskError) {
+                return try file.map(length: max(mapLength, needed))
+            } catch {
+                // The room to grow only saves mapping again, so a limit on the address space does without it.
+                guard error.code == ENOMEM else { throw error }
+                return try file.map(length: needed)
+            }
         }
         if isVerified { mapping = GuardedMapping(mapping) }
     }
