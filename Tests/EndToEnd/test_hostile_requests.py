@@ -352,14 +352,15 @@ def test_unread_snapshot_streams(member_with, client_of):
 
 
 def refused(member: Member, *extra: str) -> list[str]:
-    """The lines on stderr, warnings about settings aside, of a start that ends with 1 and prints nothing else."""
+    """The lines on stderr, warnings and the log's copy of the reason aside, of a start that ends with 1 and prints nothing else."""
     done = subprocess.run(
         member.command(*extra), capture_output=True, text=True, timeout=30, cwd=member.directory, env=clean_environment(),
         stdin=subprocess.DEVNULL, check=False,
     )
     assert done.returncode == 1, done.stderr
     assert done.stdout == ""
-    return [line for line in done.stderr.strip().split("\n") if '"level":"warn"' not in line and "this is swift-etcd" not in line]
+    logged = ('"level":"warn"', "this is swift-etcd", "failed to start etcd")
+    return [line for line in done.stderr.strip().split("\n") if not any(text in line for text in logged)]
 
 
 @pytest.mark.ours_only
