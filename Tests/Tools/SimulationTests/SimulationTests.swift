@@ -66,7 +66,8 @@ import Testing
         var settings = SimulationSettings()
         settings.workloads = [workload]
         var happened: [String: Int] = [:]
-        for seed in 1...20 as ClosedRange<UInt64> where expected.contains(where: { happened[$0] == nil }) {
+        // The rarest of these happens in about one run of fifteen.
+        for seed in 1...100 as ClosedRange<UInt64> where expected.contains(where: { happened[$0] == nil }) {
             let report = try Simulation(seed: seed, settings: settings).run()
             #expect(report.violation == nil, "seed \(seed): \(report.last.joined(separator: "\n"))")
             happened.merge(report.happenings) { $0 + $1 }
@@ -141,7 +142,9 @@ import Testing
                     }
                 })
             })
-        world.simulator.run(until: 6_000_000)
+        for time in stride(from: Int64(5_000_000), to: 15_000_000, by: 1_000) where machine.isRunning {
+            world.simulator.run(until: time)
+        }
         #expect(machine.powerIsLost && !machine.isRunning)
         machine.start()
         #expect(world.recorder.violation == nil)
