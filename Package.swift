@@ -82,6 +82,7 @@ let cTargets = group(
         .systemLibrary(name: "CEtcdCrypt", providers: [.apt(["libcrypt-dev"])]),
         .target(name: "CEtcdAllocator"),
         .target(name: "CEtcdChecksum"),
+        .target(name: "CEtcdExchange"),
         .target(name: "CEtcdProfiler"),
         .target(name: "CEtcdResolver"),
         .target(name: "CEtcdShims"),
@@ -103,7 +104,7 @@ let baseTargets = group(
         library("EtcdFlags", ["EtcdGoText", "EtcdInvariants"]),
         library("EtcdObjectStore"),
         library("EtcdZstd", ["CEtcdZstd", "EtcdObjectStore"]),
-        library("EtcdAge", ["EtcdFileText", "EtcdGoText", "EtcdObjectStore", crypto]),
+        library("EtcdAge", ["EtcdFileText", "EtcdGoText", "EtcdInvariants", "EtcdObjectStore", crypto]),
     ],
     tests: [
         tests("ChecksumTests", ["EtcdChecksum"]),
@@ -282,7 +283,8 @@ let networkTargets = group(
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
         library("EtcdSockets", ["EtcdResolver", "EtcdThreads"] + nio),
-        library("EtcdBucket", ["EtcdFileText", "EtcdGoText", "EtcdObjectStore", "EtcdTLS", crypto] + nio),
+        library(
+            "EtcdBucket", ["EtcdFileText", "EtcdGoText", "EtcdInvariants", "EtcdObjectStore", "EtcdTLS", crypto] + nio),
         library(
             "EtcdRPC",
             [
@@ -497,7 +499,8 @@ let commandsTargets = group(
             "etcdutl",
             [
                 "CEtcdShims", "EtcdReports", "EtcdUsage", crypto,
-                "EtcdBackup", "EtcdBackupStorage", "EtcdMetrics", "EtcdObjectStore", "EtcdThreads",
+                "CEtcdExchange", "EtcdBackup", "EtcdBackupStorage", "EtcdInvariants", "EtcdMetrics", "EtcdObjectStore",
+                "EtcdThreads",
                 "EtcdAPI", "EtcdApplier", "EtcdBackend", "EtcdBolt", "EtcdChecksum", "EtcdCommandLine",
                 "EtcdConfiguration", "EtcdDataDirectory", "EtcdDisk", "EtcdGoText",
                 "EtcdMembership", "EtcdMessages", "EtcdMVCC", "EtcdRaftMessages", "EtcdSockets", "EtcdWriteAheadLog",

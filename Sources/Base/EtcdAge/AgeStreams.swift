@@ -1,4 +1,5 @@
 import Crypto
+import EtcdInvariants
 import EtcdObjectStore
 
 /// Encrypts a stream into a file that `age --decrypt` reads.
@@ -7,6 +8,7 @@ package final class AgeEncoder: ByteEncoder {
     private var header: [UInt8]
     private var chunk: [UInt8] = []
     private var counter: UInt64 = 0
+    private var isFinished = false
 
     package init(to keys: AgeKeys) throws {
         let fileKey = SymmetricKey(size: .bits128)
@@ -30,6 +32,9 @@ package final class AgeEncoder: ByteEncoder {
     package func finish() throws -> [UInt8] { try seal(isLast: true) }
 
     private func seal(isLast: Bool) throws -> [UInt8] {
+        invariant(!isFinished, "a chunk follows the last one")
+        invariant(isLast || chunk.count == AgeCipher.chunkSize, "a chunk before the last one is not full")
+        isFinished = isLast
         defer {
             header = []
             chunk.removeAll(keepingCapacity: true)

@@ -1,3 +1,4 @@
+import EtcdInvariants
 import EtcdObjectStore
 import Synchronization
 
@@ -23,7 +24,8 @@ package final class PatientStore: ObjectStore {
         (self.store, self.patience, self.pause, self.warn) = (store, patience, pause, warn)
     }
 
-    private func repeating<Value>(_ call: () throws -> Value) throws(ObjectStoreError) -> Value {
+    /// Only the caller knows whether a write can be repeated, so it must ask for that.
+    package func repeating<Value>(_ call: () throws -> Value) throws(ObjectStoreError) -> Value {
         var failingSince: ContinuousClock.Instant?
         var servedOthers = false
         while true {
@@ -103,6 +105,7 @@ package final class PatientStore: ObjectStore {
             while let chunk = try open.read() {
                 position += chunk.count
                 guard position > delivered else { continue }
+                invariant(position - delivered <= chunk.count, "a resumed read passes over bytes")
                 defer { (delivered, source) = (position, open) }
                 return Array(chunk.suffix(position - delivered))
             }

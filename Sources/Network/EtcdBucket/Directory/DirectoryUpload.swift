@@ -1,3 +1,4 @@
+import EtcdInvariants
 import EtcdObjectStore
 import Glibc
 
@@ -14,6 +15,7 @@ final class DirectoryUpload: ObjectUpload {
     private var unsynced = 0
 
     init(_ store: DirectoryStore, name: String, file: OpenFile) {
+        invariant(ObjectName.isValid(name), "a name that could leave the directory was not refused")
         self.store = store
         self.name = name
         self.file = file

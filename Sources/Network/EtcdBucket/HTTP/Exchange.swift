@@ -1,3 +1,4 @@
+import EtcdInvariants
 import NIOCore
 import NIOHTTP1
 
@@ -41,6 +42,7 @@ final class Exchange: ChannelDuplexHandler {
     func send(_ head: HTTPRequestHead, body: [UInt8]) {
         hasSent = false
         guard let context, failure == nil else { return }
+        invariant(!isExpectingResponse, "a request is sent before the last response has ended")
         (arrival, isExpectingResponse, unsent) = (Arrival(), true, body[...])
         context.write(NIOAny(HTTPClientRequestPart.head(head))).assumeIsolated().whenSuccess { self.hasSent = true }
         writeNext()

@@ -1,5 +1,6 @@
 import Crypto
 import EtcdGoText
+import EtcdInvariants
 import EtcdObjectStore
 import FoundationEssentials
 import NIOHTTP1
@@ -69,6 +70,10 @@ final class S3Client: Sendable {
     func url(_ key: String) -> String { "s3://\(bucket)/\(key)" }
 
     func perform(_ request: S3Request, until other: Cancellation? = nil) throws(S3Failure) -> S3Reply {
+        invariant(
+            request.headers[S3Store.writerHeader] == nil || request.method == .POST
+                || request.headers["if-none-match"] == "*", "a put could overwrite an object")
+        invariant(request.method != .DELETE || !request.key.isEmpty, "a request would delete the bucket")
         let cancellation = other ?? cancellation
         var request = request
         // Buckets with Object Lock take no object without it.

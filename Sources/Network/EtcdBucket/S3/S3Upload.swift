@@ -1,3 +1,4 @@
+import EtcdInvariants
 import EtcdObjectStore
 import NIOCore
 import NIOHTTP1
@@ -113,6 +114,8 @@ final class MultipartUpload {
     }
 
     func add(_ part: [UInt8]) throws(ObjectStoreError) {
+        invariant(!isComplete, "a part is added to an upload that is complete")
+        invariant(!part.isEmpty && part.count <= Self.size(ofPart: tags.count + 1) ?? 0, "a part has a wrong size")
         let request = S3Request(
             method: .PUT, key: key, permission: "s3:PutObject",
             query: ["partNumber": "\(tags.count + 1)", "uploadId": id],
@@ -131,6 +134,7 @@ final class MultipartUpload {
     }
 
     func complete() throws(ObjectStoreError) -> Creation {
+        invariant(!tags.isEmpty, "an upload without parts is completed")
         let parts = zip(1..., tags).map {
             "<Part><PartNumber>\($0)</PartNumber><ETag>\(XMLElement.escaped($1))</ETag></Part>"
         }
