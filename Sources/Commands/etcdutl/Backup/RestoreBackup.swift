@@ -5,6 +5,7 @@ import EtcdConfiguration
 import EtcdDataDirectory
 import EtcdDisk
 import EtcdGoText
+import EtcdInvariants
 import EtcdMembership
 import EtcdReports
 import EtcdSockets
@@ -175,8 +176,8 @@ struct RestoreBackup {
                 "would restore timeline \(number) at \(moment), from the base snapshot at \(base.end) and "
                     + "\(moment.index - base.end.index) entries\n")
         }
+        if !directory.hasMember { try requireBackup() }
         try directory.checkEmpty()
-        try requireBackup()
         try directory.withScratch { scratch in
             let reserve = DiskReserve(in: scratch)
             var (restoration, number) = try plan()
@@ -221,14 +222,16 @@ struct RestoreBackup {
     )
         throws
     {
+        invariant(!invocation[Self.dryRun] && !invocation[Self.follow], "a dry run or a follower makes a member")
         try reserve.check(adding: OwnerKeepingDisk().open(database, .read).size())
         let moment = state.moment
         let bump =
             invocation.has(Self.bump)
             ? Int64(clamping: invocation[Self.bump]) : BackupRestoration.bump(from: moment.revision, highest: highest)
         var member = member
-        try member.write(
+        let staged = try member.write(
             from: database, origin: line.origin, moment: moment, bump: bump, scratch: scratch, on: OwnerKeepingDisk())
+        try directory.install(staged)
         StandardOutput.write("restored timeline \(line.number) at \(moment) to \(directory.path)\n")
         if bump > 0 {
             StandardOutput.write(

@@ -1,6 +1,8 @@
+import CEtcdExchange
 import EtcdBackup
 import EtcdCommandLine
 import EtcdDisk
+import Glibc
 
 /// The data directory that a restore makes. The work is done in a folder inside it, since it may be a mount point.
 struct RestoreDirectory {
@@ -8,7 +10,7 @@ struct RestoreDirectory {
     private let disk = OwnerKeepingDisk()
     /// The directories that this process has created, the innermost first.
     private var made: [String] = []
-    private static let unfinished = "A restore is not finished. Run it again, or remove this directory."
+    private static let unfinished = "A restore is not finished. Run it again, or remove this file to start empty."
 
     init(path: String) { self.path = path }
 
@@ -28,15 +30,15 @@ struct RestoreDirectory {
         }
     }
 
-    /// Keeps members from starting in the directory, if it is empty.
+    /// Keeps members from starting in the directory, unless it has one.
     mutating func claim() throws {
-        guard (try? checkEmpty()) != nil, !disk.exists(path + "/member") else { return }
+        guard !disk.exists(path + "/member") else { return }
         var next = path
         while !next.isEmpty, !disk.exists(next) {
             made.append(next)
             next = String(next[..<(next.lastIndex(of: "/") ?? next.startIndex)])
         }
-        try disk.createDirectory(tentative)
+        if !hasStandby { try disk.createDirectory(tentative) }
         try block(Self.unfinished)
         for directory in made { try disk.synchronizeDirectory(directory + "/..") }
     }
@@ -45,8 +47,8 @@ struct RestoreDirectory {
     func release() throws {
         guard disk.exists(tentative), !hasMember, !hasStandby else { return }
         try disk.remove(path + "/member")
-        try disk.remove(scratch)
-        for directory in made where (try? disk.list(directory)) == [] { try? disk.remove(directory) }
+        try disk.remove(tentative)
+        for directory in [scratch] + made where (try? disk.list(directory)) == [] { try? disk.remove(directory) }
     }
 
     /// Runs `body` with a folder for its work. Unless that makes a member, none can start in the directory afterwards.
@@ -70,6 +72,28 @@ struct RestoreDirectory {
         try disk.createDirectory(standby)
         if disk.exists(tentative) { try disk.remove(scratch) }
         try block("A standby. To use it, run etcdutl backup restore without --follow.")
+    }
+
+    /// Puts the folder `staged` in the place of the file that keeps members from starting, so that one of the two is always there.
+    func install(_ staged: String) throws {
+        let member = path + "/member"
+        // This fails if a member is there, which must not be exchanged.
+        try block(Self.unfinished)
+        if etcd_exchange(staged, member) != 0 {
+            let code = errno
+            guard [EINVAL, ENOSYS, EOPNOTSUPP, EPERM].contains(code) else {
+                throw CommandFailure(.error, "cannot move \(staged) to \(member): \(String(cString: strerror(code)))")
+            }
+            // NFS and some sandboxes have no exchange.
+            try disk.remove(member)
+            do {
+                try disk.rename(staged, to: member)
+            } catch {
+                try block(Self.unfinished)
+                throw error
+            }
+        }
+        try disk.synchronizeDirectory(path)
     }
 
     /// A file in the place of `member` keeps etcd from starting an empty cluster there.

@@ -146,14 +146,13 @@ package struct RestoredMember {
 
     package init(_ configuration: MemberConfiguration) { self.configuration = configuration }
 
-    /// Makes it in `scratch`, a folder of the data directory, and then moves it into place. `origin` is any header of the line.
+    /// Makes it in `scratch`, a folder of the data directory, and returns the folder to move into place. `origin` is any header of the line.
     ///
     /// The moment goes into the cluster's token, and so into its ID: members that were restored to different moments refuse each other
     /// instead of serving different data.
     package mutating func write(
         from database: String, origin: BackupHeader, moment: Moment, bump: Int64, scratch: String, on disk: any Disk
-    ) throws {
-        let member = MemberPaths(configuration).member
+    ) throws -> String {
         configuration.initialClusterToken += "/\(String(origin.lineID, radix: 16))/\(moment.index)/\(bump)"
         var staged = configuration
         staged.dataDirectory = scratch + "/data"
@@ -165,8 +164,6 @@ package struct RestoredMember {
         var mark = RestoreMark(clusterID: origin.clusterID)
         mark.place = Fork(lineID: origin.lineID, index: moment.index)
         try mark.write(in: MemberPaths(staged).member, on: disk)
-        if disk.exists(member) { try disk.remove(member) }
-        try disk.rename(MemberPaths(staged).member, to: member)
-        try disk.synchronizeDirectory(configuration.dataDirectory)
+        return MemberPaths(staged).member
     }
 }
