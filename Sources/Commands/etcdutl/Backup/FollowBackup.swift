@@ -12,21 +12,43 @@ extension RestoreBackup {
     /// How long a takeover waits for the store's first response, and repeats each later request, in seconds. The store may have
     /// gone with the old cluster, and its own retries take minutes.
     static let takeoverPatience = 10
-    /// What a follower and a takeover give each other to take or release a lock, in milliseconds.
-    private static let handover = 100
 
     private struct SilentStore: Error, CustomStringConvertible {
         var description: String { "the store has not responded within \(takeoverPatience) seconds" }
     }
 
-    /// While this file exists, a takeover waits for the follower to end. The takeover keeps it locked.
+    /// While this file exists, a takeover waits for the follower to end.
     private var request: String { directory.standby + "/takeover" }
+    /// A takeover has this file locked from before its request until it ends.
+    private var turn: String { directory.standby + "/turn" }
 
     private func openLock() throws -> any DiskFile {
         guard !directory.hasMember else {
             throw CommandFailure(.error, "\(directory.path) has a member already; remove \(directory.standby)")
         }
         return try OwnerKeepingDisk().open(directory.standby + "/lock", .create)
+    }
+
+    /// Waits for the lock of `file`, or for a signal.
+    private func acquire(_ file: any DiskFile, check: () throws -> Void) throws {
+        if try file.lock(.database, wait: false) { return }
+        let hasReturned = try Latch()
+        let isWaiting = ServiceThread.detach("lock") {
+            _ = try? file.lock(.database, wait: true)
+            hasReturned.set()
+        }
+        if isWaiting { hasReturned.wait(or: interrupted) }
+        try check()
+        // This returns at once if the thread has got it.
+        _ = try file.lock(.database, wait: true)
+    }
+
+    /// That of a takeover which has failed or was killed.
+    private func removeLeftoverRequest() throws {
+        let disk = OwnerKeepingDisk()
+        let file = try disk.open(turn, .create)
+        defer { file.close() }
+        if try file.lock(.database, wait: false), disk.exists(request) { try disk.remove(request) }
     }
 
     func follow(
@@ -42,12 +64,14 @@ extension RestoreBackup {
         if !directory.hasMember { try directory.createStandby() }
         let lock = try openLock()
         defer { lock.close() }
-        guard try lock.lock(wait: false) else {
-            // The next takeover has begun already.
-            if isResumed { return }
+        if isResumed {
+            // The next takeover may have begun already.
+            try acquire(lock, check: check)
+            if directory.hasMember { return }
+        } else if try !lock.lock(wait: false) {
             throw CommandFailure(.error, "another process uses \(directory.path)")
         }
-        if disk.exists(request) { try disk.remove(request) }
+        try removeLeftoverRequest()
         let standby = try Standby(archive, line: line, directory: directory.standby, on: disk)
         defer { standby.close() }
         standby.checksEffects = checksEffects
@@ -99,16 +123,10 @@ extension RestoreBackup {
     /// Returns when the takeover has succeeded, failed or been killed.
     func awaitTakeover(check: () throws -> Void) throws {
         StandardOutput.flush()
-        interrupted.wait(milliseconds: Self.handover)
-        let hasEnded = try Latch()
-        let isWaiting = ServiceThread.detach("takeover") { [request] in
-            let file = try? OwnerKeepingDisk().open(request, .read)
-            _ = try? file?.lock(.database, wait: true)
-            file?.close()
-            hasEnded.set()
-        }
-        if isWaiting { hasEnded.wait(or: interrupted) }
-        try check()
+        // It is gone after a success.
+        guard let file = try? OwnerKeepingDisk().open(turn, .write) else { return }
+        defer { file.close() }
+        try acquire(file, check: check)
     }
 
     func takeOver(check: () throws -> Void, progress: @escaping (Int, Int) throws -> Void, endProgress: () -> Void)
@@ -121,20 +139,13 @@ extension RestoreBackup {
                 .error, "\(directory.path) is a standby, which has only the newest state; use another directory")
         }
         let disk = OwnerKeepingDisk()
+        let ownTurn = try disk.open(turn, .create)
+        defer { ownTurn.close() }
+        try acquire(ownTurn, check: check)
         let lock = try openLock()
         defer { lock.close() }
-        var requested: (any DiskFile)?
-        defer { requested?.close() }
-        repeat {
-            try check()
-            // A follower that starts just now takes the request for one that is left over.
-            if requested == nil || !disk.exists(request) {
-                requested?.close()
-                requested = try disk.open(request, .create)
-                _ = try requested?.lock(.database, wait: true)
-            }
-            interrupted.wait(milliseconds: Self.handover / 2)
-        } while try !lock.lock(wait: false)
+        try disk.open(request, .create).close()
+        try acquire(lock, check: check)
         let standby = try Standby(archive, line: line, directory: directory.standby, on: disk)
         standby.takeover = target
         defer { try? standby.discardTrial() }
