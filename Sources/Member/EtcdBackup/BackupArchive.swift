@@ -58,6 +58,8 @@ package struct BackupArchive: Sendable {
     package let codec: any BackupCodec
     /// The whole URL, of which a kept moment's `store` is a folder.
     var root: any ObjectStore
+    /// Carries out a write that may be repeated. A command repeats it while the store fails; a member has its own pauses.
+    package var repeating: @Sendable (_ write: () throws -> Void) throws -> Void = { try $0() }
 
     package init(store: any ObjectStore, codec: any BackupCodec) {
         self.store = store

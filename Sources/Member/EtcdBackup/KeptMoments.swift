@@ -74,12 +74,25 @@ extension BackupArchive {
                 false
             }
         }
-        guard try archive.create(.line, of: line, line.opening) != nil else { throw taken }
+        defer { base.close() }
+        var (attempts, isNew) = (0, false)
+        try repeating {
+            attempts += 1
+            isNew = try archive.create(.line, of: line, line.opening) != nil
+        }
+        // The response to an earlier attempt may have been lost.
+        guard try isNew || attempts > 1 && archive.line(line.number).opening.end == line.opening.end else {
+            throw taken
+        }
         do {
-            let info = try archive.upload(base, in: line)
+            // The name is this call's now, so a file that exists is from such an attempt too.
+            let info = base.info
+            try repeating { _ = try archive.upload(base, in: line) }
             try archive.readDatabase(info, of: line) { _ in }
-            guard try archive.create(.info(.init(info.end)), of: line, info) != nil else { throw taken }
-            try archive.record(start: info.end.index, of: line)
+            try repeating {
+                _ = try archive.create(.info(.init(info.end)), of: line, info)
+                try archive.record(start: info.end.index, of: line)
+            }
             return info.end
         } catch {
             _ = try? archive.clear(line.number, keepsMarker: false)

@@ -58,12 +58,14 @@ extension BackupArchive {
         return { try BackupArchive(url: url, keyFile: keyFile, access: .write, sparing: spared) }
     }
 
-    /// The same backup, whose reads outlast a store that fails for `seconds`, or else for minutes.
+    /// The same backup, whose reads and kept moments outlast a store that fails for `seconds`, or else for minutes.
     package func patient(seconds: Int? = nil, warn: @escaping @Sendable (String) -> Void) -> BackupArchive {
         let patience = seconds.map { Duration.seconds($0) } ?? PatientStore.usualPatience
         let text = seconds.map { "\($0) seconds" } ?? "\(patience.components.seconds / 60) minutes"
-        return BackupArchive(
-            store: PatientStore(store, patience: patience) { warn("\($0); retrying for \(text)") }, codec: codec)
+        let patient = PatientStore(store, patience: patience) { warn("\($0); retrying for \(text)") }
+        var archive = BackupArchive(store: patient, codec: codec)
+        archive.repeating = { write in try patient.repeating(write) }
+        return archive
     }
 
     /// Whether `url` names a directory that no member has created yet.

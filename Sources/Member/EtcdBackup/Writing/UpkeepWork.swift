@@ -51,6 +51,15 @@ package struct SpooledBase {
         try append(encoder.encode(header.databaseHash[...]) + encoder.finish())
     }
 
+    /// The header that describes it in the store.
+    var info: BackupHeader {
+        var info = header
+        info.storedSize = size
+        return info
+    }
+
+    func close() { file.close() }
+
     private mutating func append(_ bytes: [UInt8]) throws {
         try file.write(bytes, at: size)
         size += bytes.count
@@ -62,26 +71,23 @@ extension BackupArchive {
     private static let chunkSize = 1 << 20
 
     package func save(_ base: SpooledBase, in line: BackupLine) -> Upkeep.Outcome {
+        defer { base.close() }
         do {
-            let info = try upload(base, in: line)
-            return .saved(info, bytes: info.storedSize)
+            guard try upload(base, in: line) else { return .failed("another member has saved the same base snapshot") }
+            return .saved(base.info, bytes: base.size)
         } catch {
             return .failed("\(error)")
         }
     }
 
-    /// Returns the header that describes it.
-    func upload(_ base: SpooledBase, in line: BackupLine) throws -> BackupHeader {
-        defer { base.file.close() }
+    /// Returns whether the name was free.
+    func upload(_ base: SpooledBase, in line: BackupLine) throws -> Bool {
         let size = try upload(.database(.init(base.header.end)), of: line) { write in
             for offset in stride(from: 0, to: base.size, by: Self.chunkSize) {
                 try write(base.file.read(at: offset, count: min(Self.chunkSize, base.size - offset)))
             }
         }
-        guard let size else { throw BackupError.refused("another member has saved the same base snapshot") }
-        var info = base.header
-        info.storedSize = size
-        return info
+        return size != nil
     }
 
     package func perform(_ request: Upkeep.Request) -> Upkeep.Outcome {
