@@ -39,6 +39,18 @@ struct Ancestry {
 }
 
 extension LineEnd {
+    /// The last entry that both have from one leader, if they are of one cluster. All that begin empty share the first term.
+    func lastEntry(sharedWith other: LineEnd) -> UInt64? {
+        guard last.isOfOneCluster(with: other.last), let own = last.history, let theirs = other.last.history else {
+            return nil
+        }
+        for term in own.terms.reversed() where term.number > 1 {
+            guard let same = theirs.terms.first(where: { $0.number == term.number }) else { continue }
+            if same.first == term.first, same.fingerprint == term.fingerprint { return min(same.last, term.last) }
+        }
+        return nil
+    }
+
     /// All that files without a history can show. A restore goes by it, and nothing is removed for it.
     fileprivate func beginsAfter(_ earlier: LineEnd) -> Bool {
         line.opening.isOfOneCluster(with: earlier.line.opening) && start.index >= earlier.end.index

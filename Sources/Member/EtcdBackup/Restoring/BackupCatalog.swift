@@ -105,8 +105,9 @@ package struct BackupCatalog {
         } else {
             // Every file repeats what a reader needs of the opening.
             line.opening.suffix = suffix
-            let headers = try files.bases.compactMap { base in
-                try BackupArchive.unlessUnusable { try archive.open(.info(base), of: line, checksLine: false).header }
+            let witnesses = files.bases.map(BackupFile.info) + files.logs.suffix(1).map(\.file)
+            let headers = try witnesses.compactMap { file in
+                try BackupArchive.unlessUnusable { try archive.open(file, of: line, checksLine: false).header }
             }
             line.opening = headers.first ?? line.opening
             line.opening.suffix = suffix

@@ -170,6 +170,13 @@ extension BackupCatalog {
             }
             throw BackupError.refused(([reason] + choices).joined(separator: "\n  "))
         }
+        // A history is as old as its fork, however late its own line began.
+        for other in searched where !continues(other, contents) && !continues(contents, other) {
+            guard let fork = other.end.lastEntry(sharedWith: contents.end), fork < crossing.from.index else { continue }
+            throw refusal(
+                "several timelines could have \(text): \(contents.line.number) and \(other.line.number) have one history "
+                    + "only up to --at-index \(fork); choose one with --timeline")
+        }
         // An idle cluster and a lost file look alike.
         guard !crossing.isOpenEnded || crossing.from.time == time else {
             let reason = crossing.problem.map { "\($0)" } ?? "timeline \(contents.line.number) ends before \(text)"
