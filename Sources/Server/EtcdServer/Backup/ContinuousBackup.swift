@@ -121,8 +121,7 @@ final class ContinuousBackup: Sendable {
 
     private func endThreads(flushes: Bool) {
         let last = journal.status
-        var hasFailed = false
-        defer { report(last, hasFailed: hasFailed) }
+        defer { report(last, hasTried: flushes) }
         var reached: [Milestone] = []
         func wait(for wanted: [Milestone], limit: Int64) -> Bool {
             bells.shipper.send(())
@@ -137,7 +136,7 @@ final class ContinuousBackup: Sendable {
             return true
         }
         isFlushing.store(flushes, ordering: .releasing)
-        if flushes { hasFailed = !wait(for: [.flushed], limit: Self.flushLimit) }
+        if flushes { _ = wait(for: [.flushed], limit: Self.flushLimit) }
         isStopped.store(true, ordering: .releasing)
         archive.withLock { $0 }?.store.cancel()
         demands.withLock { $0 = [] }
@@ -147,11 +146,11 @@ final class ContinuousBackup: Sendable {
         for thread in threads.withLock({ $0 }) { thread.join() }
     }
 
-    private func report(_ last: BackupJournal.Status, hasFailed: Bool) {
+    private func report(_ last: BackupJournal.Status, hasTried: Bool) {
         guard !journal.isSafe(last.index) else { return }
         saveDates()
-        // In a cluster the last second's entries are left to the others.
-        guard last.isAlone || hasFailed || journal.age(now: Clock.milliseconds) > Self.datesInterval else { return }
+        // A member that could not try leaves the last second's entries to the others.
+        guard hasTried || journal.age(now: Clock.milliseconds) > Self.datesInterval else { return }
         logger.error(
             "stopping with changes that are not in the backup; keep the data directory until they are",
             metadata: ["revision": "\(last.revision)", "backup-revision": "\(safeRevision.load(ordering: .relaxed))"])
