@@ -51,7 +51,7 @@ final class RaftObserver {
     /// The term of whoever first knew each of them to be committed, in the same order.
     private var committedIn: [UInt64] = []
     /// The model's revision after each committed entry, by index from 0 on.
-    private var revisions: [Int64] = [1]
+    private(set) var revisions: [Int64] = [1]
     private(set) var model = KeyValueModel()
     /// When each entry was committed, by its index.
     private(set) var commitTimes: [Int64] = [0]

@@ -4,6 +4,9 @@ import EtcdLease
 
 /// Restores from the backup of a run, and compares the result with the model.
 struct RestoreCheck {
+    /// Each search reads the whole line.
+    private static let timesPerLine: Int64 = 8
+
     unowned let world: World
     let archive: BackupArchive
     let stranger: StrangerCluster?
@@ -78,29 +81,52 @@ struct RestoreCheck {
             let found = try restore(.revision(revision), line: line).moment
             return try require(found.revision == revision, "revision \(revision) is restored as \(found)")
         }
-        // If a line begins or ends by a wrong clock, nothing in it shows that.
+        guard let times = times(of: contents) else { return }
+        try requireStateOrRefusal(at: random.within(times)) { try restore($0, line: line).moment.index }
+    }
+
+    /// The same for times all over each line, since wrong dates may cover only a few seconds. It only finds the entry, which is cheap.
+    func searchAllTimes() throws {
+        for contents in try ownLines() {
+            guard let times = times(of: contents) else { continue }
+            let step = max(SimulationSettings.electionTimeout, Int64(times.count) / Self.timesPerLine)
+            for time in stride(from: times.upperBound, through: times.lowerBound, by: -Int(step)) {
+                try requireStateOrRefusal(at: time) {
+                    try BackupRestoration(archive, target: $0, line: contents.line.number).rehearse().moment.index
+                }
+            }
+        }
+    }
+
+    /// The simulator's times that a line offers. If it begins or ends by a wrong clock, nothing in it shows that.
+    private func times(of contents: LineContents) -> ClosedRange<Int64>? {
+        guard let from = contents.span?.from else { return nil }
         let (first, last) = (
             (from.time - MemberProcess.epoch) / 1_000, (contents.end.end.time - MemberProcess.epoch) / 1_000
         )
-        guard first >= 0, first < last, last < world.simulator.now + 60_000_000 else { return }
-        let time = random.within(first...last - 1)
-        let found: Moment
+        return first >= 0 && first < last && last < world.simulator.now + 60_000_000 ? first...last - 1 : nil
+    }
+
+    /// `find` returns the index of the entry that a target names.
+    private func requireStateOrRefusal(at time: Int64, _ find: (RestoreTarget) throws -> UInt64) throws {
+        let index: Int
         do {
-            found = try restore(.time(MemberProcess.epoch + time * 1_000), line: line).moment
+            index = Int(try find(.time(MemberProcess.epoch + time * 1_000)))
         } catch BackupError.refused(let text)
             where text.contains("does not name one state") || text.contains("ends before")
         {
             return
         }
-        world.recorder.note(.backupTimeRestored, 0, found.index)
+        world.recorder.note(.backupTimeRestored, 0, UInt64(index))
         let (observer, tolerance) = (world.observer, Self.dateTolerance(in: world))
         try require(
-            observer.commitTimes[Int(found.index)] + tolerance.lowerBound <= time,
-            "a restore to \(time) has entry \(found.index), which was committed later")
-        guard let next = observer.time(ofRevision: found.revision + 1) else { return }
+            observer.commitTimes[index] + tolerance.lowerBound <= time,
+            "a restore to \(time) has entry \(index), which was committed later")
+        let revision = observer.revisions[index] + 1
+        guard let next = observer.time(ofRevision: revision) else { return }
         try require(
             next + tolerance.upperBound > time,
-            "a restore to \(time) lacks revision \(found.revision + 1), which was committed at \(next)")
+            "a restore to \(time) lacks revision \(revision), which was committed at \(next)")
     }
 
     /// Without `--timeline`, a restore of the newest state must refuse while two histories are at the URL.

@@ -346,6 +346,7 @@ final class SimulatedBackup {
         checking { check in
             try check.requireRestorable(revision: world.observer.model.revision)
             try check.verifyAll()
+            try check.searchAllTimes()
             for (name, index) in kept.sorted(by: <) { try check.requireKept(name, at: index) }
         }
     }
