@@ -1,9 +1,11 @@
 """What an operator does with a continuous backup besides restoring it, and the ways to its store."""
 
+import fcntl
 import json
 import os
 import select
 import shutil
+import signal
 import socket
 import socketserver
 import ssl
@@ -11,6 +13,7 @@ import subprocess
 import threading
 from contextlib import contextmanager
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 
@@ -18,6 +21,7 @@ import test_backup
 from harness import metrics, settings
 from harness.certificates import Authority
 from harness.cluster import OURS
+from harness.member import clean_environment
 from harness.ports import free_port
 from harness.s3 import S3Server
 from harness.waiting import wait_until
@@ -123,6 +127,106 @@ def test_a_forced_copy_begins_another_history(backing_up, member_with, url, dire
     typed(production, "put c production")
     backed_up(production)
     assert [(line["line"], line["toRevision"]) for line in lines(url)] == [(2, 4), (3, 3)]
+
+
+def test_a_time_after_a_copy_took_the_timeline_names_no_state(backing_up, member_with, url):
+    production = backing_up()
+    typed(production, "put a production")
+    backed_up(production)
+    before = datetime.now(UTC).isoformat()
+    typed(production, "put b production")
+    backed_up(production)
+    drill = member_with(None, "--backup-url", url)
+    shutil.copytree(production.data_dir, drill.data_dir)
+    typed(drill.start(), "put a drill")
+    during = datetime.now(UTC).isoformat()
+    typed(drill, "put b drill")
+    drill.stop()
+    typed(production, "put c production")
+    backed_up(production)
+    restore = ["backup", "restore", url, "--dry-run"]
+    assert "at revision 2 " in succeeds(*restore, "--at-time", before)
+    assert "choose one with --timeline" in utl(*restore, "--at-time", during).stderr
+    assert "at revision 4 " in succeeds(*restore, "--at-time", during, "--timeline", 1)
+
+
+def test_a_late_file_of_a_removed_timeline_is_no_other_history(backing_up, url, directory):
+    member = backing_up()
+    typed(member, "put a 1")
+    go_on_encrypted(member)
+    for path in sorted(directory.glob("backup/000001/log/*"))[:-1] + list(directory.glob("backup/000001/[bs]*/*")):
+        path.unlink()
+    (directory / "backup/000001/line").unlink()
+    assert "timeline 2 at revision 3 " in succeeds("backup", "restore", url, "--dry-run", "--key-file", KEY)
+
+
+def test_a_member_of_a_cluster_says_at_its_stop_that_it_has_no_timeline(cluster_with, url, directory):
+    cluster = cluster_with(OURS, OURS, backup_url=url, backup_key_file=str(directory / "missing"))
+    member = cluster.followers()[0]
+    member.put("a", "1")
+    member.stop()
+    assert "stopping with changes that are not in the backup" in member.log()
+
+
+def tampered(call: str, path, *faults: str) -> list:
+    """The beginning of a command whose system calls on `path` fail."""
+    injections = [word for fault in faults for word in ("-e", f"inject={fault}")]
+    return ["strace", "-f", "-o", os.devnull, "-P", path, "-e", f"trace={call}", *injections, settings.ETCDUTL_UNDER_TEST]
+
+
+@pytest.mark.parametrize("scratch", ["restoring", "standby"])
+def test_the_last_step_of_a_restore_leaves_a_member_or_keeps_one_out(with_standby, url, directory, scratch):
+    with_standby.stop()
+    data, plain, no_exchange = directory / scratch, "?rename,?renameat", "renameat2:error=EINVAL:when=1"
+
+    def restore(*faults: str) -> int:
+        command = tampered(f"{plain},renameat2", data / scratch / "data/member", *faults)
+        return subprocess.run([*command, "backup", "restore", url, "--data-dir", data], timeout=60, check=False).returncode
+
+    for faults in (["renameat2:error=EIO:signal=KILL"], ["renameat2:error=EIO"], [no_exchange, f"{plain}:error=EIO"]):
+        assert restore(*faults) != 0 and (data / "member").is_file(), faults
+    assert restore(no_exchange) == 0
+    assert [path.name for path in data.iterdir()] == ["member"] and (data / "member/snap/db").exists()
+
+
+def test_a_stray_entry_does_not_leave_the_way_free(backing_up, url, directory):
+    data = directory / "data"
+    (data / ".snapshot").mkdir(parents=True)
+    assert "no backup" in utl("backup", "restore", f"file://{directory}", "--data-dir", data).stderr
+    assert [path.name for path in data.iterdir()] == [".snapshot"]
+    backing_up().stop()
+    assert "not empty" in utl("backup", "restore", url, "--data-dir", data).stderr and (data / "member").is_file()
+    (data / ".snapshot").rmdir()
+    succeeds("backup", "restore", url, "--data-dir", data)
+
+
+def test_a_takeover_waits_for_the_lock_until_a_signal(with_standby, url, directory):
+    restore = [settings.ETCDUTL_UNDER_TEST, "backup", "restore", url, "--data-dir", directory / "standby"]
+    with (directory / "standby/standby/lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        for is_interrupted in (True, False):
+            with subprocess.Popen(restore, env=clean_environment()) as takeover:
+                try:
+                    threads = Path(f"/proc/{takeover.pid}/task")
+                    wait_until(lambda threads=threads: "lock\n" in map(Path.read_text, threads.glob("*/comm")), "it to wait")
+                    takeover.send_signal(signal.SIGTERM) if is_interrupted else fcntl.flock(lock, fcntl.LOCK_UN)
+                    assert (takeover.wait(timeout=60) != 0) == is_interrupted
+                finally:
+                    takeover.kill()
+    assert (directory / "standby/member").is_dir()
+
+
+@pytest.mark.parametrize("fault", ["?link,linkat:error=ENOSPC:when=1..4+3", "fsync:error=EIO:when=2..9+7"])
+def test_keep_outlasts_a_store_that_fails(backing_up, url, directory, fault):
+    """A file whose folder is not synced is there although the write has failed, as after a lost response."""
+    backing_up().stop()
+    scratch = ["--scratch-dir", directory]
+    command = ["strace", "-f", "-o", os.devnull, "-e", "trace=?link,linkat,fsync", "-e", f"inject={fault}"]
+    done = subprocess.run(
+        [*command, settings.ETCDUTL_UNDER_TEST, "backup", "keep", url, "name", *scratch],
+        capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 0 and done.stderr.count("retrying") == 2, done
+    assert "kept as name: intact" in succeeds("backup", "verify", url, *scratch)
 
 
 def test_no_member_starts_after_a_restore_that_was_refused(backing_up, member_with, url):
