@@ -15,18 +15,22 @@ extension Inspector {
         package var next: Int?
         /// At the end: older versions, if there were any, were dropped by the compaction at this revision.
         package var compactRevision: Int?
-        /// At the end: there may be older versions that the member did not send.
+        /// The member may not have sent all deletions, so versions may be missing in this page or after it.
         package var isUncertain = false
     }
 
-    private struct UncertainReplay: Error {}
+    private struct Deletions {
+        /// Nil until the history has been replayed.
+        var revisions: [Int]?
+        var isUncertain = false
+    }
 
     /// A page of a key's versions and deletions, also those before it was last created. A compaction meanwhile only ends the
     /// history earlier.
     package func history(of key: [UInt8], through revision: Int? = nil, limit: Int = 20) async throws -> History {
         var (history, bytes) = (History(), 0)
         var cursor = try await self.revision(revision, of: [.key(key)])
-        var deletions: [Int]?
+        var deletions = Deletions()
         do {
             while true {
                 guard history.versions.count < max(limit, 1), bytes < Self.pageBytes else {
@@ -38,13 +42,12 @@ extension Inspector {
                 let pair = try await etcd.read(read).first
                 var found = pair?.modRevision
                 if pair == nil { found = try await deletion(of: key, through: cursor, keeping: limit, &deletions) }
+                history.isUncertain = deletions.isUncertain
                 guard let found, (2...max(cursor, 2)).contains(found) else { break }
                 history.versions.append(Version(revision: found, pair: pair))
                 bytes += pair?.size ?? 0
                 cursor = found - 1
             }
-        } catch is UncertainReplay {
-            history.isUncertain = true
         } catch EtcdError.compacted {}
         let compacted: Int
         if let response = try await ask(.lastChange, InspectionRequest(key: key)) {
@@ -58,26 +61,25 @@ extension Inspector {
 
     /// When a key that does not exist at `revision` was last deleted. One replay finds the deletions for a whole page.
     private func deletion(
-        of key: [UInt8], through revision: Int, keeping count: Int, _ known: inout [Int]?
+        of key: [UInt8], through revision: Int, keeping count: Int, _ known: inout Deletions
     ) async throws -> Int? {
-        if known == nil {
+        if known.revisions == nil {
             if let response = try await ask(.lastChange, InspectionRequest(key: key, revision: revision)) {
                 return try LastChange(decoding: response).revision
             }
             var found: ArraySlice<Int> = []
             let compacted = try await compactRevision(for: .key(key))
             do {
-                let isComplete = try await replay(.key(key), after: compacted, through: revision, previous: false) {
+                known.isUncertain = try await !replay(.key(key), after: compacted, through: revision, previous: false) {
                     if $0.kind == .deleted { found.append($0.revision) }
                     if found.count > max(count, 1) { found.removeFirst() }
                 }
-                guard isComplete else { throw UncertainReplay() }
             } catch EtcdError.compacted {
                 // The compaction that ended the replay may have left deletions.
-                throw UncertainReplay()
+                known.isUncertain = true
             }
-            known = Array(found)
+            known.revisions = Array(found)
         }
-        return known?.last { $0 <= revision }
+        return known.revisions?.last { $0 <= revision }
     }
 }

@@ -13,7 +13,7 @@ package struct Inspector: Sendable {
 
     package let etcd: Etcd
     package let user: String?
-    /// Usage comes without history from an upstream member that would have to replay more revisions than this.
+    /// An upstream member need not send more revisions than this: usage then comes without history, and a key's history may be uncertain.
     package var replayLimit = usualReplayLimit
 
     /// - Parameter user: whose roles say what may be read, where upstream etcd refuses a whole prefix.

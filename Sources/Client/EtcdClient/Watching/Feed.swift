@@ -21,8 +21,6 @@ final class Feed<Element: Sendable>: Sendable {
         self.limit = limit
     }
 
-    var hasElements: Bool { state.withLock { $0.first < $0.elements.count } }
-
     /// Adds an element, replacing all that have not been consumed.
     func replace(_ element: Element) {
         state.withLock { state in

@@ -54,9 +54,6 @@ extension Etcd {
 
         public func makeAsyncIterator() -> Iterator { Iterator(batches: batches.makeAsyncIterator()) }
 
-        /// Whether a batch has arrived that nobody has taken yet.
-        package var hasUnreadBatches: Bool { subscription.feed.hasElements }
-
         /// Asks the server how far the watch is. It answers by a batch without events, after all events up to that revision.
         public func requestProgress() {
             let engine = subscription.owner.engine

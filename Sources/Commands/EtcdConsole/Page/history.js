@@ -50,6 +50,7 @@ export async function historyPane(key, current, signal, refresh) {
   const timeline = h("div", { class: "timeline", role: "group", "aria-label": "Revisions" }, end);
   /** Where the next page begins. @type {string | undefined} */
   let through;
+  let isUncertain = false;
 
   async function fetchPage() {
     const asked = through;
@@ -66,10 +67,9 @@ export async function historyPane(key, current, signal, refresh) {
       end.before(buttons[index]);
     }
     const older = button("Older", () => fetchPage().catch((error) => toast(explained(error), "warning")));
-    const reason = page.isUncertain
-      ? "The member has not confirmed that this is all. Try again, as a user who may read all keys."
-      : page.compacted && `History before revision ${page.compacted} has been compacted.`;
-    fill(end, through ? older : reason);
+    isUncertain ||= page.isUncertain;
+    const reason = page.compacted && `History before revision ${page.compacted} has been compacted.`;
+    fill(end, isUncertain && "The member has not confirmed that this is all. ", through ? older : reason);
   }
 
   /** @param {number} index */

@@ -102,7 +102,7 @@ export function spaceView(root, first, signal) {
       const { prefix: level, total, rows } = await call("space", { prefix, measure }, own);
       if (!rows.length) return [emptyState("map", "Nothing is stored here", "No key begins with this prefix.")];
       const note =
-        "History is not counted: this member would have to replay too many revisions (etcdctl du --history does that), or cannot tell this user that there is none.";
+        "History is not counted: this member would have to replay too many revisions (etcdctl du --history does that), or has not confirmed that it sent all.";
       return [
         total.history === undefined && notice("note", note),
         ...picture(level, total, rows, MEASURES[measure], own),

@@ -35,8 +35,8 @@ enum DiskUsage {
         if wantsHistory, !report.hasHistory {
             complain(
                 "warning: history is left out, since upstream etcd would have to replay over \(inspector.replayLimit) "
-                    + "revisions, which slows its writes, or cannot tell this user that there is none; "
-                    + "use --history, or etcdutl du on a snapshot")
+                    + "revisions, which slows its writes, or has not confirmed that it sent all; "
+                    + "use --history as a user who may read all keys, or etcdutl du on a snapshot")
         }
     }.with {
         $0.details = """

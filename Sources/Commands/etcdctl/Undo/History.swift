@@ -26,9 +26,15 @@ enum History {
         through = newest ?? through
         var left = invocation[limit] == 0 ? Int.max : invocation[limit]
         var oldest: Inspector.Version?
+        var hasWarned = false
         while true {
             // One more than is shown tells whether there are more.
             let page = try await inspector.history(of: key, through: through, limit: min(left, longestPage) + 1)
+            if page.isUncertain, !exchange(&hasWarned, with: true) {
+                complain(
+                    "warning: the member has not confirmed that this is all; older etcd does so only to a user who may "
+                        + "read all keys, and for up to \(inspector.replayLimit) revisions since its last compaction")
+            }
             for version in page.versions {
                 guard left > 0 else {
                     return complain("there are older versions: --rev \(version.revision) shows them")
@@ -38,10 +44,6 @@ enum History {
             }
             if let next = page.next {
                 through = next
-            } else if page.isUncertain {
-                return complain(
-                    "warning: the member has not confirmed that this is all; try again, as a user who may read all keys"
-                )
             } else if let compacted = page.compactRevision {
                 let isCut = oldest.map { $0.pair?.version != 1 } ?? false
                 return complain(
