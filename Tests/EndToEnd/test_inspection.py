@@ -10,9 +10,11 @@ import signal
 import subprocess
 import threading
 from collections import Counter, defaultdict
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 
+import grpc
 import pytest
 
 from harness import metrics, settings
@@ -27,6 +29,7 @@ from harness.waiting import halt, wait_until
 pytestmark = pytest.mark.ours_only
 # 3.4.23 answers a progress request before a watch has caught up; later members drop it.
 ALL_KINDS, BOTH_KINDS = ["ours", "3.5", "3.4"], ["ours", "3.5"]
+FIGURES = "keys", "live_bytes", "revisions", "history_bytes"
 HOSTILE = b"\x1b]0;owned\x07\xff\n"
 
 
@@ -147,8 +150,7 @@ def field(line, *names):
 
 
 def rows(report):
-    figures = ("keys", "live_bytes", "revisions", "history_bytes")
-    return {field(row, "prefix", "key"): +Counter({name: row[name] for name in figures}) for row in report["rows"]}
+    return {field(row, "prefix", "key"): +Counter({name: row[name] for name in FIGURES}) for row in report["rows"]}
 
 
 def utl(*arguments):
@@ -229,8 +231,15 @@ def test_users_see_only_what_they_may_read(store_with, kind):
     def readable(key):
         return key.startswith(b"/a/b/") or key == b"/a/x"
 
-    [report] = store.lines("du", anna, "-w", "json")
-    assert rows(report) == store.usage(b"", 1, readable) != {}
+    expected = store.usage(b"", 1, readable)
+    done = store.ctl("du", anna, "-w", "json")
+    assert ("has not confirmed" in done.errors) == (kind == "3.4")
+    if kind == "3.4":
+        expected = {name: Counter(keys=row["keys"], live_bytes=row["live_bytes"])
+                    for name, row in expected.items() if row["keys"]}
+    shown = {field(row, "prefix", "key"): Counter({name: row.get(name, 0) for name in FIGURES})
+             for row in json.loads(done.output)["rows"]}
+    assert shown == expected != {}
     assert "left out" in store.ctl("du", anna).errors
     differing = {field(line, "key") for line in store.lines("diff", "", "--rev=1", anna, "-w", "json")}
     assert differing == set(filter(readable, store.at(store.revision)))
@@ -246,13 +255,74 @@ def test_an_empty_history_is_known_to_be_empty_or_says_so(store_with):
     store.delete(b"/a/gone")
     store.put(b"/b/there", b"v")
     with closing(UserCalls(store.member)) as calls:
-        set_up(calls, ("anna", [("READ", "/a/", "/a0")]), ("bob", [("READ", "/a/", "/b0")]))
-    # Anna sees no key whose event could show that the member has served her watch.
-    for user, key, versions, is_doubtful in (("anna", "gone", 2, False), ("anna", "never", 0, True), ("bob", "never", 0, False)):
-        done = store.ctl("history", f"/a/{key}", f"--user={user}:{user}")
-        assert (done.code, done.output.count("revision"), "not confirmed" in done.errors) == (0, versions, is_doubtful)
-    store.says("compact", 2, "--user=root:root")
-    assert store.ctl("history", "/a/never", "--user=anna:anna").errors == "any older history was compacted at revision 2\n"
+        set_up(calls, ("anna", [("READ", "/a/", "/b0")]))
+    # Anna may not watch all keys, so only an event of the key itself shows that the member has sent all before it.
+    for user, key, versions, is_doubtful in (
+        ("anna", "/a/gone", 2, True), ("anna", "/a/never", 0, True), ("anna", "/b/there", 1, False),
+        ("root", "/a/never", 0, False),
+    ):
+        done = store.ctl("history", key, f"--user={user}:{user}")
+        assert (done.code, done.output.count("revision"), "not confirmed" in done.errors) == (0, versions, is_doubtful), key
+
+
+@contextmanager
+def starving(store, events):
+    """The endpoint of a relay that gives a watch of only some keys no more than so many events, like a member with more unsynced
+    watchers than it serves in a pass."""
+    messages, channel = api().messages, store.client.channel
+
+    def watch(requests, _):
+        left = {}
+
+        def noted():
+            for request in requests:
+                creation = messages.WatchRequest.FromString(request).create_request
+                if creation.key > b"\0":
+                    left[creation.watch_id] = events
+                yield request
+
+        for response in map(messages.WatchResponse.FromString, channel.stream_stream("/etcdserverpb.Watch/Watch")(noted())):
+            if response.events and response.watch_id in left:
+                del response.events[left[response.watch_id]:]
+                left[response.watch_id] -= len(response.events)
+                if not response.events:
+                    continue
+            yield response.SerializeToString()
+
+    class Relay(grpc.GenericRpcHandler):
+        def service(self, details):
+            def call(request, context):
+                try:
+                    return channel.unary_unary(details.method)(request)
+                except grpc.RpcError as error:
+                    return context.abort(error.code(), error.details())
+
+            is_watch = details.method.endswith("/Watch")
+            return grpc.stream_stream_rpc_method_handler(watch) if is_watch else grpc.unary_unary_rpc_method_handler(call)
+
+    server = grpc.server(ThreadPoolExecutor(8), [Relay()])
+    port = server.add_insecure_port("127.0.0.1:0")
+    server.start()
+    try:
+        yield f"127.0.0.1:{port}"
+    finally:
+        server.stop(0).wait()
+
+
+def test_a_watch_that_the_member_does_not_serve_shortens_no_history(store_with):
+    store = store_with("3.4")
+    for _ in range(2):
+        store.put(b"/a/gone", b"v")
+        store.delete(b"/a/gone")
+    store.put(b"/b/there", b"v")
+    for events in (0, 3):
+        with starving(store, events) as endpoint:
+            history, usage = (subprocess.run(
+                [settings.ETCDCTL_UNDER_TEST, "--endpoints", endpoint, "-w", "json", *words], capture_output=True, text=True,
+                env=clean_environment(), timeout=settings.COMMAND_TIMEOUT, check=True,
+            ) for words in (["history", "/a/gone"], ["du", "/a/"]))
+        assert [json.loads(line)["revision"] for line in history.stdout.splitlines()] == [5, 4, 3, 2]
+        assert rows(json.loads(usage.stdout)) == store.usage(b"/a/", 1) and history.stderr == usage.stderr == ""
 
 
 @pytest.mark.parametrize("kind", ALL_KINDS)
@@ -283,7 +353,7 @@ def test_keys_that_are_written_back_keep_living_leases(store_with, kind, directo
         assert list(store.values().values()).count(b"old") == written
 
 
-def test_an_import_asks_at_a_terminal_only_on_request(store_with, directory):
+def test_an_import_asks_at_a_terminal_unless_it_is_told_what_to_do(store_with, directory):
     store = store_with("ours")
     (directory / "export").write_text('{"key":"a","value":"","lease":"1"}\n{"key":"b","value":"","lease":"9"}\n')
     command = ["setsid", "--ctty", "--wait", "sh", "-c", 'exec "$@" <export', "sh", settings.ETCDCTL_UNDER_TEST, "import"]
@@ -293,7 +363,7 @@ def test_an_import_asks_at_a_terminal_only_on_request(store_with, directory):
         ours, theirs = os.openpty()
         with open(ours, "r+b", buffering=0) as terminal:
             running = subprocess.Popen(
-                [*command, "--endpoints", store.member.endpoint, *(["--expired=ask"] if answer else [])], stdin=theirs,
+                [*command, "--endpoints", store.member.endpoint, *([] if answer else ["--expired=restore"])], stdin=theirs,
                 stderr=theirs, cwd=directory, env=clean_environment())
             os.close(theirs)
             assert b"%d of the keys had a lease that is gone" % (1 if answer else 2) in terminal.readline()
@@ -302,6 +372,12 @@ def test_an_import_asks_at_a_terminal_only_on_request(store_with, directory):
             if answer:
                 terminal.write(answer + b"\n")
             assert (running.wait(60), store.leases()) == (code, leases)
+
+
+def test_an_import_without_a_terminal_warns_before_it_writes(store_with):
+    store = store_with("ours", "--max-request-bytes=2000")
+    done = store.ctl("import", stdin=json.dumps({"key": "a", "value": "v" * 5000, "lease": "9"}))
+    assert not done.ok and "warning: 1 of the keys had a lease that is gone" in done.errors and not store.values()
 
 
 def test_an_import_writes_all_that_plain_puts_can(store_with):
@@ -313,6 +389,7 @@ def test_an_import_writes_all_that_plain_puts_can(store_with):
         set_up(calls, ("anna", [("WRITE", "a"), ("READWRITE", "b")]))
     done = store.ctl("import", "--user=anna:anna", stdin='{"key":"a","value":""}\n{"key":"b","value":""}')
     assert done.output == "2 keys written\n" and "1 of the keys lost any lease" in done.errors
+    assert done.errors.startswith("warning: keys that this user may not read")
     assert json.loads(store.ctl("get", "b", "-w", "json", "--user=anna:anna").output)["kvs"][0]["lease"] == 1
 
 

@@ -5,10 +5,9 @@ import EtcdCommandLine
 enum Import {
     typealias Pair = (key: [UInt8], value: [UInt8])
 
-    /// It asks only on request: a script that is run from a terminal cannot be told from a person.
     private static let expired = Flag(
-        "expired", nil, "restore",
-        "for keys whose lease is gone: restore, skip, or ask, which restores without a terminal",
+        "expired", nil, "ask",
+        "for keys whose lease is gone: restore, skip, or ask, which without a terminal warns and restores",
         choices: ImportWriter.Expired.allCases.map(\.rawValue))
     /// How much input is validated before any of it is written: all of most files, yet little memory.
     private static let readAhead = 64 << 20

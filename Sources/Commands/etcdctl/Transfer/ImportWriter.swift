@@ -20,6 +20,7 @@ struct ImportWriter {
     private var expired: Expired
     private var leases: LivingLeases
     private(set) var written = 0
+    private var hasWarnedOfUnreadable = false
     private var counts = (leased: 0, permanent: 0, skipped: 0, unchecked: 0, refused: 0)
 
     init(_ etcd: Etcd, expired: Expired) { (self.etcd, self.expired, leases) = (etcd, expired, LivingLeases(etcd)) }
@@ -35,18 +36,20 @@ struct ImportWriter {
         ].filter { $0.0 > 0 }.map { "\($0.0) of the keys \($0.1)" }
     }
 
-    /// Asks once, if any of these lines has a lease that is gone. A script that cannot answer writes them.
+    /// Asks once, if any of these lines has a lease that is gone. A script that cannot answer is told, and writes them.
     mutating func settleExpired(among pairs: ArraySlice<Etcd.KeyValue>, refused: Int = 0) async throws {
         guard expired == .ask else { return }
         var gone = refused
         for pair in pairs where try await leases.isGone(pair.lease) { gone += 1 }
         guard gone > 0 else { return }
-        let question = """
+        let warning = """
             \(gone) of the keys had a lease that is gone\(refused > 0 ? " or refused" : ""). Without one, a lock or a registration stays forever.
-            Write such keys all the same? Type yes, skip or no.
             """
-        switch try TerminalQuestion.answer(to: question) {
-        case nil, "yes", "y": expired = .restore
+        switch try TerminalQuestion.answer(to: "\(warning)\nWrite such keys all the same? Type yes, skip or no.") {
+        case nil:
+            complain("warning: \(warning) Such keys are written all the same (see --expired).")
+            expired = .restore
+        case "yes", "y": expired = .restore
         case "skip": expired = .skip
         default: throw CommandFailure(.error, "not confirmed", hint: "--expired=restore and --expired=skip do not ask.")
         }
@@ -129,6 +132,9 @@ struct ImportWriter {
             if lease != nil { after.leased += 1 } else if isGone { after.permanent += 1 }
             puts.append(
                 keepsLease && lease != nil ? .update(pair.key, pair.value) : .put(pair.key, pair.value, lease: lease))
+        }
+        if !isGuarded, after.unchecked > 0, !exchange(&hasWarnedOfUnreadable, with: true) {
+            complain("warning: keys that this user may not read are written without any lease that they have now")
         }
         guard try await etcd.transaction(if: conditions, then: puts).succeeded else { return false }
         (counts, written) = (after, written + puts.count)
