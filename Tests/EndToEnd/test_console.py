@@ -368,6 +368,10 @@ def test_secrets_are_masked_and_broken_json_is_noticed(cluster_with, visit_of):
         visit.sees(text, within="body")
         assert not re.search("bmV3|b2xk|stringData|6b 38|7b 22|manager", visit.page.content())
 
+    for key, value in {"cut": secret("new", "ann")[:-2], "cut-json": secret("new", "ann", True)[:-2]}.items():
+        put(member, key, value)
+        visit.go(f"keys?key={key}")
+        hides("are hidden")
     for key in ("protobuf", "json"):
         states = ("old", "ann"), ("new", "ann"), ("new", "bob")
         first, second, third = (put(member, key, secret(*state, key == "json")) for state in states)

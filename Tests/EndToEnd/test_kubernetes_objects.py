@@ -157,6 +157,30 @@ def test_every_annotation_of_a_secret_is_masked(member):
     assert "token: hunter2" in ctl(member, "get", "s", "--decode", *WHOLE)
 
 
+def test_a_secret_that_cannot_be_read_is_masked_all_the_same(member):
+    binary = wrapped("Secret", (2, message((1, b"p"), (2, b"hunter2"))), (3, b"Opaque"))
+    text = b'{"kind":"Secret","apiVersion":"v1","data":{"p":"hunter2"},"metadata":{}}'
+    values = [
+        binary[:-2], binary + b"\xff", wrapped("Secret", (1, message((12, b"hunter2")))), b" \n" + text, text[:-2], text + b"x",
+        text.replace(b',"metadata":{}', b""), text[:-1] + b',"kind":"Other"}', text.replace(b"{}", b"[" * 99 + b"]" * 99),
+        text.replace(b"{}", b'{"annotations":"hunter2"}')]
+    for number, value in enumerate(values):
+        put(member, str(number), value)
+    for command in (["get", "", "--prefix", "--decode"], ["diff", "", "--rev=1"]):
+        assert "hunter2" not in ctl(member, *command) and ctl(member, *command, *WHOLE).count("hunter2") > len(values)
+    lines = decoded(member)
+    assert "hunter2" not in json.dumps(lines) and not any("value" in line or "valueBase64" in line for line in lines)
+
+
+def test_names_and_texts_differ_by_their_bytes(member):
+    thing = {"apiVersion": "own.test/v1", "kind": "Thing", "metadata": {}, "spec": {"\xe9": 1, "e\u0301": 2}}
+    put(member, "thing", json.dumps(thing).encode())
+    assert decoded(member)[0]["object"] == thing
+    first, _ = (put(member, "s", wrapped("Secret", (1, message((12, message((1, b"a"), (2, text.encode())))))))
+                for text in thing["spec"])
+    assert "a: (hidden, changed)" in ctl(member, "diff", "s", "--rev", first)
+
+
 def test_what_is_unknown_keeps_its_number_and_what_is_encrypted_is_named(member):
     put(member, "a", wrapped("ConfigMap", (1, message((1, b"a"))), (4, b"no flag"), (15, message((1, b"x"), (1, b"\xff")))))
     put(member, "b", wrapped("Novel", (1, message((1, b"b"))), (2, b"text")))

@@ -6,13 +6,32 @@ package enum Document: Equatable, Sendable {
     case literal(String)
     case text(String)
     case list([Document])
-    case object([String: Document])
+    case object([Name: Document])
+
+    /// A member's name. It is compared by its bytes, since strings that differ only in their Unicode normalization are equal.
+    package struct Name: Hashable, Sendable, ExpressibleByStringLiteral {
+        let text: String
+
+        init(_ text: String) { self.text = text }
+        package init(stringLiteral text: String) { self.text = text }
+
+        package static func == (one: Name, other: Name) -> Bool { one.text.utf8.elementsEqual(other.text.utf8) }
+    }
+
+    package static func == (one: Document, other: Document) -> Bool {
+        switch (one, other) {
+        case (.literal(let one), .literal(let other)), (.text(let one), .text(let other)): Name(one) == Name(other)
+        case (.list(let one), .list(let other)): one == other
+        case (.object(let one), .object(let other)): one == other
+        default: false
+        }
+    }
 
     static let null = literal("null")
     /// Deeper JSON is not read, which keeps the stack and the indentation small.
     static let deepest = 64
 
-    /// Nil unless the bytes are one JSON value.
+    /// Nil unless the bytes are one JSON value, with no name twice in an object: one of the two would not be shown.
     package init?(json: [UInt8]) {
         var tokens = JSONTokens(json)
         guard let document = try? Self.read(&tokens, depth: 0), (try? tokens.peek()) == nil else { return nil }
@@ -22,9 +41,12 @@ package enum Document: Equatable, Sendable {
     private static func read(_ tokens: inout JSONTokens, depth: Int) throws(JSONTokens.Malformed) -> Document {
         guard depth <= deepest else { throw tokens.malformed("nested too deeply") }
         if try tokens.take("{") {
-            var members: [String: Document] = [:]
+            var members: [Name: Document] = [:]
             while let name = try tokens.nextName(isFirst: members.isEmpty) {
-                members[String(decoding: name, as: UTF8.self)] = try read(&tokens, depth: depth + 1)
+                let member = try read(&tokens, depth: depth + 1)
+                guard members.updateValue(member, forKey: Name(String(decoding: name, as: UTF8.self))) == nil else {
+                    throw tokens.malformed("a repeated name")
+                }
             }
             return .object(members)
         }
@@ -56,15 +78,19 @@ package enum Document: Equatable, Sendable {
         return digits() && rest.isEmpty
     }
 
-    var members: [String: Document] { if case .object(let members) = self { members } else { [:] } }
+    var members: [Name: Document] { if case .object(let members) = self { members } else { [:] } }
     var string: String? { if case .text(let text) = self { text } else { nil } }
-    var sortedMembers: [(key: String, value: Document)] { members.sorted { $0.key < $1.key } }
+    var sortedMembers: [(key: String, value: Document)] {
+        members.map { (key: $0.key.text, value: $0.value) }.sorted {
+            $0.key.utf8.lexicographicallyPrecedes($1.key.utf8)
+        }
+    }
 
     /// The member of a member, and so on. Setting it makes no object on the way.
     subscript(path: [String]) -> Document? {
-        get { path.reduce(Optional(self)) { $0?.members[$1] } }
+        get { path.reduce(Optional(self)) { $0?.members[Name($1)] } }
         set {
-            guard case .object(var members) = self, let name = path.first else { return }
+            guard case .object(var members) = self, let name = path.first.map({ Name($0) }) else { return }
             // Leaves the dictionary one owner, so that it is not copied.
             self = .null
             if path.count == 1 { members[name] = newValue } else { members[name]?[Array(path.dropFirst())] = newValue }

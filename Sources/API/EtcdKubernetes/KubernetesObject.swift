@@ -26,10 +26,19 @@ package struct KubernetesObject: Equatable, Sendable {
     }
 
     private static func parsed(_ value: [UInt8]) -> Document? {
-        guard value.first == UInt8(ascii: "{"), let document = Document(json: value),
-            ["apiVersion", "kind", "metadata"].allSatisfy({ document.members[$0] != nil })
+        guard value.first(where: { $0 > 0x20 }) == UInt8(ascii: "{"), let document = Document(json: value),
+            ["apiVersion", "kind", "metadata"].allSatisfy({ document[[$0]] != nil })
         else { return nil }
         return document
+    }
+
+    /// Whether a value that is no object could be what is left of a Secret. Nothing says where its data is, so all of it is masked.
+    package static func mayBeDamagedSecret(_ value: [UInt8]) -> Bool {
+        func has(_ word: String) -> Bool {
+            let quoted = Array("\"\(word)\"".utf8)
+            return value.indices.contains { value[$0] == quoted[0] && value[$0...].starts(with: quoted) }
+        }
+        return value.starts(with: magic) || (has("Secret") && has("kind"))
     }
 
     /// The provider, its version and the key's name, such as `aescbc:v1:key1`, if the API server has encrypted the value.
@@ -44,12 +53,18 @@ package struct KubernetesObject: Equatable, Sendable {
     /// Where a Secret has what must not be seen in passing. `kubectl apply` and others keep copies in annotations.
     package var secretPaths: [[String]] {
         guard document[["kind"]] == .text("Secret") else { return [] }
+        func paths(in member: Document, at path: [String]) -> [[String]] {
+            guard case .object = member else { return [path] }
+            return member.sortedMembers.map { path + [$0.key] }
+        }
         return document.sortedMembers.flatMap { name, member -> [[String]] in
             switch name {
             case "apiVersion", "kind", "type", "immutable": []
             case "metadata":
-                (member[["annotations"]]?.sortedMembers ?? []).map { [name, "annotations", $0.key] }
-            default: member.members.isEmpty ? [[name]] : member.sortedMembers.map { [name, $0.key] }
+                // Annotations that cannot be read are among the numbered fields.
+                member.sortedMembers.filter { $0.key == "annotations" || $0.key.hasPrefix("field ") }
+                    .flatMap { paths(in: $0.value, at: [name, $0.key]) }
+            default: paths(in: member, at: [name])
             }
         }
     }

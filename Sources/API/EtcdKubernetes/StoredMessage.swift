@@ -3,6 +3,8 @@ import EtcdWireFormat
 
 /// A protobuf message, read as Kubernetes would write it in JSON. It points into the bytes that it was made from.
 struct StoredMessage {
+    typealias Name = Document.Name
+
     enum Value {
         case number(Int64)
         case bytes(UnsafeRawBufferPointer)
@@ -40,12 +42,12 @@ struct StoredMessage {
     subscript(number: Int) -> Value? { values[number]?.last }
 
     /// A field that is unknown, or does not hold what the table says, keeps its number.
-    func members(_ fields: [TypeTable.Field], depth: Int = 0) -> [String: Document] {
-        var (members, unknown) = ([String: Document](), values)
-        var inlined: [(number: Int, members: [String: Document])] = []
+    func members(_ fields: [TypeTable.Field], depth: Int = 0) -> [Name: Document] {
+        var (members, unknown) = ([Name: Document](), values)
+        var inlined: [(number: Int, members: [Name: Document])] = []
         for field in fields {
             guard let found = values[field.number] else {
-                if field.isNullIfAbsent { members[field.name] = .null }
+                if field.isNullIfAbsent { members[Name(field.name)] = .null }
                 continue
             }
             guard let document = Self.document(found, of: field, depth: depth) else { continue }
@@ -53,15 +55,17 @@ struct StoredMessage {
             if field.name.isEmpty {
                 inlined.append((field.number, document.members))
             } else if !field.omitsZero || found.last?.isZero == false {
-                members[field.name] = document
+                members[Name(field.name)] = document
             }
         }
         for (number, found) in unknown {
             let guesses = found.map { Self.guess($0, depth: depth) }
-            members["field \(number)"] = guesses.count == 1 ? guesses[0] : .list(guesses)
+            members[Name("field \(number)")] = guesses.count == 1 ? guesses[0] : .list(guesses)
         }
         for (number, inner) in inlined {
-            for (name, member) in inner { members[name.hasPrefix("field ") ? "\(name) of \(number)" : name] = member }
+            for (name, member) in inner {
+                members[name.text.hasPrefix("field ") ? Name("\(name.text) of \(number)") : name] = member
+            }
         }
         return members
     }
@@ -77,12 +81,12 @@ struct StoredMessage {
             return items.count == values.count ? .list(items) : nil
         }
         guard field.isMap else { return values.last.flatMap(read) }
-        var members: [String: Document] = [:]
+        var members: [Name: Document] = [:]
         for value in values {
             guard let entry = value.message, let name = entry[1]?.text,
                 let member = read(entry[2] ?? .bytes(UnsafeRawBufferPointer(start: nil, count: 0)))
             else { return nil }
-            members[name] = member
+            members[Name(name)] = member
         }
         return .object(members)
     }

@@ -28,8 +28,12 @@ import Testing
         #expect(lines == ["  - (99 bytes, not text)", "  + (99 bytes, not text)"])
     }
 
-    @Test func valuesOfVeryManyLinesAreNotComparedLineByLine() {
-        let middle = (0..<2_000).map { "\($0)" }
-        #expect(ChangeText.difference(["a"] + middle + ["b"], ["c"] + middle + ["d"]).count == 2 * 2_002)
+    @Test func valuesOfVeryManyLinesAreComparedInParts() {
+        let (first, second) = ((0..<2_000).map { "\($0)" }, (2_000..<5_000).map { "\($0)" })
+        let lines = ChangeText.difference(["a"] + first + ["b"] + second + ["c"], ["d"] + first + second + ["e"])
+        #expect(
+            lines.filter { !$0.hasPrefix("    ") } == ["  - a", "  + d", "  ...", "  - b", "  ...", "  - c", "  + e"])
+        let same = [String](repeating: "", count: 2_000)
+        #expect(ChangeText.difference(["a"] + same + ["b"], ["c"] + same + ["d"]).count == 2 * 2_002)
     }
 }

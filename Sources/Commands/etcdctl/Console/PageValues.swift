@@ -39,15 +39,21 @@ struct PageLeaseID: Codable, Sendable {
     func encode(to encoder: any Encoder) throws { try id.description.encode(to: encoder) }
 }
 
-/// A value that is an object of Kubernetes.
+/// A value that is an object of Kubernetes, or may be a damaged Secret.
 struct PageObject: Encodable {
     /// As text, so that its numbers keep their digits.
     let json: String
     let secrets: [[String]]
 
     init?(_ value: [UInt8]) {
-        guard let object = KubernetesObject(value) else { return nil }
-        (json, secrets) = (object.document.json, object.secretPaths)
+        if let object = KubernetesObject(value) {
+            (json, secrets) = (object.document.json, object.secretPaths)
+        } else if KubernetesObject.mayBeDamagedSecret(value) {
+            // The empty path is the whole value.
+            (json, secrets) = ("null", [[]])
+        } else {
+            return nil
+        }
     }
 }
 

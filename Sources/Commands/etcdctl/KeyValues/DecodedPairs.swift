@@ -29,6 +29,6 @@ enum DecodedPairs {
     private static func json(_ value: [UInt8], _ style: ObjectStyle) -> String {
         if let object = KubernetesObject(value) { return "\"object\":\(style.document(of: object).json)" }
         if let encryption = KubernetesObject.encryption(of: value) { return KeyText.member("encrypted", encryption) }
-        return KeyText.member("value", value)
+        return style.hides(value) ? "\"hidden\":true" : KeyText.member("value", value)
     }
 }

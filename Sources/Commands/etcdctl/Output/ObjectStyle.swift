@@ -17,6 +17,9 @@ struct ObjectStyle {
         (showsSecrets, showsManagedFields) = (invocation[Self.secrets], invocation[Self.managedFields])
     }
 
+    /// Whether a value that is no object is not shown.
+    func hides(_ value: [UInt8]) -> Bool { !showsSecrets && KubernetesObject.mayBeDamagedSecret(value) }
+
     func document(of object: KubernetesObject, after earlier: KubernetesObject? = nil) -> Document {
         var object = object
         if !showsSecrets { object.maskSecrets(after: earlier) }

@@ -8,9 +8,11 @@ import EtcdReports
 enum ChangeText {
     /// The unchanged lines that are shown around a change.
     private static let context = 2
-    /// Finding the shortest difference takes quadratic time. Beyond this many lines, all that lie between the first and the last
-    /// change count as changed.
+    /// Finding the shortest difference takes quadratic time. More lines than this are split at one that both sides have once, or
+    /// else all count as changed.
     private static let mostComparedLines = 2_000
+    /// So at most 32 parts are compared.
+    private static let deepestSplit = 5
     /// Of a longer binary value, only the size is shown.
     private static let longestBinary = 64
 
@@ -28,7 +30,9 @@ enum ChangeText {
         guard values, change.old?.value != change.new?.value else { return [heading] }
         let objects = [change.old, change.new].map { $0.flatMap { KubernetesObject($0.value.array) } }
         func side(_ pair: Etcd.KeyValue?, _ object: KubernetesObject?) -> [String] {
-            object.map { style.document(of: $0, after: objects[0]).yamlLines } ?? pair.map { plainLines(of: $0.value) }
+            object.map { style.document(of: $0, after: objects[0]).yamlLines } ?? pair.map {
+                plainLines(of: $0.value, style)
+            }
                 ?? []
         }
         let (old, new) = (side(change.old, objects[0]), side(change.new, objects[1]))
@@ -46,10 +50,13 @@ enum ChangeText {
     }
 
     static func lines(of value: Etcd.Bytes, _ style: ObjectStyle) -> [String] {
-        KubernetesObject(value.array).map { style.document(of: $0).yamlLines } ?? plainLines(of: value)
+        KubernetesObject(value.array).map { style.document(of: $0).yamlLines } ?? plainLines(of: value, style)
     }
 
-    private static func plainLines(of value: Etcd.Bytes) -> [String] {
+    private static func plainLines(of value: Etcd.Bytes, _ style: ObjectStyle) -> [String] {
+        if style.hides(value.array) {
+            return ["(\(value.count) bytes that may be a damaged Secret: see --show-secrets)"]
+        }
         if let encryption = KubernetesObject.encryption(of: value.array) {
             return ["(\(value.count) bytes, encrypted by Kubernetes with \(KeyText.shown(encryption)))"]
         }
@@ -67,19 +74,8 @@ enum ChangeText {
     /// The removed and added lines, with some of those around them.
     static func difference(_ old: [String], _ new: [String]) -> [String] {
         // By bytes: strings that differ only in their Unicode normalization are equal.
-        func isSame(_ one: String, _ other: String) -> Bool { one.utf8.elementsEqual(other.utf8) }
-        let head = zip(old, new).prefix(while: isSame).count
-        let tail = zip(old[head...].reversed(), new[head...].reversed()).prefix(while: isSame).count
-        var (removed, added) = (Set(head..<old.count - tail), Set(head..<new.count - tail))
-        if removed.count + added.count <= mostComparedLines {
-            (removed, added) = ([], [])
-            for change in new[head...].dropLast(tail).difference(from: old[head...].dropLast(tail), by: isSame) {
-                switch change {
-                case .remove(let offset, _, _): removed.insert(head + offset)
-                case .insert(let offset, _, _): added.insert(head + offset)
-                }
-            }
-        }
+        let (removed, added) = changes(
+            old.map { Array($0.utf8) }[...], new.map { Array($0.utf8) }[...], splits: deepestSplit)
         var all: [(mark: Character, line: String)] = []
         var (inOld, inNew) = (0, 0)
         while inOld < old.count || inNew < new.count {
@@ -102,6 +98,35 @@ enum ChangeText {
             isSkipping = !isNear
         }
         return shown
+    }
+
+    /// The indexes of the lines that differ.
+    private static func changes(_ old: ArraySlice<[UInt8]>, _ new: ArraySlice<[UInt8]>, splits: Int)
+        -> (removed: Set<Int>, added: Set<Int>)
+    {
+        var (old, new) = (old, new)
+        while let line = old.first, line == new.first { (old, new) = (old.dropFirst(), new.dropFirst()) }
+        while let line = old.last, line == new.last { (old, new) = (old.dropLast(), new.dropLast()) }
+        guard old.count + new.count > mostComparedLines else {
+            var (removed, added) = (Set<Int>(), Set<Int>())
+            for change in new.difference(from: old) {
+                switch change {
+                case .remove(let offset, _, _): removed.insert(old.startIndex + offset)
+                case .insert(let offset, _, _): added.insert(new.startIndex + offset)
+                }
+            }
+            return (removed, added)
+        }
+        let inOld = Dictionary(grouping: old.indices) { old[$0] }
+        let inNew = Dictionary(grouping: new.indices) { new[$0] }
+        let shared = old.indices.filter { inOld[old[$0]]?.count == 1 && inNew[old[$0]]?.count == 1 }
+        let middle = old.startIndex + old.count / 2
+        guard splits > 0, let one = shared.min(by: { abs($0 - middle) < abs($1 - middle) }),
+            let other = inNew[old[one]]?.first
+        else { return (Set(old.indices), Set(new.indices)) }
+        let before = changes(old[..<one], new[..<other], splits: splits - 1)
+        let after = changes(old[one...], new[other...], splits: splits - 1)
+        return (before.removed.union(after.removed), before.added.union(after.added))
     }
 
     /// The members of a key-value's JSON object, without its key.
