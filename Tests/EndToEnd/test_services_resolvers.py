@@ -53,10 +53,12 @@ def files() -> dict[str, str]:
         f"{kind}{size}/{n}": f"{host(n)}:{1000 + n}" for kind, host in HOSTS.items() for size in SIZES for n in range(size)}
     instances |= {"alias/a": "host0.example", "later/a": "10.0.0.7:1", "lost/a": "none.example:1", "own/a": "own.example:1"}
     instances |= {"mixed/a": "none.example:1", "mixed/b": "10.0.0.7:1"}
+    instances |= {"listed/a": "listed.example:1", "itself/a": "host1.example:1"}
     zone += ["own.example. A 127.0.1.1", "*.searched.example. A 10.9.9.9"]
     return {
         "lookup.c": LOOKUP, "hints": hints, "zone": "\n".join(zone),
         "resolv.conf": f"nameserver {ROOT}\nsearch searched.example\noptions ndots:5",
+        "hosts": "127.0.0.1 localhost\n127.0.1.1 host1.example\n10.1.1.1 Listed.example",
         "nsswitch.conf": "passwd: files\ngroup: files\nhosts: dns",
         **{f"{name}.resolv": f"nameserver {address}" for name, address in RESOLVERS.items()},
         "root.conf": bind(ROOT, "recursion no; notify no", 'type primary; file "zone"'),
@@ -73,7 +75,7 @@ def files() -> dict[str, str]:
 START = f"""set -e
     ip link set lo up
     for n in 1 2 3 4 5 6; do ip address add 192.0.2.$n/32 dev lo; done
-    for file in resolv.conf nsswitch.conf; do mount --bind $file /etc/$file; done
+    for file in resolv.conf nsswitch.conf hosts; do mount --bind $file /etc/$file; done
     mount -t tmpfs none /run
     named -g -n1 -4 -c root.conf &
     etcd --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \\
@@ -151,7 +153,8 @@ def check_service(network, resolver, kind, size):
 
 def test_behind_resolvers(network):
     assert len(network.dig("none", "+tcp", "four300.svc.example", "SRV")) == 300
-    for name, answer in (("lost", "none.example."), ("own", "own.example."), ("mixed", "10.0.0.7")):
+    for name, answer in (("lost", "none.example."), ("own", "own.example."), ("mixed", "10.0.0.7"), ("listed", "10.1.1.1"),
+                         ("itself", four(1))):
         assert network.dig("none", f"{name}.svc.example") == [answer]
     for resolver in RESOLVERS:
         # A question for NS must not replace the delegation by something worse.

@@ -17,7 +17,7 @@ package struct HostsFile {
     }
 
     /// The system's file, which is empty if it cannot be read.
-    static func read() -> HostsFile {
+    package static func read() -> HostsFile {
         guard let file = fopen("/etc/hosts", "re") else { return HostsFile([]) }
         defer { fclose(file) }
         var text: [UInt8] = []

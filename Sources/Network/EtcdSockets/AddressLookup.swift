@@ -18,3 +18,6 @@ package func firstAddress(of name: String) -> (address: String?, problem: String
         return (nil, error.description)
     }
 }
+
+/// The addresses that `/etc/hosts` has for `name`, as text.
+package func listedAddresses(of name: String) -> [String] { HostsFile.read().addresses(of: name).map(\.description) }

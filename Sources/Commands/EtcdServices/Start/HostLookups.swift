@@ -1,4 +1,5 @@
 import EtcdDNS
+import EtcdSockets
 import EtcdThreads
 import Glibc
 import Logging
@@ -61,6 +62,9 @@ final class HostLookups: Sendable {
 
     /// Nil if the resolver has failed. Empty if the name has none, or they hold only for this machine.
     private static func addresses(of name: DNSName) -> [IPAddress]? {
+        // The C library matches no name with a final dot against the file. Debian lists the machine's own name there as 127.0.1.1.
+        let listed = Set(listedAddresses(of: "\(name)").filter { !isLocal($0) })
+        guard listed.isEmpty else { return listed.sorted().compactMap { IPAddress($0) } }
         var hints = addrinfo()
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var list: UnsafeMutablePointer<addrinfo>?
@@ -74,7 +78,10 @@ final class HostLookups: Sendable {
                 entry.pointee.ai_addr, entry.pointee.ai_addrlen, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST)
             return String(validating: text.prefix { $0 != 0 }, as: UTF8.self)
         }
-        let isLocal = texts.contains { $0.hasPrefix("127.") || $0.hasPrefix("fe80:") || $0 == "::1" }
-        return isLocal ? [] : texts.compactMap { IPAddress($0) }
+        return texts.contains(where: isLocal) ? [] : texts.compactMap { IPAddress($0) }
+    }
+
+    private static func isLocal(_ address: String) -> Bool {
+        address.hasPrefix("127.") || address.hasPrefix("fe80:") || address == "::1"
     }
 }
