@@ -415,12 +415,19 @@ def test_a_resumed_registrar_that_fails_leaves_its_replacement_alone(start, memb
     assert stored(member) == before
 
 
-def test_a_longer_lease_does_not_keep_the_key_of_an_ended_registrar(start, member, directory):
-    register, key = checked(start, member, directory / "up"), "/services/web/one"
-    value = run(member, "get", key, "--print-value-only").stdout.strip()
-    lease = run(member, "lease", "grant", "86400").stdout.split()[1]
-    wait_until(lambda: run(member, "put", key, value, f"--lease={lease}") and "is taken" in register.log.read_text(), "a rival")
-    assert (register.ends(signal.SIGTERM), stored(member)) == (0, {})
+@pytest.mark.parametrize("address", ["10.0.0.1:80", "10.6.6.6:80"])
+def test_a_writer_that_insists_is_no_registrar(start, member, directory, address):
+    register, key = checked(start, member, directory / "up", "--ttl=600"), "/services/web/one"
+    own = stored(member)
+    value = run(member, "get", key, "--print-value-only").stdout.strip().replace("10.0.0.1:80", address)
+    put = "put", key, value, "--lease=" + run(member, "lease", "grant", "600").stdout.split()[1]
+    for _ in range(3):
+        run(member, *put)
+        wait_until(lambda: {("value", own["value"]), ("lease", own["lease"])} <= stored(member).items(), "the correction")
+    halt(register.process.pid)
+    run(member, *put)
+    register.process.terminate()
+    assert (register.ends(signal.SIGCONT), stored(member)) == (0, {})
 
 
 def test_a_grpc_check_names_its_host(start, member, directory):
@@ -707,9 +714,11 @@ def test_a_restored_cluster_whose_revision_has_caught_up(start, member, director
     member.kill()
     shutil.copytree(member.data_dir, directory / "backup")
     member.start()
-    server = Server(start, member)
+    server, follower = Server(start, member), start(*control(member, "services", "--follow"))
     put("a", 2)
     server.finds("web.service.etcd", "10.0.0.2")
+    follower.says("10.0.0.2:80")
+    halt(follower.process.pid)
     member.kill()
     if is_noticed:
         wait_until(lambda: "connection refused" in server.get("/health")[1].lower(), "the outage to be noticed", interval=0.1)
@@ -721,6 +730,9 @@ def test_a_restored_cluster_whose_revision_has_caught_up(start, member, director
     put("c", 4)
     server.program.process.send_signal(signal.SIGCONT)
     server.finds("web.service.etcd", "10.0.0.1", "10.0.0.3", "10.0.0.4")
+    follower.process.send_signal(signal.SIGCONT)
+    for line in ("removed, web, 10.0.0.2:80", "added, web, 10.0.0.3:80", "added, web, 10.0.0.4:80"):
+        follower.says(line)
     wait_until(lambda: not server.json("/v1/services")["stale"], "the copy to be current", interval=0.1)
 
 

@@ -1,7 +1,29 @@
 internal import NIOCore
 internal import Synchronization
 
-/// Tells a living registrar with the same ID from any other writer: it writes again under the same lease. The first correction does not
+/// The end of the IDs of the leases that registrars of one instance ID grant. It tells them from other writers, whose values may be the
+/// same, and which get their leases' IDs from the cluster.
+struct RegistrarMark {
+    /// One other lease in 16 million looks marked, and the 39 bits that are left keep the registrars' leases apart.
+    private static let count: Int64 = 1 << 24
+
+    private let value: Int64
+
+    /// By FNV-1a, which all releases must agree on.
+    init(id: String) {
+        let hash: UInt32 = id.utf8.reduce(2_166_136_261) { ($0 ^ UInt32($1)) &* 16_777_619 }
+        value = Int64(hash) % Self.count
+    }
+
+    func isOn(_ lease: LeaseID) -> Bool { lease.rawValue % Self.count == value }
+
+    /// - Parameter random: gives a number of the range.
+    func newLease(random: (ClosedRange<Double>) -> Double) -> LeaseID {
+        LeaseID(rawValue: Int64(random(1...Double(Int64.max / Self.count))) * Self.count + value)
+    }
+}
+
+/// Tells a living registrar with the same ID from a dead one: it writes again under the same lease. The first correction does not
 /// count, so of two registrars the newer keeps the key.
 struct Rivalry {
     /// More registrars than this with one ID go on overwriting each other, at the pace of their backoff.
@@ -12,7 +34,7 @@ struct Rivalry {
 
     func yields(to lease: LeaseID) -> Bool { overruled.contains(lease) }
 
-    /// - Parameter lease: the foreign lease that the key had.
+    /// - Parameter lease: the lease of another registrar that the key had.
     mutating func corrected(_ lease: LeaseID?) {
         if let lease, !isFirst { overruled = overruled.suffix(Self.mostRivals - 1) + [lease] }
         isFirst = false
@@ -60,6 +82,7 @@ final class OwnedKey: Sendable {
     private let layout: RegistryLayout
     private let instance: ServiceInstance
     private let key: Bytes
+    private let mark: RegistrarMark
     private let duration: Duration
     private let checker: Checker?
     private let report: @Sendable (ServiceRegistry.Event) -> Void
@@ -72,6 +95,7 @@ final class OwnedKey: Sendable {
     ) {
         (etcd, layout) = (registry.etcd, registry.layout)
         key = Bytes(registry.layout.key(instance))
+        mark = RegistrarMark(id: instance.id)
         self.instance = instance
         self.duration = duration
         self.checker = checker
@@ -115,7 +139,7 @@ final class OwnedKey: Sendable {
                 !Task.isCancelled && (EtcdError.deadlineExceeded ~= $0 || Etcd.isWorthRetrying($0))
             }) {
                 limit += Self.removalStep
-                _ = try await etcd.within(limit) { try await self.remove(isFinal: true) }
+                _ = try await etcd.within(limit) { try await self.remove() }
             }
         }
     }
@@ -156,7 +180,7 @@ final class OwnedKey: Sendable {
 
     // MARK: Correcting the key
 
-    /// Returns the revision from which to watch, as ``remove(isFinal:)`` does; nil if the user may not.
+    /// Returns the revision from which to watch, as ``remove()`` does; nil if the user may not.
     private func write(_ value: Bytes) async throws -> Int? {
         try await resumeLease()
         let listing = try await read()
@@ -176,7 +200,7 @@ final class OwnedKey: Sendable {
             let result = try await etcd.put(key, value, lease: lease)
             if listing != nil { revision = result.revision }
             state.withLock { state in
-                state.rivalry.corrected(foreign)
+                state.rivalry.corrected(rival(foreign))
                 state.written = KeyValue(key: key, value: value)
                 state.written?.lease = lease
             }
@@ -188,29 +212,26 @@ final class OwnedKey: Sendable {
     }
 
     /// Revoking comes first, since it also voids the writes that are under way.
-    private func remove(isFinal: Bool = false) async throws -> Int? {
+    private func remove() async throws -> Int? {
         retireLease()
         try await revokeRetired(keeping: 0)
         while true {
             let listing = try await read()
-            guard let found = listing?.first, try await !isAnothers(found, isFinal: isFinal) else {
+            guard let found = listing?.first, !isAnothers(found) else {
                 settle(isRegistered: false)
                 return listing?.header.revision
             }
             if try await etcd.transaction(if: [.unchanged(found)], then: [.delete(key)]).succeeded {
-                state.withLock { $0.rivalry.corrected(found.lease) }
+                state.withLock { $0.rivalry.corrected(rival(found.lease)) }
             }
         }
     }
 
-    /// This instance's check says nothing about one that is registered at another address.
-    private func isAnothers(_ pair: KeyValue, isFinal: Bool) async throws -> Bool {
-        guard let lease = pair.lease else { return false }
-        if layout.decode(instance.service, pair).contains(where: { $0.address != instance.address }) { return true }
-        guard state.withLock({ $0.rivalry.yields(to: lease) }) else { return false }
-        guard isFinal else { return true }
-        // The rival may be no registrar, so its key must not last longer than ours would. A living one writes it again.
-        return try await etcd.leaseStatus(lease).remaining ?? .zero <= duration
+    /// This instance's check says nothing about one that another registrar has at another address.
+    private func isAnothers(_ pair: KeyValue) -> Bool {
+        guard let lease = rival(pair.lease) else { return false }
+        return state.withLock { $0.rivalry.yields(to: lease) }
+            || layout.decode(instance.service, pair).contains { $0.address != instance.address }
     }
 
     /// Nil for a user who may only write.
@@ -224,6 +245,8 @@ final class OwnedKey: Sendable {
 
     // MARK: Leases
 
+    private func rival(_ lease: LeaseID?) -> LeaseID? { lease.flatMap { mark.isOn($0) ? $0 : nil } }
+
     private func foreignLease(of pair: KeyValue?) -> LeaseID? {
         guard let lease = pair?.lease else { return nil }
         return state.withLock { $0.current?.id == lease || $0.retired.contains(lease) } ? nil : lease
@@ -232,7 +255,7 @@ final class OwnedKey: Sendable {
     private func lease() async throws -> LeaseID {
         if let id = state.withLock({ $0.current?.id }) { return id }
         try await revokeRetired(keeping: Self.mostRetired)
-        let lease = try await etcd.grantLease(duration)
+        let lease = try await etcd.grantLease(duration, id: mark.newLease { etcd.engine.surroundings.jitter($0) })
         keep(lease.id, lasting: lease.duration)
         return lease.id
     }

@@ -9,6 +9,8 @@ enum Services {
     private static let tags = Flag("tag", nil, [String](), "only instances that have all of these tags")
     private static let all = Flag(
         "all", nil, false, "also failing and draining instances, which a terminal always shows")
+    /// A cluster that keeps failing is not asked more often than this.
+    private static let pauseBeforeListing = Duration.milliseconds(500)
 
     static let command = Command(
         cluster: "services", "[name]", "Lists the registered instances of services, or follows them",
@@ -58,8 +60,40 @@ enum Services {
         complain("left out \(Words.shown(RawText.decode(pair.key.array))): the value is no instance in this layout")
     }
 
+    /// Lists again whenever the last connection was lost: the cluster may have been restored meanwhile, which a watch does not notice
+    /// once the revision has caught up.
     private static func follow(_ source: InstanceSource, in etcd: Etcd, tags: [String], isJSON: Bool) async throws {
-        var changes = InstanceChanges()
+        var known = InstanceChanges()
+        while true {
+            let states = etcd.connectionStates
+            known = try await withThrowingTaskGroup(of: InstanceChanges?.self) { [known] group in
+                defer { group.cancelAll() }
+                group.addTask {
+                    var changes = known
+                    do {
+                        try await show(&changes, of: source, in: etcd, tags: tags, isJSON: isJSON)
+                    } catch  where Task.isCancelled || Etcd.isWorthRetrying(error) {}
+                    return changes
+                }
+                group.addTask {
+                    var wasReady = false
+                    // States may be skipped, so `ready` after `ready` is a loss, too.
+                    for await state in states where exchange(&wasReady, with: state == .ready) { break }
+                    return nil
+                }
+                while let ended = try await group.next() {
+                    if let ended { return ended }
+                    group.cancelAll()
+                }
+                return known
+            }
+            try await Task.sleep(for: pauseBeforeListing)
+        }
+    }
+
+    private static func show(
+        _ changes: inout InstanceChanges, of source: InstanceSource, in etcd: Etcd, tags: [String], isJSON: Bool
+    ) async throws {
         for try await step in etcd.mirror(source.keys) {
             let found = changes.take(step) { pair in
                 source.instances(in: pair, leftOut: leftOut).filter {
@@ -144,7 +178,7 @@ enum Services {
 }
 
 /// Turns the steps of a mirror into changes of instances. A new listing, as after a compaction, shows only what differs.
-struct InstanceChanges {
+struct InstanceChanges: Sendable {
     enum Kind: String {
         case added, changed, removed
     }
