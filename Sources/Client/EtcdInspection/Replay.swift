@@ -83,6 +83,8 @@ extension Inspector {
     private func reportsTrueProgress() async -> Bool {
         guard let versions = try? await etcd.maintenance.versions() else { return false }
         return versions.allSatisfy { version in
+            // Only later releases keep their status from a user: 3.5.16 still tells it.
+            guard let version else { return true }
             let numbers = version.split(separator: ".").map { Int($0) ?? 0 }
             return !numbers.lexicographicallyPrecedes(numbers.starts(with: [3, 4]) ? [3, 4, 31] : [3, 5, 13])
         }

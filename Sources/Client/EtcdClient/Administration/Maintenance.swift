@@ -57,11 +57,15 @@ extension Etcd {
             try await member(at: endpoint).call(.status, isRepeatable: true).read(MemberStatus.init(decoding:))
         }
 
-        /// The etcd version of the member at each configured endpoint.
-        package func versions() async throws -> [String] {
-            var versions: [String] = []
+        /// The etcd version of the member at each configured endpoint; nil if it tells that only the root role.
+        package func versions() async throws -> [String?] {
+            var versions: [String?] = []
             for endpoint in etcd.engine.configuration.endpoints {
-                versions.append(try await status(of: endpoint).version)
+                do {
+                    versions.append(try await status(of: endpoint).version)
+                } catch EtcdError.permissionDenied {
+                    versions.append(nil)
+                }
             }
             return versions
         }
