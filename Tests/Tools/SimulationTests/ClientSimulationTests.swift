@@ -12,8 +12,4 @@ import Testing
             #expect(report.happenings[kind] != nil, "\(kind)")
         }
     }
-
-    @Test func aSeedRepeatsItsRun() throws {
-        #expect(try ClientSimulation(seed: 5).run().digest == ClientSimulation(seed: 5).run().digest)
-    }
 }

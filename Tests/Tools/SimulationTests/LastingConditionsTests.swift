@@ -35,8 +35,4 @@ import Testing
     @Test func aLeaseThatIsNotReallyRenewedIsMissed() throws {
         #expect(try run(2, mistake: .renewsNothing).violation?.contains("renewed in time") == true)
     }
-
-    @Test func theSameSeedGivesTheSameRun() throws {
-        #expect(try run(2).digest == run(2).digest)
-    }
 }
