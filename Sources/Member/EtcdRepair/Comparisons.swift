@@ -30,7 +30,7 @@ struct Comparisons {
     private(set) var isUnverified = false
     /// Whether this member has the flags for etcd's checks.
     let raisesAlarms: Bool
-    /// False while differences in keys are left to those checks, which only a leader makes.
+    /// False while differences in keys are only told, and left to those checks, which only a leader makes.
     private var judges: Bool
     private var state = State.idle
     private var whole: Comparison?
@@ -58,7 +58,6 @@ struct Comparisons {
 
     init(raisesAlarms: Bool) {
         (self.raisesAlarms, judges) = (raisesAlarms, !raisesAlarms)
-        if !judges { wholeIsDue = .max }
     }
 
     mutating func start(_ facts: Integrity.Facts, opponents: Set<UInt64>, _ out: inout Outbox) {
@@ -75,7 +74,7 @@ struct Comparisons {
         if generation != facts.generation {
             // A leader's snapshot had no checksums between its arrival and its installation.
             generation = facts.generation
-            if judges { wholeIsDue = .min }
+            wholeIsDue = .min
             dispute.close(&out)
         }
         if whole?.take(ticket, result, facts, &out) == true, let finished = whole.take() {
@@ -86,7 +85,7 @@ struct Comparisons {
             dispute.follow(facts, &out)
             // The only voter compares nothing after its start, so its learners do.
             let term = !facts.isVoter && facts.otherVoters.count == 1 ? facts.position.lineage?.terms.last?.number : nil
-            if exchange(&termOfOnlyVoter, with: term) != term, judges { wholeIsDue = .min }
+            if exchange(&termOfOnlyVoter, with: term) != term { wholeIsDue = .min }
             guard !facts.otherVoters.isEmpty else { return standAlone(facts, &out) }
             state = .leading(out.order(.pause(facts.pause / Self.lead)), facts)
         case .leading(ticket, let earlier):
@@ -126,7 +125,7 @@ struct Comparisons {
         undecided = 0
         guard skipped > revision else { return }
         revision = skipped
-        if judges { wholeIsDue = .min }
+        wholeIsDue = .min
         dispute.needsWholeStore = true
     }
 
@@ -137,7 +136,7 @@ struct Comparisons {
         comparePasswords(poll, &out)
         let leaderChecks = facts.isLeader ? true : poll.reports[facts.leader]?.raisesAlarms
         if raisesAlarms, let leaderChecks, judges == leaderChecks {
-            (judges, wholeIsDue) = leaderChecks ? (false, .max) : (true, .min)
+            (judges, wholeIsDue) = (!leaderChecks, .min)
         }
         // A voter that needs a snapshot has nothing to compare before it gets one.
         if poll.reports.values.allSatisfy({ $0.index < facts.firstIndex - 1 }) { isUnverified = false }
@@ -148,7 +147,7 @@ struct Comparisons {
         if undecided >= Self.attempts { skip(to: comparison.span.through) }
         // The other side may have found a difference in older revisions.
         let accusers = poll.reports.filter { $0.value.opponents?.contains(facts.memberID) == true }.keys
-        if judges, !overruled.isSuperset(of: accusers) { wholeIsDue = .min }
+        if !overruled.isSuperset(of: accusers) { wholeIsDue = .min }
         let teacher = lineageSource(among: poll.agreeing, in: poll, facts)
         let lacksLineage = teacher != nil || verdict == .agreed && facts.mustChooseOrigin
         if verdict == .agreed, poll.isIndependent {
@@ -161,7 +160,7 @@ struct Comparisons {
         // Members of etcd never answer, and the whole store is not read for them.
         let isDue = (facts.now >= wholeIsDue || lacksLineage) && !poll.reports.isEmpty || dispute.isOpen
         if whole == nil, isDue, facts.now >= wholeMayBegin {
-            wholeIsDue = judges ? facts.now + Self.day : .max
+            wholeIsDue = facts.now + Self.day
             whole = Comparison(
                 at: facts.compactedRevision > earlier.position.revision ? facts : earlier, after: nil,
                 keysAlone: comparesKeysAlone, timeout: facts.wholeTimeout,
@@ -179,7 +178,7 @@ struct Comparisons {
         let verdict = showsNothing ? .undecided : conclude(comparison, facts, &out)
         comparesKeysAlone = !isKeysAlone && verdict == .undecided && poll.hasOtherBases
         wholeFailures = verdict == .agreed ? 0 : min(wholeFailures + 1, 10)
-        if judges, verdict != .agreed { wholeIsDue = .min }
+        if verdict != .agreed { wholeIsDue = .min }
         if !poll.agreeing.isEmpty || !poll.differing.isEmpty || wholeFailures >= Self.attempts { isUnverified = false }
         // A dispute is to end soon after the deciding voter is back, however long that took.
         let doublings = min(wholeFailures, dispute.isOpen ? 1 : .max)
@@ -244,7 +243,12 @@ struct Comparisons {
         // One that agrees in new revisions and still disputes has not been repaired.
         overruled.subtract(agreeing.filter { poll.reports[$0]?.opponents?.contains(facts.memberID) != true })
         if verdict == .agreed, !poll.hashes.isEmpty { overruled.formUnion(differing) }
-        guard isJudged(poll) else { return verdict }
+        guard isJudged(poll) else {
+            if verdict != .agreed, !differing.isEmpty {
+                out.note(.otherKeys(revision: comparison.span.through, than: differing))
+            }
+            return verdict
+        }
         out.note(.compared(verdict, revision: comparison.span.through, differing: differing))
         if verdict != .outvoted, poll.own.index >= disputedIndex, isWhole || !dispute.needsWholeStore {
             dispute.drop(verdict == .agreed ? dispute.opponents : Set(agreeing), &out)

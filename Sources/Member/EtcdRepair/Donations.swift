@@ -7,7 +7,8 @@ import EtcdInvariants
 struct Donations {
     private enum Stage {
         case catchingUp(Ticket)
-        case comparing(HashPoll, generation: Int)
+        /// With the facts at its start.
+        case comparing(HashPoll, Integrity.Facts)
         case sending
         case pausing(until: Int64, StoreOffer)
     }
@@ -22,8 +23,22 @@ struct Donations {
 
         /// Each attempt reads the whole store, so the pause after one doubles up to half a minute.
         var backoff: Int64 { 250 << min(attempts, 7) }
-        /// The time that the others get to reach the revision that is compared.
-        var lead: Int64 { 25 << min(attempts, 5) }
+        /// The time that the others get to reach the revision that is compared. Meanwhile a compaction may pass that, so it is
+        /// only as long as they have shown to need.
+        var lead: Int64 = 0
+
+        /// Pauses after a comparison that has found no majority.
+        mutating func retry(after poll: HashPoll, isOvertaken: Bool, _ facts: Integrity.Facts) {
+            let lags = poll.reports.values.contains { $0.index < poll.own.index }
+            lead = lags ? min(max(25, 2 * lead), facts.requestTimeout) : lead / 2
+            // A longer pause is no help against a compaction.
+            if isOvertaken { attempts = 0 }
+            stage = .pausing(until: facts.now + (isOvertaken ? rest(after: poll, facts) : backoff), .noMajority)
+        }
+
+        func rest(after poll: HashPoll, _ facts: Integrity.Facts) -> Int64 {
+            max(backoff, min(poll.work, facts.maximumRead) * Comparisons.wholeShare)
+        }
     }
 
     /// By the member that has asked.
@@ -74,18 +89,20 @@ struct Donations {
 
     mutating func take(_ ticket: Ticket, _ result: Integrity.Result, _ facts: Integrity.Facts, _ out: inout Outbox) {
         for (member, donation) in all {
-            let refused = Stage.pausing(until: facts.now + donation.backoff, .noMajority)
             switch donation.stage {
             case .catchingUp(ticket):
-                guard case .done = result else { return all[member, default: donation].stage = refused }
+                guard case .done = result else {
+                    all[member]?.stage = .pausing(until: facts.now + donation.backoff, .noMajority)
+                    return
+                }
                 let poll = poll(without: member, after: donation.lead, facts, &out)
-                all[member]?.stage = .comparing(poll, generation: facts.generation)
-            case .comparing(var poll, let generation):
+                all[member]?.stage = .comparing(poll, facts)
+            case .comparing(var poll, let earlier):
                 guard poll.take(ticket, result, now: facts.now, &out) else { continue }
                 poll.askSilentAsEtcd(facts, &out)
                 let isAgreed = poll.verdict == .agreed
                 let isEnough = donation.needsIndependence ? poll.isIndependent && !poll.agreeing.isEmpty : isAgreed
-                if isEnough, facts.isLeader, !facts.isDamaged, generation == facts.generation {
+                if isEnough, facts.isLeader, !facts.isDamaged, earlier.generation == facts.generation {
                     invariant(!poll.asked.contains(member), "a damaged member has voted on its own repair")
                     all[member]?.stage = .sending
                     out.note(.donates(to: member))
@@ -93,10 +110,13 @@ struct Donations {
                 } else if isAgreed, !isEnough, poll.isComplete {
                     all[member]?.interim = .otherHistory(.unknown)
                     // This may last until a person comes.
-                    let pause = max(donation.backoff, min(poll.work, facts.maximumRead) * Comparisons.wholeShare)
+                    let pause = donation.rest(after: poll, facts)
                     all[member]?.stage = .pausing(until: facts.now + pause, .otherHistory(.unknown))
+                } else if poll.isComplete {
+                    let isOvertaken = facts.compactedRevision > earlier.compactedRevision || poll.hasOtherBases
+                    all[member]?.retry(after: poll, isOvertaken: isOvertaken, facts)
                 } else {
-                    all[member]?.stage = poll.isComplete ? refused : .comparing(poll, generation: generation)
+                    all[member]?.stage = .comparing(poll, earlier)
                 }
             case .catchingUp, .sending, .pausing: continue
             }
@@ -108,9 +128,10 @@ struct Donations {
     {
         var poll = HashPoll(facts)
         let span = HistorySpan(after: nil, through: facts.position.revision, index: facts.position.index)
-        poll.ask(facts.memberID, .digest(span), after: [lead], &out)
+        let pauses = lead > 0 ? [lead] : []
+        poll.ask(facts.memberID, .digest(span), &out)
         for voter in facts.otherVoters where voter != member {
-            poll.ask(voter, .history(of: voter, span, timeout: facts.wholeTimeout), after: [lead], &out)
+            poll.ask(voter, .history(of: voter, span, timeout: facts.wholeTimeout), after: pauses, &out)
         }
         return poll
     }

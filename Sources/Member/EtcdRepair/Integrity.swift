@@ -108,6 +108,8 @@ package struct Integrity {
         case compared(HistoryVerdict, revision: Int64, differing: [UInt64])
         /// This member refuses clients from now on because of a dispute, or serves them again.
         case refusesClients(Bool)
+        /// These members have other keys, and what follows from that is left to etcd's checks.
+        case otherKeys(revision: Int64, than: [UInt64])
         /// This member has the same users as another, with other password hashes.
         case otherPasswords(than: UInt64)
         /// This leader sends its store to a member that repairs itself.

@@ -1,4 +1,5 @@
 import EtcdDataDirectory
+import EtcdInvariants
 import EtcdMembership
 import EtcdRaftMessages
 
@@ -50,6 +51,9 @@ package struct StoreRepair {
     private var position = 0
     /// Requests since a leader last answered.
     private var misses = 0
+    private var isAsking = false
+    /// The indexes of the stores that were found fit to replace this member's.
+    private var accepted: Set<UInt64> = []
     private var reread = (period: rereadPeriods.lowerBound, left: rereadPeriods.lowerBound)
 
     /// - Parameter number: a random number.
@@ -61,6 +65,8 @@ package struct StoreRepair {
     }
 
     package mutating func next() -> Step {
+        invariant(!directory.peers.isEmpty, "a repair has nobody to ask")
+        isAsking = true
         request.room = directory.room
         request.damage = directory.hasOwnWrites ? .ahead : directory.damage.kind
         request.isDecided = directory.decision == .giveWay
@@ -72,6 +78,8 @@ package struct StoreRepair {
 
     /// Takes the answer to the last step, nil if there was none.
     package mutating func take(_ offer: StoreOffer?) -> Obstacle? {
+        invariant(isAsking, "a repair has got an answer without a request")
+        isAsking = false
         let obstacle = follow(offer)
         if case .undecided(let relation) = obstacle {
             directory.mark.note(relation)
@@ -122,7 +130,10 @@ package struct StoreRepair {
     /// cluster lacks may be their only copy, so the member waits for a decision from then on.
     package mutating func accepts(_ message: Message) -> Bool {
         guard awaits(message), let index = message.snapshot?.metadata.index else { return false }
-        return request.isDecided || !directory.hasOwnWrites && (try? directory.isCovered(bySnapshotAt: index)) == true
+        let isFit =
+            request.isDecided || !directory.hasOwnWrites && (try? directory.isCovered(bySnapshotAt: index)) == true
+        if isFit { accepted.insert(index) }
+        return isFit
     }
 
     /// Makes the store that came with `message` this member's, and returns where the old one is now, if there was one.
@@ -130,6 +141,7 @@ package struct StoreRepair {
         guard awaits(message), let label = SnapshotLabel(message), let snapshot = message.snapshot else {
             throw StartError("the decision to give way was taken back")
         }
+        invariant(accepted.contains(snapshot.metadata.index), "a store is installed that was not accepted")
         return try directory.install(snapshot, of: label.lineage)
     }
 }

@@ -93,6 +93,15 @@ extension MemberThread {
                     "advice":
                         "bring back the members that are down; `etcdctl doctor` shows both sides, and the command for each choice",
                 ])
+        case .otherKeys(let revision, let differing):
+            running.peers.warn(
+                "this member's keys differ from those of other members", about: "",
+                [
+                    "revision": .stringConvertible(revision),
+                    "remote-peer-ids": .array(differing.map { .string(Identity.text($0)) }),
+                    "advice":
+                        "it serves until the leader's corruption check raises the alarm; `etcdctl doctor` shows both sides",
+                ])
         case .otherPasswords(let member):
             logger.warning(
                 "this member's stored passwords differ from another member's",
