@@ -240,7 +240,8 @@ let memberTargets = group(
         tests(
             "ApplierTests",
             [
-                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdDisk", "EtcdLease", "EtcdMembership",
+                "EtcdAPI", "EtcdApplier", "EtcdAuth", "EtcdBackend", "EtcdBolt", "EtcdDisk", "EtcdLease",
+                "EtcdMembership",
                 "EtcdMVCC", "EtcdPassword", "EtcdRaftMessages", "EtcdStoreV2", "EtcdWireFormat", "TestSupport",
                 protobuf,
             ]),

@@ -3,7 +3,7 @@ import EtcdMemberCore
 /// How long a process waits for the file of its store. Times are in microseconds of the simulator.
 final class SlowStore: StoreUse {
     fileprivate weak var process: MemberProcess?
-    var misses = CacheMisses(leastBytes: 0)
+    var misses = CacheMisses()
     /// A read that begins before this time ends then.
     var readsEndAt: Int64 = 0
     /// Until this time there are no whole turns.

@@ -7,8 +7,8 @@ extension BackendView {
 
     /// Whether the change can be read without waiting for the disk.
     package func isCached(_ change: RevisionKey) -> Bool {
-        guard let fetching = file.keyBucket.fetching, let leaf = change.withBytes(fetching.leaf) else { return true }
-        return fetching.isCached(leaf)
+        guard let fetching = file.keyBucket.fetching else { return true }
+        return change.withBytes { fetching.isCached($0) }
     }
 
     /// Reads the leaves of `changes` together.

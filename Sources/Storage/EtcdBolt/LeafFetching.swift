@@ -23,9 +23,18 @@ package struct LeafFetching {
     }
 
     /// The first page of the leaf where `key` belongs.
-    package func leaf(of key: UnsafeRawBufferPointer) -> UInt64? {
+    package func leaf(of key: UnsafeRawBufferPointer) -> UInt64? { descend(to: key) { _ in true } }
+
+    /// Whether `key` can be looked up without waiting for the disk. Asking does not wait for a branch either.
+    package func isCached(_ key: UnsafeRawBufferPointer) -> Bool {
+        descend(to: key, while: isCached(page:)).map(isCached(page:)) ?? true
+    }
+
+    /// The leaf where `key` belongs, or the first branch below the root that `mayRead` refuses.
+    private func descend(to key: UnsafeRawBufferPointer, while mayRead: (UInt64) -> Bool) -> UInt64? {
         var id = root.id
-        for _ in 0..<depth {
+        for level in 0..<depth {
+            if level > 0, id < space.pageCount, !mayRead(id) { break }
             guard let page = try? space.unverifiedPage(id), !page.isLeaf,
                 let index = try? page.childIndex(for: ByteView(key))
             else { return nil }
@@ -34,11 +43,11 @@ package struct LeafFetching {
         return id < space.pageCount ? id : nil
     }
 
-    /// Whether all of the leaf can be read without waiting for the disk.
-    package func isCached(_ leaf: UInt64) -> Bool {
-        guard space.mapping.isCached(range(leaf, space.pageSize)) else { return false }
-        guard let count = try? space.unverifiedPage(leaf).byteCount, count > space.pageSize else { return true }
-        return space.mapping.isCached(range(leaf, count))
+    /// With the pages that it overflows into.
+    private func isCached(page: UInt64) -> Bool {
+        guard space.mapping.isCached(range(page, space.pageSize)) else { return false }
+        guard let count = try? space.unverifiedPage(page).byteCount, count > space.pageSize else { return true }
+        return space.mapping.isCached(range(page, count))
     }
 
     /// Begins to read a leaf that has a value of `bytes`, without waiting. Below 16 pages such values come in pairs (`Node.cuts`).

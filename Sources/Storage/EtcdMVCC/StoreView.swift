@@ -224,6 +224,11 @@ public final class StoreView: Sendable {
     /// Whether reads may have to wait for the disk.
     package var isCold: Bool { backend.isCold }
 
+    /// Whether the key-value of `pair` can be read without waiting for the disk.
+    package func isCached(_ pair: RawKey) -> Bool {
+        backend.isCached(RevisionKey(main: pair.modRevision, sub: pair.subRevision))
+    }
+
     /// The length of the key-value that `key` has at `revision`, if reading it would wait for the disk.
     package func coldCount(of key: [UInt8], at revision: Int64) -> Int? {
         guard isCold, let state = state(of: key, at: revision), !backend.isCached(state.revisionKey) else { return nil }

@@ -1,23 +1,17 @@
 /// Decides when reads of the store ask first whether their pages are cached. That costs system calls, so it is done only while the
 /// process reads from a disk at all.
 package struct CacheMisses {
-    /// A smaller file is in the cache again after a moment.
-    package static let usualLeastBytes = 64 << 20
     /// How long the last read counts, in milliseconds: far longer than the pauses between the pages of a list.
     private static let memory: Int64 = 10_000
 
-    private let leastBytes: Int
     private var reads = 0
     private var coldUntil = Int64.min
 
-    package init(leastBytes: Int = Self.usualLeastBytes) { self.leastBytes = leastBytes }
+    package init() {}
 
     /// To be called at each tick, with the number of reads from disks so far.
-    package mutating func note(reads count: @autoclosure () -> Int, _ core: MemberCore, now: Int64) {
-        let backend = core.applier.backend
-        if backend.fileSize >= leastBytes, case let count = count(), exchange(&reads, with: count) != count {
-            coldUntil = now + Self.memory
-        }
-        backend.database.isCold = now < coldUntil
+    package mutating func note(reads count: Int, _ core: MemberCore, now: Int64) {
+        if exchange(&reads, with: count) != count { coldUntil = now + Self.memory }
+        core.applier.backend.database.isCold = now < coldUntil
     }
 }

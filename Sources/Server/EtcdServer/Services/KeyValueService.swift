@@ -20,7 +20,7 @@ final class KeyValueService: Sendable {
     }
 
     /// A range of more pairs than this is read on a reader's thread, so that the event loop's other calls do not wait.
-    private static let pairsOnEventLoop = 256
+    private static let pairsOnEventLoop = DiskReads.pairsAsked
 
     /// The size of a write's response is found on the event loop if the index has no more pairs than this for it: a
     /// fraction of a millisecond.
@@ -110,14 +110,15 @@ final class KeyValueService: Sendable {
             } refused: {
                 reads.noteRefusedRange(arrival: arrival)
             }
-            if isSmall(request, view), hasRoom(call, view, for: { $0.of(request) }),
+            let diskReads = DiskReads(request, on: view)
+            if diskReads == .zero, isSmall(request, view), hasRoom(call, view, for: { $0.of(request) }),
                 let response = try run(request, on: view, header, arrival)
             {
                 try authority.confirm(checked)
                 return call.respond(response)
             }
             large.answer(
-                call, confirming: { [authority] () throws(EtcdError) in try authority.confirm(checked) },
+                call, diskReads, confirming: { [authority] () throws(EtcdError) in try authority.confirm(checked) },
                 observing: { [reads] in reads.noteRange(request, arrival: arrival, $0) }
             ) { view throws(EtcdError) in
                 try ReadAnswer(request, on: view, header: header)
@@ -160,17 +161,10 @@ final class KeyValueService: Sendable {
 
     /// Whether `request` can be answered quickly enough for the event loop.
     private func isSmall(_ request: RangeRequest, _ view: StoreView) -> Bool {
-        guard let end = request.end else {
-            return view.coldCount(of: request.key, at: request.revision > 0 ? request.revision : .max) == nil
-        }
+        guard let end = request.end else { return true }
         if request.revision != 0 && request.revision != view.currentRevision { return false }
         if request.countOnly { return true }
-        if view.isCold { return false }
-        if request.limit > 0 && request.limit <= Self.pairsOnEventLoop && request.sortTarget == .key
-            && request.sortOrder != .descend
-        {
-            return true
-        }
+        if request.limit > 0 && request.limit <= Self.pairsOnEventLoop && !request.needsWholeRange { return true }
         let count = try? view.range(key: request.key, end: end, countOnly: true) { _ in }.count
         return count.map { $0 <= Self.pairsOnEventLoop } ?? true
     }
@@ -286,13 +280,14 @@ final class KeyValueService: Sendable {
             } refused: {
                 reads.noteRefusedTransaction(arrival: arrival)
             }
-            if request.readsFewKeys, !view.isCold, hasRoom(call, view, for: { $0.of(request) }) {
+            let diskReads = DiskReads(request, on: view)
+            if diskReads == .zero, request.readsFewKeys, hasRoom(call, view, for: { $0.of(request) }) {
                 let response = try run(request, on: view, header, arrival)
                 try authority.confirm(checked)
                 call.respond(response)
             } else {
                 large.answer(
-                    call, confirming: { [authority] () throws(EtcdError) in try authority.confirm(checked) },
+                    call, diskReads, confirming: { [authority] () throws(EtcdError) in try authority.confirm(checked) },
                     observing: { [reads] in reads.noteTransaction(request, arrival: arrival, $0) }
                 ) { view throws(EtcdError) in
                     try ReadAnswer(request, on: view, header: header)

@@ -18,23 +18,28 @@ final class LargeReads: Sendable {
 
     let memory: ResponseMemory
     let readers: NIOThreadPool
+    private let diskReaders: NIOThreadPool
     let publisher: StorePublisher
 
-    init(readers: NIOThreadPool, memory: ResponseMemory, publisher: StorePublisher) {
+    init(readers: NIOThreadPool, diskReaders: NIOThreadPool, memory: ResponseMemory, publisher: StorePublisher) {
         self.readers = readers
+        self.diskReaders = diskReaders
         self.memory = memory
         self.publisher = publisher
     }
+
+    /// One chunk of an uncached list may keep its thread for many seconds, so such lists wait only for each other.
+    func threads(for diskReads: DiskReads) -> NIOThreadPool { diskReads == .many ? diskReaders : readers }
 
     /// Answers `call` with the read that `make` prepares on a reader's thread, from the newest view. `confirm` runs
     /// before the response is sent, and throws if the caller may not have it after all. Call this on the call's event
     /// loop.
     func answer(
-        _ call: UnaryCall, confirming confirm: @escaping @Sendable () throws(EtcdError) -> Void,
+        _ call: UnaryCall, _ diskReads: DiskReads, confirming confirm: @escaping @Sendable () throws(EtcdError) -> Void,
         observing observe: @escaping @Sendable (Outcome) -> Void,
         _ make: @escaping @Sendable (StoreView) throws(EtcdError) -> ReadAnswer
     ) {
-        UnaryRead(call, self, confirm, observe, make).begin()
+        UnaryRead(call, self, threads(for: diskReads), confirm, observe, make).begin()
     }
 
     /// The result of preparing a read, reported when the length of its response is known.
@@ -64,6 +69,7 @@ final class LargeReads: Sendable {
 private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private let call: UnaryCall
     private let reads: LargeReads
+    private let threads: NIOThreadPool
     private var claim: SharedBudget.Claim?
     private let confirm: @Sendable () throws(EtcdError) -> Void
     private let observe: @Sendable (LargeReads.Outcome) -> Void
@@ -75,12 +81,14 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private var isReading = false
 
     init(
-        _ call: UnaryCall, _ reads: LargeReads, _ confirm: @escaping @Sendable () throws(EtcdError) -> Void,
+        _ call: UnaryCall, _ reads: LargeReads, _ threads: NIOThreadPool,
+        _ confirm: @escaping @Sendable () throws(EtcdError) -> Void,
         _ observe: @escaping @Sendable (LargeReads.Outcome) -> Void,
         _ make: @escaping @Sendable (StoreView) throws(EtcdError) -> ReadAnswer
     ) {
         self.call = call
         self.reads = reads
+        self.threads = threads
         self.confirm = confirm
         self.observe = observe
         self.make = make
@@ -92,7 +100,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     }
 
     private func prepare() {
-        reads.readers.submit { [self] _ in
+        threads.submit { [self] _ in
             // The call is over, so the response is not needed any more.
             if isOver.load(ordering: .relaxed) { return }
             do throws(EtcdError) {
@@ -154,7 +162,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private func readNext() {
         guard !isReading, !isOver.load(ordering: .relaxed), call.isWritable, let answer else { return }
         isReading = true
-        reads.readers.submit { [self] _ in
+        threads.submit { [self] _ in
             let chunk = Result { try answer.nextChunk(LargeReads.chunkBytes) }
             call.eventLoop.execute { [self] in take(chunk, of: answer) }
         }

@@ -25,6 +25,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     private var range: ChunkedRange?
     /// The auth revision at which the caller was permitted to read; nil while permissions are not checked.
     private var checked: UInt64?
+    private var diskReads = DiskReads.zero
     private var isReading = false
     private var isOver = false
 
@@ -83,6 +84,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
             return finish(Status(error))
         }
         source = (request, view)
+        diskReads = DiskReads(request, on: view)
         progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts, link: call.followLink()) { [weak self] in
             self?.end()
             self?.call.finish(LargeReads.tooSlow)
@@ -96,7 +98,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         let known = range
         var header = service.header
         header.revision = source.view.currentRevision
-        service.large.readers.submit { [self, header] _ in
+        service.large.threads(for: diskReads).submit { [self, header] _ in
             let result = Result {
                 let range = try known ?? ChunkedRange(source.request, on: source.view)
                 return (range, try Self.chunk(of: range, header, claim))

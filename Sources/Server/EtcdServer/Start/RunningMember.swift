@@ -30,6 +30,8 @@ final class RunningMember: @unchecked Sendable {
     private static let shutdownLimit = TimeAmount.seconds(3)
     /// Threads for reads that would block an event loop: more than there are cores, since they wait for the disk, too.
     private static let readerThreads = min(4 * System.coreCount, 32)
+    /// Each has 16 reads under way, behind which all others wait at the disk.
+    private static let diskReaderThreads = max(1, readerThreads / 2)
 
     private let configuration: MemberConfiguration
     private let logger: Logger
@@ -38,6 +40,7 @@ final class RunningMember: @unchecked Sendable {
     private let peerGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     private var standIn: RepeatedTask?
     private let readers: NIOThreadPool
+    private let diskReaders: NIOThreadPool
     private let hashers: NIOThreadPool
     private let hashes: HashStore
     private let passwords: PasswordPool
@@ -160,6 +163,8 @@ final class RunningMember: @unchecked Sendable {
         ownsGroup = shared == nil
         readers = NIOThreadPool(numberOfThreads: Self.readerThreads)
         readers.start()
+        diskReaders = NIOThreadPool(numberOfThreads: Self.diskReaderThreads)
+        diskReaders.start()
         hashers = NIOThreadPool(numberOfThreads: 1)
         hashers.start()
         self.audit = audit
@@ -189,7 +194,7 @@ final class RunningMember: @unchecked Sendable {
         certificates = CertificateMonitor(tls, metrics: metrics, logger: logger)
         certificates.start(on: group.next())
         let memory = ResponseMemory(limit: LargeReads.memoryLimit)
-        let large = LargeReads(readers: readers, memory: memory, publisher: publisher)
+        let large = LargeReads(readers: readers, diskReaders: diskReaders, memory: memory, publisher: publisher)
         let settings = Server.Configuration(configuration, memory: memory, authority: authority)
         let batchers = RequestBatchers(
             Array(group.makeIterator()), authority: authority,
@@ -304,6 +309,7 @@ final class RunningMember: @unchecked Sendable {
         if !isLost { leaveForNextStart() }
         parts.loop.core.applier.backend.close()
         try? await readers.shutdownGracefully()
+        try? await diskReaders.shutdownGracefully()
         try? await hashers.shutdownGracefully()
         await passwords.shutDown()
         await exporter?.stop()

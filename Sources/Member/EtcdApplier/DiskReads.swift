@@ -1,0 +1,68 @@
+import EtcdAPI
+import EtcdMVCC
+
+/// How often a read would wait for the disk, judged by the first pairs of each of its ranges.
+package enum DiskReads: Sendable {
+    case zero
+    case few
+    case many
+
+    /// As many as the gets of a small transaction need: a fraction of a second on a slow disk.
+    private static let mostFew = 8
+    /// Asking costs a system call for each pair. Ranges that run on an event loop have no more than this.
+    package static let pairsAsked = 256
+
+    package init(_ request: RangeRequest, on view: StoreView) {
+        self.init(on: view) { $0.add(request) }
+    }
+
+    /// For both branches.
+    package init(_ request: TxnRequest, on view: StoreView) {
+        self.init(on: view) { $0.add(request) }
+    }
+
+    private init(on view: StoreView, _ ask: (inout Count) -> Void) {
+        guard view.isCold else {
+            self = .zero
+            return
+        }
+        var count = Count(view: view)
+        ask(&count)
+        self = count.missing == 0 ? .zero : count.missing <= Self.mostFew ? .few : .many
+    }
+
+    private struct Count {
+        let view: StoreView
+        var missing = 0
+        var unasked = DiskReads.pairsAsked
+
+        mutating func add(_ request: RangeRequest) {
+            guard !request.countOnly else { return }
+            let isLimited = request.limit > 0 && !request.needsWholeRange
+            add(
+                request.key, request.rangeEnd, at: request.revision,
+                limit: isLimited ? Int(clamping: request.limit) : .max)
+        }
+
+        mutating func add(_ request: TxnRequest) {
+            for comparison in request.compare { add(comparison.key, comparison.rangeEnd) }
+            for operation in request.success + request.failure {
+                if case .range(let range) = operation { add(range) }
+                if case .txn(let nested) = operation { add(nested) }
+            }
+        }
+
+        private mutating func add(_ key: [UInt8], _ end: [UInt8], at revision: Int64 = 0, limit: Int = .max) {
+            var (missing, left) = (missing, min(limit, unasked))
+            guard left > 0, missing <= DiskReads.mostFew else { return }
+            let (view, most) = (view, left)
+            // A range that the store refuses reads nothing.
+            try? view.scanKeys(from: key, to: end.isEmpty ? key + [0] : end, revision: revision) { pair in
+                if !view.isCached(pair) { missing += 1 }
+                left -= 1
+                return left > 0 && missing <= DiskReads.mostFew
+            }
+            (self.missing, unasked) = (missing, unasked - (most - left))
+        }
+    }
+}

@@ -1,0 +1,59 @@
+import EtcdAPI
+import EtcdBackend
+import EtcdBolt
+import EtcdDisk
+import EtcdMVCC
+import Testing
+
+@testable import EtcdApplier
+
+/// A read is judged by the pages that it needs itself. A ``MemoryDisk`` has every second page in its cache.
+@Suite struct DiskReadsTests {
+    private static let keys = (1_000..<1_300).map { Array("k\($0)".utf8) }
+    private let store: Store
+    private let view: StoreView
+
+    init() throws {
+        store = try Store(backend: try Backend(disk: MemoryDisk(), path: "db"))
+        for key in Self.keys {
+            store.begin()
+            _ = store.put(key: key, value: [UInt8](repeating: 1, count: 1_000), lease: 0)
+            _ = store.end()
+        }
+        try store.backend.commitNow()
+        view = store.publish()
+        store.backend.database.isCold = true
+    }
+
+    private func judge(_ text: String) -> DiskReads {
+        var words = Words(text)
+        return DiskReads(TxnRequest(success: [words.operation()]), on: view)
+    }
+
+    private func keys(that isCached: Bool) -> [String] {
+        Self.keys.filter { (view.coldCount(of: $0, at: .max) == nil) == isCached }
+            .map { String(decoding: $0, as: UTF8.self) }
+    }
+
+    @Test func cachedPairsDoNotWaitBecauseOthersWould() throws {
+        let key = try #require(keys(that: true).first)
+        #expect(judge("get \(key)") == .zero)
+        #expect(judge("get \(key) end=0 limit=1") == .zero)
+        #expect(judge("get k end=0 count") == .zero)
+        #expect(judge("get x end=0") == .zero)
+    }
+
+    @Test func aListWaitsOftenAndAGetOnce() throws {
+        let key = try #require(keys(that: false).first)
+        #expect(judge("get \(key)") == .few)
+        #expect(judge("get \(key) end=0 limit=8") == .few)
+        #expect(judge("get \(key) end=0") == .many)
+        #expect(judge("get \(key) end=0 limit=1 sort=create order=ascend") == .many)
+        #expect(judge("txn then get x else get \(key)") == .few)
+    }
+
+    @Test func nothingIsAskedWhileTheProcessReadsNoDisk() {
+        store.backend.database.isCold = false
+        #expect(judge("get k end=0") == .zero)
+    }
+}
