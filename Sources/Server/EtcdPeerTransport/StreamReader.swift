@@ -20,7 +20,7 @@ final class StreamReader: @unchecked Sendable {
     private let core: TransportCore
     /// The stream, once the peer has accepted it.
     private var open: StreamReaderConnection?
-    /// The stream of messages that it has replaced, until that ends. Proposals may still be on their way in it.
+    /// The stream that it has replaced, until that ends. Nobody sends proposals again, nor the entries of a leader that has stepped down.
     private var replaced: StreamReaderConnection?
     /// The attempts that the peer has not answered.
     private var attempts: [StreamReaderConnection] = []
@@ -133,7 +133,7 @@ final class StreamReader: @unchecked Sendable {
         next?.cancel()
         next = nil
         var former = open
-        if kind == .messages, former != nil { swap(&former, &replaced) }
+        if former != nil { swap(&former, &replaced) }
         attempts = []
         open = connection
         former?.close()

@@ -47,8 +47,8 @@ final class StreamWriter: @unchecked Sendable {
     /// The peer has opened the stream. If there was one already, the new one replaces it.
     func attach(_ new: PeerServerConnection) {
         write()
-        // The peer reads on, and proposals would not be sent again.
-        end("replaced", finishes: kind == .messages)
+        // The peer reads on, and not everything would be sent again.
+        end("replaced", finishes: true)
         if kind == .messages { new.limitUnsentBytes(to: Outbox.chunkSize) }
         encoder = StreamEncoder(kind)
         connection = new
