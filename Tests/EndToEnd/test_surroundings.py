@@ -4,6 +4,7 @@ import ctypes
 import json
 import os
 import resource
+import socket
 import struct
 import subprocess
 import sys
@@ -81,3 +82,14 @@ def test_a_restore_needs_no_more_address_space_than_its_file(member_with, direct
         [TOOLS / "etcdutl", "snapshot", "restore", saved, "--data-dir", restored], check=True,
         preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_AS, (4 << 30, 4 << 30)))
     assert (restored / "member/snap/db").exists()
+
+
+def test_clients_beyond_the_descriptors_wait_for_their_turn(member_with):
+    member = member_with(settings.UNDER_TEST)
+    start(member, env=member.environment(), preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256)))
+    host, port = member.endpoint.rsplit(":", 1)
+    clients = [socket.create_connection((host, int(port)), timeout=60) for _ in range(300)]
+    for client in clients:
+        with client, client.makefile("rb") as response:
+            client.sendall(b"GET /version HTTP/1.0\r\n\r\n")
+            assert b" 200 " in response.readline()

@@ -7,11 +7,15 @@ extension ServerBootstrap {
     ///
     /// The connection that could not be accepted stays in the system's queue, which reports it again at once. Without a
     /// pause the event loop would do nothing else until a descriptor is closed.
-    public func pausingWhenExhausted() -> ServerBootstrap {
+    public func pausingWhenExhausted() -> ServerBootstrap { pausingWhenExhausted { [] } }
+
+    /// The same for a listener with further `handlers`, since a bootstrap has only one initializer.
+    package func pausingWhenExhausted(_ handlers: @escaping @Sendable () -> [any ChannelHandler]) -> ServerBootstrap {
         serverChannelInitializer { channel in
             channel.eventLoop.makeCompletedFuture {
                 try channel.pipeline.syncOperations.addHandler(
                     AcceptBackoffHandler(backoffProvider: AcceptPause.length(after:)))
+                try channel.pipeline.syncOperations.addHandlers(handlers())
             }
         }
     }

@@ -146,8 +146,4 @@ import Testing
         try write(ReadSize.manyCalls / 2 + 1, resets: true)
         #expect(connection.readsLittle, "a reset is work too")
     }
-
-    @Test func connectionsBeyondTheLimitAreClosed() throws {
-        #expect(throws: Status.self) { _ = try RawClient(methods: Self.methods) { $0.maximumConnections = 0 } }
-    }
 }

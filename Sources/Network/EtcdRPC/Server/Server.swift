@@ -48,7 +48,7 @@ public final class Server: Sendable {
         public var connectionPendingLimit = 256 * 1024 * 1024
         /// The memory for requests. Several servers may share one.
         public var requestMemory = RequestMemory(limit: 256 * 1024 * 1024)
-        /// The limit of connections; further ones are closed as they arrive.
+        /// The limit of connections; further ones wait in the system's queue.
         public var maximumConnections = Int.max
         /// The memory for responses. Several servers may share one.
         public var responseMemory = ResponseMemory(limit: .max)
@@ -135,6 +135,7 @@ public final class Server: Sendable {
     private let group: any EventLoopGroup
     private let loops: [ObjectIdentifier: EventLoopContext]
     private let state = NIOLockedValueBox(State())
+    private let accepted = AcceptLimit.Count()
 
     /// Creates a server that is not listening yet.
     ///
@@ -199,13 +200,15 @@ public final class Server: Sendable {
         _ tls: TLSListener?, _ endpoint: Endpoint, plain: Endpoint? = nil,
         _ bind: (ServerBootstrap) async throws -> any Channel
     ) async throws -> SocketAddress {
+        let spare = endpoint.servesGRPC ? 0 : Self.probeConnections
+        let limit = min(configuration.maximumConnections, .max - spare) + spare
         let bootstrap = ServerBootstrap(group: group)
             .serverChannelOption(.backlog, value: configuration.backlog)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             // Setting up a connection takes longer than most requests, so in a flood of connections only one is
             // accepted at a time.
             .serverChannelOption(.maxMessagesPerRead, value: 1)
-            .pausingWhenExhausted()
+            .pausingWhenExhausted { [accepted] in [AcceptLimit(accepted, limit: limit)] }
             .childChannelInitializer { [self] channel in
                 channel.eventLoop.makeCompletedFuture { try setUp(channel, tls: tls, for: endpoint, plain: plain) }
             }
@@ -233,15 +236,12 @@ public final class Server: Sendable {
             throw Status(.internal, "the event loop is not one of the server's")
         }
         let peer = Self.describe(channel.remoteAddress)
-        let spare = (endpoint ?? self.endpoint).servesGRPC ? 0 : Self.probeConnections
         let isWelcome = state.withLockedValue { state in
-            if state.isShuttingDown || state.connections.count - spare >= configuration.maximumConnections {
-                return false
-            }
+            if state.isShuttingDown { return false }
             state.connections[ObjectIdentifier(channel)] = channel
             return true
         }
-        guard isWelcome else { throw Status(.unavailable, "the server is shutting down, or has too many connections") }
+        guard isWelcome else { throw Status(.unavailable, "the server is shutting down") }
         observer.connectionOpened?(peer)
         channel.closeFuture.whenComplete { [self] _ in
             observer.connectionClosed?(peer)
