@@ -540,9 +540,11 @@ def test_the_console_says_what_its_user_may_not_do(start, shared_lease):
     assert call("put", key=key, value="", expected="6", lease=lease) == {"isDone": False, "isLeaseRefused": True}
 
 
-def test_an_instance_drains_behind_haproxy(start, member, directory):
+def test_an_instance_drains_behind_haproxy_as_the_manual_sets_it_up(start, member, directory):
     server, front, registrars = Server(start, member), free_port(), {}
-    for name in ("old", "new"):
+    # By default haproxy uses two instances of one address, but no third.
+    staying = {"new", "newer"}
+    for name in ("old", *staying):
         port = free_port()
         (directory / name).mkdir()
         (directory / name / "index.html").write_text(name)
@@ -550,27 +552,26 @@ def test_an_instance_drains_behind_haproxy(start, member, directory):
             member, "register", "web", f"127.0.0.1:{port}", f"--id={name}", "--check-tcp", *QUICK,
             f"--drain={'1h' if name == 'old' else '100ms'}", "--", sys.executable, "-m", "http.server", "-b", "127.0.0.1", "-d",
             directory / name, port))
-    (directory / "haproxy.cfg").write_text(f"""resolvers etcd
-          nameserver local tcp@127.0.0.1:{server.dns}
-          timeout resolve 200ms
-        listen web
-          mode http
-          retries 0
-          bind 127.0.0.1:{front}
-          server-template web 2 _web._tcp.service.etcd resolvers etcd resolve-opts allow-dup-ip init-addr none\n""")
+    manual = (settings.REPOSITORY / "docs/operating/services.md").read_text()
+    configuration = manual.split("cat >haproxy.cfg <<'END'\n")[1].split("END")[0]
+    configuration = configuration.replace(":53\n", f":{server.dns}\ntimeout resolve 200ms\n")
+    configuration = configuration.replace(":8000\n", f":{front}\nretries 0\n")
+    (directory / "haproxy.cfg").write_text(configuration.rstrip(" "))
+    wait_until(lambda: len(short(server.dns, "web.service.etcd", "SRV")) == 3, "all to be registered")
     start("/usr/sbin/haproxy", "-db", "-f", directory / "haproxy.cfg")
 
     def served(*flags):
         command = ["curl", "-s", "--noproxy", "*", "-w", r"\n", *flags, f"127.0.0.1:{front}/?[1-6]"]
         return set(subprocess.run(command, capture_output=True, text=True, check=bool(flags)).stdout.split())
 
-    wait_until(lambda: served() == {"old", "new"}, "both to serve", interval=0.1)
+    wait_until(lambda: served() == {"old", *staying}, "all to serve", interval=0.1)
     registrars["old"].process.terminate()
-    wait_until(lambda: served("--fail", "--fail-early") == {"new"}, "haproxy to drop the old one")
+    wait_until(lambda: served("--fail", "--fail-early") == staying, "haproxy to drop the old one")
     wait_until(lambda: "unhealthy, 1, , draining" in run(member, "services", "--all").stdout, "it to be shown")
     assert registrars["old"].ends(signal.SIGTERM) == 0
-    assert served() == {"new"}
-    assert registrars["new"].ends(signal.SIGTERM) == 0
+    assert served() == staying
+    for name in staying:
+        assert registrars[name].ends(signal.SIGTERM) == 0
     assert run(member, "services", "--all").stdout == ""
 
 
