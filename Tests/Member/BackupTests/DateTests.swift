@@ -1,4 +1,5 @@
 import EtcdDisk
+import Synchronization
 import Testing
 
 @testable import EtcdBackup
@@ -62,6 +63,16 @@ import Testing
                 separator: "-")
         }
         #expect(found.joined(separator: " ") == expected)
+    }
+
+    @Test(arguments: [-2_592_000, -5, 0, 5, 2_592_000] as [Int64])
+    func noStepOfTheClockDatesABaseEarly(step: Int64) {
+        let shown = Mutex(Int64(0))
+        let journal = BackupJournal(pace: BackupPace(), now: 0) { shown.withLock { $0 } }
+        shown.withLock { $0 = (100 + step) * Self.second }
+        #expect(journal.date(now: 100_000) == (100 + max(0, step)) * Self.second)
+        shown.withLock { $0 = 110 * Self.second }
+        #expect(journal.date(now: 110_000) == 110 * Self.second)
     }
 
     @Test func aFollowerDatesWellOnlyWhatItSawNotToBeCommittedJustBefore() {

@@ -125,7 +125,7 @@ final class BackupThreads {
             demandedAt = journal.status.index
             upkeep.demandBase()
         }
-        let action = upkeep.next(position, now: process.now, timeOfDay: backup.timeOfDay(on: process))
+        let action = upkeep.next(position, now: process.now, timeOfDay: journal.date(now: process.now))
         process.world.recorder.check(
             upkeep.holes == 0 || !backup.keepsAllReadable,
             "m\(process.machine.number) reports a hole in a backup that nobody has harmed")
@@ -162,8 +162,6 @@ final class BackupThreads {
     }
 
     private func spool(_ source: BaseSource, for line: BackupLine) throws -> SpooledBase {
-        var source = source
-        source.moment.time += backup.timeOfDay(on: process) - process.timeOfDay
         let disk = MemoryDisk()
         try disk.createDirectory("spool")
         return try SpooledBase(source, of: line, codec: keys, on: disk, directory: "spool", reserve: 0) {

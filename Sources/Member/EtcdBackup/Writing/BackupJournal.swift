@@ -207,6 +207,12 @@ package final class BackupJournal: Sendable {
     /// The member's history up to an entry that it has applied.
     func history(through index: UInt64) -> Lineage { state.withLock { $0.history.at(index) } }
 
+    /// The date that an entry would get now, and so that of a base: a clock that has stepped back must not date it before its changes.
+    package func date(now: Int64) -> Int64 {
+        var clock = state.withLock { $0.clock }
+        return clock.times(showing: timeOfDay(), now: now).upperBound
+    }
+
     /// The dates of the entries that are not known to be restorable.
     package var unsafeDates: KnownDates {
         KnownDates(state.withLock { $0.blocks[$0.position(after: $0.safe)...].map(\.dates) })

@@ -161,7 +161,7 @@ package struct Upkeep {
     /// When to ask again after nil, unless the shipper's position changes before.
     package var wakesAt: Int64 { deadline.time }
 
-    /// What to do now, if anything. `now` is in milliseconds of the monotonic clock, `timeOfDay` in nanoseconds since 1970.
+    /// What to do now, if anything. `now` is in milliseconds of the monotonic clock, `timeOfDay` is ``BackupJournal/date(now:)``.
     package mutating func next(_ position: Shipper.Position?, now: Int64, timeOfDay: Int64) -> Action? {
         invariant(pending == nil, "the upkeep is asked before its last action has finished")
         deadline = Deadline()

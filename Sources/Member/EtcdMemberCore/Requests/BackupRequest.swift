@@ -23,7 +23,8 @@ extension MemberLoop {
             whenCurrent(timeout: core.settings.requestTimeout) { [unowned self] in answer(reply, $0 == nil) }
         case .base(let reply, let confirmed):
             afterNextCommit { [unowned self] in
-                let result = Result { try core.usingStore { try BaseSource.read(core.applier, timeOfDay: timeOfDay) } }
+                let time = core.backupJournal?.date(now: now) ?? timeOfDay()
+                let result = Result { try core.usingStore { try BaseSource.read(core.applier, time: time) } }
                 answer(reply, result.map(\.source))
                 guard case .success(let (source, compacted)) = result else { return }
                 let id = core.nextRequestID()
@@ -37,9 +38,7 @@ extension MemberLoop {
 
 extension BaseSource {
     /// Called between two commits, so both transactions see the same one.
-    fileprivate static func read(
-        _ applier: Applier, timeOfDay: () -> Int64
-    ) throws -> (source: BaseSource, compacted: Int64) {
+    fileprivate static func read(_ applier: Applier, time: Int64) throws -> (source: BaseSource, compacted: Int64) {
         let backend = applier.backend
         let snapshot = try backend.snapshot()
         let transaction = try backend.database.beginRead()
@@ -52,7 +51,7 @@ extension BaseSource {
         }
         // A compaction may have dropped the newest changes.
         let revision = max(1, compacted, try cursor?.last().flatMap { RevisionKey($0.key) }?.main ?? 0)
-        let moment = Moment(index: index ?? 0, revision: revision, time: timeOfDay())
+        let moment = Moment(index: index ?? 0, revision: revision, time: time)
         return (BaseSource(snapshot: snapshot, moment: moment, leases: applier.lessor.configuration), compacted)
     }
 }

@@ -239,8 +239,8 @@ final class ContinuousBackup: Sendable {
                 callers = demands.withLock { exchange(&$0, with: []) }
                 if !callers.isEmpty { upkeep.demandBase() }
             }
-            let action = upkeep.next(
-                position.withLock { $0 }, now: Clock.milliseconds, timeOfDay: Clock.unixNanoseconds)
+            let now = Clock.milliseconds
+            let action = upkeep.next(position.withLock { $0 }, now: now, timeOfDay: journal.date(now: now))
             journal.note(isBroken: upkeep.isBroken, now: Clock.milliseconds)
             metrics.holes.set(max(upkeep.holes, upkeep.mayMissHoles ? 1 : 0))
             log.write(upkeep.takeNotes())
