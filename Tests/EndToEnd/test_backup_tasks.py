@@ -200,6 +200,33 @@ def test_a_stray_entry_does_not_leave_the_way_free(backing_up, url, directory):
     succeeds("backup", "restore", url, "--data-dir", data)
 
 
+@pytest.mark.parametrize("name", ["restoring", "standby"])
+def test_a_restore_takes_no_folder_for_its_own_by_its_name(backing_up, url, directory, name):
+    backing_up().stop()
+    inner = directory / "data" / name
+    succeeds("backup", "restore", url, "--data-dir", inner)
+    for flags in ([], ["--follow"], []):
+        assert "not empty" in utl("backup", "restore", url, "--data-dir", inner.parent, *flags).stderr
+        assert (inner / "member/snap/db").exists()
+
+
+@pytest.mark.skipif(not os.access("/dev/fuse", os.W_OK), reason="it needs FUSE")
+def test_a_follower_whose_mount_hangs_gives_way_to_a_takeover(with_standby, url, directory):
+    restore = [settings.ETCDUTL_UNDER_TEST, "backup", "restore", url, "--data-dir", directory / "standby"]
+    with open("/dev/fuse", "r+b", buffering=0) as device:
+        # Nobody serves this file system, and only the follower has it.
+        mount = f'mount -icn -t fuse -o fd={device.fileno()},rootmode=40000,user_id=0,group_id=0 hung "$0" && exec "$@"'
+        command = ["unshare", "--mount", "sh", "-c", mount, directory / "backup", *restore, "--follow"]
+        with subprocess.Popen(command, pass_fds=[device.fileno()], env=clean_environment()) as follower:
+            try:
+                threads = Path(f"/proc/{follower.pid}/task")
+                wait_until(lambda: "takeover\n" in map(Path.read_text, threads.glob("*/comm")), "it to follow")
+                subprocess.run(restore, env=clean_environment(), timeout=30, check=True)
+                assert follower.wait(timeout=60) == 0
+            finally:
+                follower.kill()
+
+
 def test_a_takeover_waits_for_the_lock_until_a_signal(with_standby, url, directory):
     restore = [settings.ETCDUTL_UNDER_TEST, "backup", "restore", url, "--data-dir", directory / "standby"]
     with (directory / "standby/standby/lock").open("w") as lock:

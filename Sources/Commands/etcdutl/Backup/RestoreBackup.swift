@@ -96,7 +96,8 @@ struct RestoreBackup {
         let plain = try BackupCommands.archive(invocation)
         archive =
             invocation[Self.follow]
-            ? plain : plain.patient(seconds: isStandby ? Self.takeoverPatience : nil) { complain("warning: \($0)") }
+            ? BackupArchive(store: try CancellableStore(plain.store), codec: plain.codec)
+            : plain.patient(seconds: isStandby ? Self.takeoverPatience : nil) { complain("warning: \($0)") }
         let configuration = try SnapshotFile.configuration(invocation, path)
         member = RestoredMember(configuration)
         for host in URLComparison.namesToResolve(

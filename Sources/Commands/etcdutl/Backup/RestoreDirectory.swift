@@ -15,15 +15,22 @@ struct RestoreDirectory {
     init(path: String) { self.path = path }
 
     var standby: String { path + "/standby" }
-    var hasStandby: Bool { disk.exists(standby) }
+    var hasStandby: Bool { isWorkFolder(standby) }
 
     private var scratch: String { path + "/restoring" }
     /// Exists until a restore into this directory has found a backup.
     private var tentative: String { scratch + "/tentative" }
 
+    /// Such a folder is removed with all that it has, so its name is not enough: an operator's may have the same. All work in it
+    /// begins with a lock.
+    private func isWorkFolder(_ folder: String) -> Bool {
+        guard let names = try? disk.list(folder) else { return false }
+        return names.contains("lock") || names.allSatisfy { $0 == "tentative" || $0 == "turn" }
+    }
+
     /// What a restore that has failed has left does not count.
     func checkEmpty() throws(CommandFailure) {
-        let ignored = ["lost+found"] + (disk.exists(scratch) && !hasMember ? ["restoring", "member"] : [])
+        let ignored = ["lost+found"] + (isWorkFolder(scratch) && !hasMember ? ["restoring", "member"] : [])
         let present = (try? disk.list(path))?.filter { !ignored.contains($0) }
         guard present.map(\.isEmpty) ?? !disk.exists(path) else {
             throw CommandFailure(.error, "data-dir \"\(path)\" not empty or could not be read")
