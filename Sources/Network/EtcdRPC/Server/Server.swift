@@ -205,9 +205,6 @@ public final class Server: Sendable {
         let bootstrap = ServerBootstrap(group: group)
             .serverChannelOption(.backlog, value: configuration.backlog)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
-            // Setting up a connection takes longer than most requests, so in a flood of connections only one is
-            // accepted at a time.
-            .serverChannelOption(.maxMessagesPerRead, value: 1)
             .pausingWhenExhausted { [accepted] in [AcceptLimit(accepted, limit: limit)] }
             .childChannelInitializer { [self] channel in
                 channel.eventLoop.makeCompletedFuture { try setUp(channel, tls: tls, for: endpoint, plain: plain) }
