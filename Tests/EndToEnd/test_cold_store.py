@@ -107,3 +107,31 @@ def test_a_slow_read_of_the_store_causes_no_election(cold, call):
     wait_until(lambda: disk.reads, "a read of the disk")
     leader.put("settled")
     assert [member.ask("Maintenance.Status").raftTerm for member in cluster.members] == [term] * 3
+
+
+def test_watchers_that_wait_for_previous_values_hold_up_no_list(cold):
+    cluster, disk = cold
+    member, updates = cluster.members[0], 120
+    disk.slow_down(0, 0)
+    # More than any member has readers.
+    streams = [member.client.watch() for _ in range(33)]
+    for stream in streams:
+        stream.created(**prefix("page"), prev_kv=True)
+    slow_reads.uncache(member.process.pid, member.data_dir / "member/snap/db")
+    disk.slow_down(0.05, 0.05)
+    # These let the member notice that the file is cold, and cache what the list needs.
+    revision = member.put("listed/0", "value").header.revision
+    for number in range(10):
+        member.get(f"other/{number}")
+    member.get("listed/0")
+
+    before = disk.reads
+    member.ask("KV.Txn", success=[{"request_put": {"key": f"page/{number}".encode()}} for number in range(updates)])
+    wait_until(lambda: disk.reads > before + 5, "reads for the watchers")
+    assert member.ask("KV.Range", **prefix("listed"), revision=revision).count == 1
+    assert disk.reads - before < updates / 2
+
+    disk.slow_down(0, 0)
+    for stream in streams:
+        assert {event.prev_kv.value for event in stream.events(updates)} == {VALUE}
+        stream.close()

@@ -6,8 +6,8 @@ struct ColdEvents: Sendable {
 
 /// Work for watchers, to be run on a thread that may wait for the disk.
 package struct ColdRead: Sendable {
-    /// The values of so many events are asked of the disk together.
-    private static let group = 256
+    /// The values of so many events are asked of the disk together. All other reads wait behind them there.
+    private static let group = 16
 
     enum Work {
         /// Completes the next responses of one stream.

@@ -41,6 +41,8 @@ final class RunningMember: @unchecked Sendable {
     private var standIn: RepeatedTask?
     private let readers: NIOThreadPool
     private let diskReaders: NIOThreadPool
+    /// Fetch previous values and history for watchers. That may take many seconds, for which no other read must wait.
+    private let watchReaders = JobQueue("etcd-history", threads: RunningMember.readerThreads)
     private let hashers: NIOThreadPool
     private let hashes: HashStore
     private let passwords: PasswordPool
@@ -177,7 +179,7 @@ final class RunningMember: @unchecked Sendable {
         metrics.show(status, publisher, quota: configuration.quotaBackendBytes)
         QuotaNote.write(configuration.quotaBackendBytes, logger)
         threads = MemberThreads(
-            configuration, opened, disk, readers: readers, status: status, metrics: metrics, logger: logger,
+            configuration, opened, disk, watchReaders: watchReaders, status: status, metrics: metrics, logger: logger,
             ready: { run.ready.signal() },
             removed: removed,
             end: end)
@@ -310,6 +312,7 @@ final class RunningMember: @unchecked Sendable {
         parts.loop.core.applier.backend.close()
         try? await readers.shutdownGracefully()
         try? await diskReaders.shutdownGracefully()
+        await watchReaders.stop()
         try? await hashers.shutdownGracefully()
         await passwords.shutDown()
         await exporter?.stop()

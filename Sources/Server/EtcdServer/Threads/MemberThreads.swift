@@ -7,7 +7,6 @@ import EtcdMetrics
 import EtcdThreads
 import EtcdWatch
 import Logging
-import NIOPosix
 
 /// The threads of a member, each of which owns something: the member's thread its ``MemberLoop``, the log's the
 /// write-ahead log, the backend's the database file, and the watchers' the watches. Begin with ``MemberThread``.
@@ -26,7 +25,7 @@ final class MemberThreads {
     ///   - removed: called once when the member was removed from the cluster and is to stop.
     ///   - end: receives the reason why the member cannot continue.
     init(
-        _ configuration: MemberConfiguration, _ opened: OpenedMember, _ disk: GradualRemoval, readers: NIOThreadPool,
+        _ configuration: MemberConfiguration, _ opened: OpenedMember, _ disk: GradualRemoval, watchReaders: JobQueue,
         status: MemberStatus,
         metrics: MemberMetrics,
         logger: Logger, ready: @escaping @Sendable () -> Void, removed: @escaping @Sendable () -> Void, end: MemberEnd
@@ -46,7 +45,7 @@ final class MemberThreads {
             segmentBegan: { backend.send(.prepareSegment($0)) },
             failed: { failure.stop("failed to write the write-ahead log", $0) })
         watch = WatchThread(
-            publisher: opened.core.applier.store.publisher, readers: readers, status: status, metrics: metrics)
+            publisher: opened.core.applier.store.publisher, readers: watchReaders, status: status, metrics: metrics)
     }
 
     func start(

@@ -6,7 +6,7 @@ import EtcdMetrics
 import EtcdRPC
 import EtcdThreads
 import EtcdWatch
-import NIOPosix
+import NIOCore
 import Synchronization
 
 /// The thread that owns the ``WatchLoop``, so that no write ever waits for a watcher.
@@ -35,7 +35,7 @@ final class WatchThread: Sendable {
 
     private let mailbox = Mailbox<Event>()
     private let publisher: StorePublisher
-    private let readers: NIOThreadPool
+    private let readers: JobQueue
     private let backlog = Atomic<Int>(0)
     private let missed = Atomic<Bool>(false)
     /// The handovers that the event loops have yet to carry out.
@@ -51,7 +51,7 @@ final class WatchThread: Sendable {
     /// Set while the thread runs. It belongs to whoever holds the mailbox.
     nonisolated(unsafe) private var run: Run?
 
-    init(publisher: StorePublisher, readers: NIOThreadPool, status: MemberStatus, metrics: MemberMetrics) {
+    init(publisher: StorePublisher, readers: JobQueue, status: MemberStatus, metrics: MemberMetrics) {
         self.readers = readers
         self.publisher = publisher
         self.status = status
@@ -241,7 +241,7 @@ final class WatchThread: Sendable {
             thread.metrics.store.watchStreams.set(loop.streamCount)
             thread.metrics.store.slowWatchers.set(loop.slowWatcherCount)
             for read in orders.reads {
-                thread.readers.submit { [thread] state in if state == .active { thread.send(.read(read.run())) } }
+                thread.readers.submit { [thread] isStopped in if !isStopped { thread.send(.read(read.run())) } }
             }
             if !orders.deliveries.isEmpty { deliver(orders.deliveries) }
         }
