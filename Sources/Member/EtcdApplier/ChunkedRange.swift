@@ -86,6 +86,9 @@ package final class ChunkedRange: @unchecked Sendable {
         (candidates?.count ?? 0) * MemoryLayout<Candidate>.stride + leases.count * MemoryLayout<Int64>.stride
     }
 
+    /// How many pairs are not written yet, once ``prepare()`` has returned true.
+    var unwrittenPairs: Int { candidates.map { $0.count - nextCandidate } ?? unwritten }
+
     /// The most that ``heldBytes`` can become.
     package var mostHeldBytes: Int {
         let sorted = candidates == nil ? 0 : MemoryLayout<Candidate>.stride

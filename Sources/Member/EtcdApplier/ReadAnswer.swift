@@ -128,6 +128,18 @@ package final class ReadAnswer: @unchecked Sendable {
         return chunk
     }
 
+    /// A little fewer pairs than the store asks of the disk together.
+    private static let pairsPerDiskStep = 12
+
+    /// Continues `chunk` by as much as one visit to the disk brings. Returns true when it is complete: it has about `limit`
+    /// bytes, or all that was left.
+    package func extend(_ chunk: inout [UInt8], until limit: Int) throws(EtcdError) -> Bool {
+        let pairs = ranges.reduce(0) { $0 + $1.unwrittenPairs }
+        let step = max(1, unwritten * Self.pairsPerDiskStep / max(1, pairs))
+        chunk += try nextChunk(min(step, max(1, limit - chunk.count)))
+        return unwritten == 0 || ranges.contains { chunk.count + $0.longestPair >= limit }
+    }
+
     // MARK: Layout
 
     private static let rangeField = 1

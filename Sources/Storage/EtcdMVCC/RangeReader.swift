@@ -42,8 +42,10 @@ struct RangeReader {
     }
 
     /// Visits up to `limit` (0: all) key-values of the range in key order and returns how many the whole range has.
+    /// Once `goesOn` returns false, no more are read, and the count means nothing.
     func range(
-        _ range: KeyRange, at requested: Int64, limit: Int, countOnly: Bool, visit: (RawKeyValue) -> Void
+        _ range: KeyRange, at requested: Int64, limit: Int, countOnly: Bool, visit: (RawKeyValue) -> Void,
+        while goesOn: () -> Bool = { true }
     ) throws(StoreError) -> Int {
         let revision = try revision(for: requested)
         if range.end == nil {
@@ -63,7 +65,7 @@ struct RangeReader {
         if countOnly { return index.count(from: range.start, to: range.bound, at: revision) }
         let count = try walk(range, at: revision, limit: limit > 0 ? limit : .max) {
             visit($0)
-            return true
+            return goesOn()
         }
         if limit > 0 && count > limit { return index.count(from: range.start, to: range.bound, at: revision) }
         return count

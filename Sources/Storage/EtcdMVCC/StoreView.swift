@@ -57,6 +57,26 @@ public final class StoreView: Sendable {
         return (count, currentRevision)
     }
 
+    /// Visits a range and returns its count, or gives up and returns nil if the file ``isCold`` after some of its pairs.
+    package func rangeUnlessCold(
+        key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int, countOnly: Bool, visit: (RawKeyValue) -> Void
+    ) throws(StoreError) -> Int? {
+        var (visited, hasGivenUp) = (0, false)
+        let count = try withRange(key, end) { (range) throws(StoreError) in
+            try reader.range(
+                range, at: revision, limit: limit, countOnly: countOnly, visit: visit,
+                while: {
+                    visited += 1
+                    if visited.isMultiple(of: Self.pairsBetweenChecks), isCold { hasGivenUp = true }
+                    return !hasGivenUp
+                })
+        }
+        return hasGivenUp ? nil : count
+    }
+
+    /// So many reads take a fraction of a second on a slow disk.
+    private static let pairsBetweenChecks = 8
+
     /// Visits the key-values of a range in ascending key order until `visit` returns false, for reading a large range
     /// in chunks.
     ///

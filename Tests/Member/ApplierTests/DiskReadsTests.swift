@@ -52,6 +52,51 @@ import Testing
         #expect(judge("txn then get x else get \(key)") == .few)
     }
 
+    @Test(arguments: [1, 5_000, 100_000, 1 << 20], [false, true])
+    func anUncachedListIsWrittenInSmallSteps(limit: Int, isSorted: Bool) throws {
+        var request = RangeRequest(key: [0], rangeEnd: [0])
+        if isSorted { request.sortOrder = .descend }
+        func prepared() throws -> ReadAnswer {
+            let answer = try ReadAnswer(request, on: view, header: ResponseHeader())
+            while try !answer.prepare() {}
+            return answer
+        }
+        let answer = try prepared()
+        var written: [UInt8] = []
+        while answer.unwritten > 0 {
+            var (chunk, isComplete) = ([UInt8](), false)
+            while !isComplete {
+                let before = chunk.count
+                isComplete = try answer.extend(&chunk, until: limit)
+                try #require((1..<16_000).contains(chunk.count - before))
+            }
+            #expect(chunk.count < limit + 1_100)
+            written += chunk
+        }
+        let whole = try prepared().nextChunk(1 << 20)
+        #expect(written == whole)
+    }
+
+    @Test(arguments: [false, true]) func aListGivesUpOnceTheFileIsCold(isSorted: Bool) throws {
+        var request = RangeRequest(key: [0], rangeEnd: [0])
+        request.limit = 100
+        if isSorted { request.sortOrder = .descend }
+        let cold = try RangeQuery.runUnlessCold(request, on: view, header: ResponseHeader(), upTo: .max)
+        #expect(cold == nil)
+
+        store.backend.database.isCold = false
+        let warm = try RangeQuery.runUnlessCold(request, on: view, header: ResponseHeader(), upTo: .max)
+        let whole: [UInt8] = try RangeQuery.run(request, on: view, header: ResponseHeader())
+        #expect(warm == whole)
+
+        var visited = 0
+        let count = try view.rangeUnlessCold(key: [0], end: [0], revision: 0, limit: 0, countOnly: false) { _ in
+            visited += 1
+            if visited == 20 { store.backend.database.isCold = true }
+        }
+        #expect(count == nil && visited == 24)
+    }
+
     @Test func nothingIsAskedWhileTheProcessReadsNoDisk() {
         store.backend.database.isCold = false
         #expect(judge("get k end=0") == .zero)

@@ -110,13 +110,15 @@ final class KeyValueService: Sendable {
             } refused: {
                 reads.noteRefusedRange(arrival: arrival)
             }
-            let diskReads = DiskReads(request, on: view)
+            let wasCold = view.isCold
+            var diskReads = DiskReads(request, on: view)
             if diskReads == .zero, isSmall(request, view), hasRoom(call, view, for: { $0.of(request) }),
-                let response = try run(request, on: view, header, arrival)
+                let response = try run(request, on: view, header, arrival, wasCold: wasCold)
             {
                 try authority.confirm(checked)
                 return call.respond(response)
             }
+            if !wasCold { diskReads = DiskReads(request, on: view) }
             large.answer(
                 call, diskReads, confirming: { [authority] () throws(EtcdError) in try authority.confirm(checked) },
                 observing: { [reads] in reads.noteRange(request, arrival: arrival, $0) }
@@ -148,12 +150,15 @@ final class KeyValueService: Sendable {
         }
     }
 
-    /// The whole response, or nil when it is large.
+    /// The whole response, or nil when it is large, or a list that has found the file cold after all.
     private func run(
-        _ request: RangeRequest, on view: StoreView, _ header: ResponseHeader, _ arrival: Int64
+        _ request: RangeRequest, on view: StoreView, _ header: ResponseHeader, _ arrival: Int64, wasCold: Bool
     ) throws(EtcdError) -> [UInt8]? {
         try reads.range(request, arrival: arrival) { () throws(EtcdError) in
-            try RangeQuery.run(request, on: view, header: header, upTo: LargeReads.chunkBytes)
+            if wasCold || request.rangeEnd.isEmpty {
+                return try RangeQuery.run(request, on: view, header: header, upTo: LargeReads.chunkBytes)
+            }
+            return try RangeQuery.runUnlessCold(request, on: view, header: header, upTo: LargeReads.chunkBytes)
         }
     }
 

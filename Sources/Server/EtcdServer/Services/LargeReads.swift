@@ -28,7 +28,7 @@ final class LargeReads: Sendable {
         self.publisher = publisher
     }
 
-    /// One chunk of an uncached list may keep its thread for many seconds, so such lists wait only for each other.
+    /// An uncached list keeps its thread waiting for the disk, so such lists wait only for each other.
     func threads(for diskReads: DiskReads) -> NIOThreadPool { diskReads == .many ? diskReaders : readers }
 
     /// Answers `call` with the read that `make` prepares on a reader's thread, from the newest view. `confirm` runs
@@ -39,7 +39,7 @@ final class LargeReads: Sendable {
         observing observe: @escaping @Sendable (Outcome) -> Void,
         _ make: @escaping @Sendable (StoreView) throws(EtcdError) -> ReadAnswer
     ) {
-        UnaryRead(call, self, threads(for: diskReads), confirm, observe, make).begin()
+        UnaryRead(call, self, diskReads, confirm, observe, make).begin()
     }
 
     /// The result of preparing a read, reported when the length of its response is known.
@@ -67,9 +67,13 @@ final class LargeReads: Sendable {
 /// A unary read in progress. The response's length is measured and its chunks are made on the readers' threads;
 /// everything else happens on the call's event loop.
 private final class UnaryRead: StreamHandler, @unchecked Sendable {
+    /// An uncached list lets the next one have its thread after this long, in nanoseconds, so that a short one is not held up.
+    private static let turn: Int64 = 5_000_000
+
     private let call: UnaryCall
     private let reads: LargeReads
-    private let threads: NIOThreadPool
+    private let diskReads: DiskReads
+    private var threads: NIOThreadPool { reads.threads(for: diskReads) }
     private var claim: SharedBudget.Claim?
     private let confirm: @Sendable () throws(EtcdError) -> Void
     private let observe: @Sendable (LargeReads.Outcome) -> Void
@@ -81,14 +85,14 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private var isReading = false
 
     init(
-        _ call: UnaryCall, _ reads: LargeReads, _ threads: NIOThreadPool,
+        _ call: UnaryCall, _ reads: LargeReads, _ diskReads: DiskReads,
         _ confirm: @escaping @Sendable () throws(EtcdError) -> Void,
         _ observe: @escaping @Sendable (LargeReads.Outcome) -> Void,
         _ make: @escaping @Sendable (StoreView) throws(EtcdError) -> ReadAnswer
     ) {
         self.call = call
         self.reads = reads
-        self.threads = threads
+        self.diskReads = diskReads
         self.confirm = confirm
         self.observe = observe
         self.make = make
@@ -112,13 +116,43 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
                 // Other reads have their turn between two steps.
                 guard isPrepared else { return prepare() }
                 observe(LargeReads.Outcome(start: started, answer: .success(answer)))
-                let first = try answer.nextChunk(LargeReads.chunkBytes)
-                call.eventLoop.execute { [self] in send(first: first, of: answer) }
+                makeChunk(of: answer) { [self] first in
+                    switch first {
+                    case .success(let first): send(first: first, of: answer)
+                    case .failure(let error): call.fail(Self.status(error))
+                    }
+                }
             } catch {
                 if answer?.length ?? 0 == 0 { observe(LargeReads.Outcome(start: started, answer: .failure(error))) }
                 call.fail(Status(error))
             }
         }
+    }
+
+    /// Runs on one of the `threads`, and calls `body` on the event loop unless the call is over.
+    private func makeChunk(
+        of answer: ReadAnswer, after begun: [UInt8] = [],
+        _ body: @escaping @Sendable (Result<[UInt8], any Error>) -> Void
+    ) {
+        let result: Result<[UInt8], any Error>
+        do {
+            var chunk = begun
+            if diskReads == .many {
+                let end = Clock.nanoseconds + Self.turn
+                while try !answer.extend(&chunk, until: LargeReads.chunkBytes) {
+                    if Clock.nanoseconds < end { continue }
+                    return threads.submit { [self, chunk] _ in
+                        if !isOver.load(ordering: .relaxed) { makeChunk(of: answer, after: chunk, body) }
+                    }
+                }
+            } else {
+                chunk = try answer.nextChunk(LargeReads.chunkBytes)
+            }
+            result = .success(chunk)
+        } catch {
+            result = .failure(error)
+        }
+        call.eventLoop.execute { body(result) }
     }
 
     /// Claims what `answer` takes. If there is no room, the read gives up its view, waits, and begins again.
@@ -162,10 +196,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private func readNext() {
         guard !isReading, !isOver.load(ordering: .relaxed), call.isWritable, let answer else { return }
         isReading = true
-        threads.submit { [self] _ in
-            let chunk = Result { try answer.nextChunk(LargeReads.chunkBytes) }
-            call.eventLoop.execute { [self] in take(chunk, of: answer) }
-        }
+        threads.submit { [self] _ in makeChunk(of: answer) { [self] chunk in take(chunk, of: answer) } }
     }
 
     private func take(_ chunk: Result<[UInt8], any Error>, of answer: ReadAnswer) {
