@@ -538,6 +538,12 @@ def test_the_console_says_what_its_user_may_not_do(start, shared_lease):
     assert call("lease", id=lease)["lease"]
     key = base64.b64encode(b"/services/lost").decode()
     assert call("put", key=key, value="", expected="6", lease=lease) == {"isDone": False, "isLeaseRefused": True}
+    for line in (
+        'put /services/web/1 {"address":"10.0.0.1:80"}', 'put /services/db/1 {"address":"10.0.0.2:80"}',
+        "role grant-permission u read /services/web/ --prefix", "role revoke-permission u /services/ --prefix",
+    ):
+        run(member, "--user=root:r", *line.split())
+    assert [service["name"] for service in call("services", search="")["services"]] == ["web"]
 
 
 def test_an_instance_drains_behind_haproxy_as_the_manual_sets_it_up(start, member, directory):

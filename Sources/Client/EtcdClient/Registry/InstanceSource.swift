@@ -74,6 +74,10 @@ package struct InstanceSource: Sendable {
     package let keys: Etcd.KeyRange
     let service: String?
 
+    package init(layout: Etcd.RegistryLayout, keys: Etcd.KeyRange, service: String?) {
+        (self.layout, self.keys, self.service) = (layout, keys, service)
+    }
+
     /// - Parameter leftOut: is called if the pair should be an instance, and is none.
     package func instances(in pair: Etcd.KeyValue, leftOut: (Etcd.KeyValue) -> Void) -> [Etcd.ServiceInstance] {
         if let service {

@@ -41,7 +41,13 @@ extension ConsoleCalls {
     func services(_ request: ServicesRequest) async throws -> ServicePage {
         let pattern = SearchPattern(request.search.array)
         let registry = etcd.registry(layout)
-        let sources = try await registry.sources(of: nil, withFailing: true)
+        var sources: [InstanceSource] = []
+        for layout in [layout, layout.unhealthy] {
+            do {
+                let parts = try await inspector.readable(layout.allKeys())
+                sources += parts.map { InstanceSource(layout: layout, keys: $0, service: nil) }
+            } catch EtcdClient.EtcdError.permissionDenied where layout.isOfUnhealthy {}
+        }
         let found = try await registry.instances(from: sources, leftOut: { _ in }).filter {
             pattern.occurs(in: Array($0.service.utf8))
         }

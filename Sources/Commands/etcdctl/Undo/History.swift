@@ -33,7 +33,8 @@ enum History {
             if page.isUncertain, !exchange(&hasWarned, with: true) {
                 complain(
                     "warning: the member has not confirmed that this is all; older etcd does so only to a user who may "
-                        + "read all keys, and for up to \(inspector.replayLimit) revisions since its last compaction")
+                        + "read all keys, for up to \(inspector.replayLimit) revisions since its last compaction, "
+                        + "and if it is not too busy to serve a watch")
             }
             for version in page.versions {
                 guard left > 0 else {
