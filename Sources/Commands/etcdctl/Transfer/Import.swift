@@ -37,9 +37,11 @@ enum Import {
                     progress.update(writer.written, of: nil)
                 }
             }
-        } catch  where writer.written > 0 {
+        } catch  where writer.written + writer.unconfirmed > 0 {
             let failure = CommandFailure(error)
-            throw failure.reworded(exitCode: failure.code, "\(failure) (after \(writer.written) keys were written)")
+            let more = writer.unconfirmed > 0 ? "; the next \(writer.unconfirmed) may be written too" : ""
+            throw failure.reworded(
+                exitCode: failure.code, "\(failure) (after \(writer.written) keys were written\(more))")
         }
         progress.finish()
         StandardOutput.write("\(writer.written) keys written\n")

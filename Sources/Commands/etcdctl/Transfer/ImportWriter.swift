@@ -20,6 +20,8 @@ struct ImportWriter {
     private var expired: Expired
     private var leases: LivingLeases
     private(set) var written = 0
+    /// The keys of a transaction that got no response in time.
+    private(set) var unconfirmed = 0
     private var hasWarnedOfUnreadable = false
     private var counts = (leased: 0, permanent: 0, skipped: 0, unchecked: 0, refused: 0)
 
@@ -136,7 +138,12 @@ struct ImportWriter {
         if !isGuarded, after.unchecked > 0, !exchange(&hasWarnedOfUnreadable, with: true) {
             complain("warning: keys that this user may not read are written without any lease that they have now")
         }
-        guard try await etcd.transaction(if: conditions, then: puts).succeeded else { return false }
+        do {
+            guard try await etcd.transaction(if: conditions, then: puts).succeeded else { return false }
+        } catch let error as EtcdError where error.code == .deadlineExceeded || error.code == .unavailable {
+            unconfirmed = puts.count
+            throw error
+        }
         (counts, written) = (after, written + puts.count)
         return true
     }
