@@ -193,3 +193,38 @@ def test_a_silent_zone_holds_up_no_other_lookup(directory):
         until [ "$(dig -r +short @127.0.0.1 -p 23753 near.service.etcd)" = 10.0.0.1 ]; do sleep 0.1; done"""
     subprocess.run(
         [*ISOLATED, "sh", "-c", script], cwd=directory, env={"PATH": PATH}, timeout=settings.COMMAND_TIMEOUT, check=True)
+
+
+def test_the_roots_denial_hides_no_service_behind_the_manuals_unbound(directory):
+    if subprocess.run([*ISOLATED, "true"], check=False).returncode != 0:
+        pytest.skip("no namespaces here")
+    manual = (settings.REPOSITORY / "docs/operating/services.md").read_text()
+    written = {
+        "unbound.conf": manual.split("cat >unbound.conf <<'END'\n")[1].split("END")[0] + """server:
+            interface: 127.0.0.2\n root-hints: hints\n trust-anchor-file: anchor
+            username: ""\n chroot: ""\n directory: ""\n pidfile: ""\n use-syslog: no""",
+        "hints": ". 3600 NS root.example.\nroot.example. 3600 A 127.0.0.1",
+        "root": "$TTL 86400\n. SOA root.example. admin.example. 1 9 9 9 86400\n. NS root.example.\nroot.example. A 127.0.0.1",
+        "root.conf": """controls {}; zone "." { type primary; file "root.signed"; };
+            options { pid-file none; session-keyfile none; dnssec-validation no; recursion no; listen-on { 127.0.0.1; }; };""",
+    }
+    for name, text in written.items():
+        (directory / name).write_text(text + "\n")
+    script = """set -e
+        ip link set lo up
+        mount -t tmpfs none /run
+        cat "$(dnssec-keygen -q -a 13 -f KSK .).key" | tee anchor >>root
+        dnssec-signzone -z -o . root
+        named -g -n1 -4 -c root.conf &
+        etcd --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \\
+            --listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380 &
+        etcdctl --dial-timeout 60s --command-timeout 60s put /services/web/a '{"address":"10.0.0.1:80"}'
+        etcd services start &
+        until dig -r +short @127.0.0.1 -p 23753 web.service.etcd | grep -x 10.0.0.1; do sleep 0.1; done
+        until dig -r +short @127.0.0.1 root.example | grep -x 127.0.0.1; do sleep 0.1; done
+        unbound -d -c unbound.conf &
+        until dig -r @127.0.0.2 root.example | grep 'flags:.* ad'; do sleep 0.1; done
+        for name in etcd typo.etcd; do dig -r @127.0.0.2 $name; done
+        dig -r +short @127.0.0.2 web.service.etcd | grep -x 10.0.0.1"""
+    subprocess.run(
+        [*ISOLATED, "sh", "-c", script], cwd=directory, env={"PATH": PATH}, timeout=settings.COMMAND_TIMEOUT, check=True)

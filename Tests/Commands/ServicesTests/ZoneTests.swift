@@ -120,7 +120,7 @@ import Testing
         }
     }
 
-    @Test func aHostNameIsAnAliasUnlessARecentLookupFoundAddresses() throws {
+    @Test func aHostNameIsAnAliasUnlessTheLastLookupFoundAddresses() throws {
         let pairs = ["/services/db/a": #"{"address":"db.example.org:1"}"#]
         var (directory, now) = (Directory(pairs), ContinuousClock.now)
         let alias = "NOERROR CNAME db.example.org."
@@ -135,8 +135,6 @@ import Testing
             #expect(try directory.ask("db.service.etcd", "A").summary == expected && early == nil)
             now += HostTable.refresh
         }
-        directory[.primary].catalog.hosts.expire(at: now + HostTable.refresh)
-        #expect(try directory.ask("db.service.etcd", "A").summary == alias)
         directory.list([:], from: .primary, layout: 0)
         let unused = directory[.primary].catalog.hosts.takeDue(at: now)
         #expect(unused == nil)
@@ -163,7 +161,7 @@ import Testing
         for _ in 0..<3 {
             var due: [DNSName] = []
             while let name = hosts.takeDue(at: now) { due.append(name) }
-            for name in due { _ = hosts.found(name == sound ? [address] : [], for: name, at: now) }
+            for name in due { _ = hosts.found(name == sound ? [address] : nil, for: name, at: now) }
             rounds.append(due)
             now += HostTable.refresh
         }
@@ -176,6 +174,24 @@ import Testing
             recovered += 1
         }
         #expect(recovered == 31)
+    }
+
+    @Test func aNameKeepsItsAddressesAndItsTurnBehindSilentOnes() throws {
+        var (hosts, now) = (HostTable(), ContinuousClock.now)
+        let (sound, absent) = (try #require(DNSName("sound.example")), try #require(DNSName("absent.example")))
+        let address = try #require(IPAddress("10.0.0.1"))
+        for number in 0..<3_000 { hosts.count(try #require(DNSName("h\(number).silent.example")), 1) }
+        for name in [sound, absent] { hosts.count(name, 1) }
+        var lookups: [DNSName: Int] = [:]
+        // As if 100 threads each waited ten seconds for a silent server.
+        for _ in 0..<10_000 {
+            now += .milliseconds(100)
+            guard let name = hosts.takeDue(at: now) else { continue }
+            _ = hosts.found(name == sound ? [address] : name == absent ? [] : nil, for: name, at: now)
+            lookups[name, default: 0] += 1
+            if lookups[sound] != nil { try #require(hosts.addresses(of: sound) == [address]) }
+        }
+        #expect([sound, absent].allSatisfy { lookups[$0, default: 0] > 30 })
     }
 
     @Test func aHostWithoutAnAddressHidesNoOther() throws {

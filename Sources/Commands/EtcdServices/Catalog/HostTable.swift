@@ -27,17 +27,8 @@ struct HostTable: Sendable {
     private var failing: Queue = []
     private var retried: Set<DNSName> = []
 
-    /// Empty unless a recent lookup has found some.
+    /// Only a lookup of the name itself takes its addresses away: that it is late says nothing about them.
     func addresses(of name: DNSName) -> [IPAddress] { hosts[name]?.addresses ?? [] }
-
-    /// Forgets the addresses whose lookup is a whole period late, as when silent servers hold all threads.
-    mutating func expire(at now: ContinuousClock.Instant) {
-        while let (name, due) = known.first, due + Self.refresh <= now {
-            known.removeFirst()
-            hosts[name]?.addresses = []
-            unknown.append(name)
-        }
-    }
 
     mutating func count(_ name: DNSName, _ change: Int) {
         if hosts[name] == nil { unknown.append(name) }
@@ -71,7 +62,7 @@ struct HostTable: Sendable {
         let addresses = answer ?? (isRecent ? before : nil) ?? []
         hosts[name]?.addresses = addresses
         retried.remove(name)
-        if addresses.isEmpty, before == addresses {
+        if answer == nil, before == [] {
             failing.append((name, now + Self.refresh))
         } else {
             known.append((name, now + Self.refresh))

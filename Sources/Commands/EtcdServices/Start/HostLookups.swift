@@ -33,7 +33,6 @@ final class HostLookups: Sendable {
     /// Begins the lookups that are due.
     func start(for server: ServicesServer, _ origin: Directory.Origin) {
         @Sendable func next() -> DNSName? { server.directory.withLock { $0[origin].catalog.hosts.takeDue(at: .now) } }
-        server.directory.withLock { $0[origin].catalog.hosts.expire(at: .now) }
         threads.withLock { pool in
             while pool.hasRoom(at: .now), let first = next() {
                 let isRunning = ServiceThread.detach("etcd-lookup") { [self] in
