@@ -163,13 +163,16 @@ def test_a_secret_that_cannot_be_read_is_masked_all_the_same(member):
     values = [
         binary[:-2], binary + b"\xff", wrapped("Secret", (1, message((12, b"hunter2")))), b" \n" + text, text[:-2], text + b"x",
         text.replace(b',"metadata":{}', b""), text[:-1] + b',"kind":"Other"}', text.replace(b"{}", b"[" * 99 + b"]" * 99),
-        text.replace(b"{}", b'{"annotations":"hunter2"}')]
+        text.replace(b"{}", b'{"annotations":"hunter2"}'), b"apiVersion: v1\ndata:\n  p: hunter2\nkind: Secret\nmetadata: {}\n",
+        b"\xd9\xd9\xf7\xa2\x44data\xa1\x41p\x47hunter2\x44kind\x46Secret"]
     for number, value in enumerate(values):
         put(member, str(number), value)
     for command in (["get", "", "--prefix", "--decode"], ["diff", "", "--rev=1"]):
         assert "hunter2" not in ctl(member, *command) and ctl(member, *command, *WHOLE).count("hunter2") > len(values)
     lines = decoded(member)
     assert "hunter2" not in json.dumps(lines) and not any("value" in line or "valueBase64" in line for line in lines)
+    put(member, "reference", b'{"from":{"kind":"Secret","name":"db"}}')
+    assert '"db"' in ctl(member, "get", "reference", "--decode")
 
 
 def test_names_and_texts_differ_by_their_bytes(member):

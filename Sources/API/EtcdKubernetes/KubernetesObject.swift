@@ -1,6 +1,7 @@
 /// An object as Kubernetes' API server stores it: most as `k8s\0` and protobuf, custom resources as JSON.
 package struct KubernetesObject: Equatable, Sendable {
     private static let magic = Array("k8s\0".utf8)
+    private static let cborMagic: [UInt8] = [0xD9, 0xD9, 0xF7]
     /// The provider and the name of its key are within so many bytes of an encrypted value's start.
     private static let longestEncryptionPrefix = 256
 
@@ -32,13 +33,19 @@ package struct KubernetesObject: Equatable, Sendable {
         return document
     }
 
-    /// Whether a value that is no object could be what is left of a Secret. Nothing says where its data is, so all of it is masked.
-    package static func mayBeDamagedSecret(_ value: [UInt8]) -> Bool {
-        func has(_ word: String) -> Bool {
-            let quoted = Array("\"\(word)\"".utf8)
-            return value.indices.contains { value[$0] == quoted[0] && value[$0...].starts(with: quoted) }
+    /// Whether a value that is no object could be a Secret all the same: a damaged one, or one in a format that is not decoded, such
+    /// as YAML or CBOR. Nothing says where its data is, so all of it is masked.
+    package static func mayBeSecret(_ value: [UInt8]) -> Bool {
+        func has(_ text: String) -> Bool {
+            let bytes = Array(text.utf8)
+            return value.indices.contains { value[$0] == bytes[0] && value[$0...].starts(with: bytes) }
         }
-        return value.starts(with: magic) || (has("Secret") && has("kind"))
+        if value.starts(with: magic) { return true }
+        if value.starts(with: cborMagic) { return has("Secret") }
+        if has("\nkind: Secret\n") { return true }
+        // Whole JSON without data only refers to a Secret.
+        return has("\"Secret\"") && has("\"kind\"")
+            && (has("\"data\"") || has("\"stringData\"") || has("\"annotations\"") || Document(json: value) == nil)
     }
 
     /// The provider, its version and the key's name, such as `aescbc:v1:key1`, if the API server has encrypted the value.

@@ -1,4 +1,5 @@
 import EtcdDNS
+import Glibc
 import TestSupport
 import Testing
 
@@ -150,6 +151,20 @@ import Testing
         #expect(hosts.addresses(of: name) == [address])
         let isLost = hosts.found(nil, for: name, at: start + HostTable.maximumStaleness)
         #expect(isLost && hosts.addresses(of: name).isEmpty)
+    }
+
+    @Test(arguments: [[], ["fd00::1"]])
+    func aCachedAnswerForOneFamilyHidesNoFailureOfTheOther(cached: [String]) throws {
+        var hosts = HostTable()
+        let (name, start) = (try #require(DNSName("db.example")), ContinuousClock.now)
+        let (four, six) = (try #require(IPAddress("10.0.0.1")), cached.compactMap { IPAddress($0) })
+        hosts.count(name, 1)
+        _ = hosts.found([four] + six, for: name, at: start)
+        let (answer, isPartial) = HostLookups.lookUp(had: [four] + six) { $0 == AF_INET ? nil : six }
+        _ = hosts.found(answer, isPartial: isPartial, for: name, at: start + .seconds(65))
+        #expect(hosts.addresses(of: name) == [four] + six)
+        let isLost = hosts.found(answer, isPartial: isPartial, for: name, at: start + HostTable.maximumStaleness)
+        #expect(isLost && hosts.addresses(of: name) == six)
     }
 
     @Test func namesThatKeepFailingTakeFewLookupsAndComeLast() throws {

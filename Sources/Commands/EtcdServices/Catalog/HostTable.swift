@@ -9,7 +9,8 @@ struct HostTable: Sendable {
     static let mostRetries = 8
 
     /// How long addresses outlast a resolver that fails, as RFC 8767 lets a cache serve stale data: its restart must empty no service.
-    static let maximumStaleness = Duration.seconds(60)
+    /// It counts from the last answer, which may have come a period before the failure.
+    static let maximumStaleness = Duration.seconds(60) + refresh
 
     private typealias Queue = ArraySlice<(name: DNSName, due: ContinuousClock.Instant)>
 
@@ -53,20 +54,24 @@ struct HostTable: Sendable {
         return failing.removeFirst().name
     }
 
-    /// Returns whether the name is newly without addresses.
-    /// - Parameter answer: nil if the resolver has failed, which says nothing about the name.
-    mutating func found(_ answer: [IPAddress]?, for name: DNSName, at now: ContinuousClock.Instant) -> Bool {
-        let before = hosts[name]?.addresses
-        if answer != nil { hosts[name]?.answeredAt = now }
+    /// Returns whether the name is newly without addresses, or has lost some to a failure.
+    /// - Parameters:
+    ///   - answer: nil if the resolver has failed, which says nothing about the name.
+    ///   - isPartial: whether it has failed for one family of addresses.
+    mutating func found(
+        _ answer: [IPAddress]?, isPartial: Bool = false, for name: DNSName, at now: ContinuousClock.Instant
+    ) -> Bool {
+        let (before, hasFailed) = (hosts[name]?.addresses, answer == nil || isPartial)
+        if !hasFailed { hosts[name]?.answeredAt = now }
         let isRecent = hosts[name]?.answeredAt.map { now - $0 < Self.maximumStaleness } ?? false
-        let addresses = answer ?? (isRecent ? before : nil) ?? []
+        let addresses = (hasFailed && isRecent ? before : answer) ?? []
         hosts[name]?.addresses = addresses
         retried.remove(name)
-        if answer == nil, before == [] {
+        if hasFailed, before == [] {
             failing.append((name, now + Self.refresh))
         } else {
             known.append((name, now + Self.refresh))
         }
-        return addresses.isEmpty && before != addresses
+        return (addresses.isEmpty || hasFailed) && before != addresses
     }
 }

@@ -51,20 +51,39 @@ final class HostLookups: Sendable {
     private func lookUp(_ name: DNSName, _ server: ServicesServer, _ origin: Directory.Origin) {
         // The zone itself knows the names inside it.
         let isNeeded = domain.withLock { $0.map { name.relative(to: $0) == nil } ?? false }
-        let addresses: [IPAddress]? = isNeeded ? Self.addresses(of: name) : []
-        let isLost = server.directory.withLock { $0[origin].catalog.hosts.found(addresses, for: name, at: .now) }
+        let before = server.directory.withLock { $0[origin].catalog.hosts.addresses(of: name) }
+        let (addresses, isPartial) = Self.lookUp(had: before) { isNeeded ? Self.addresses(of: name, family: $0) : [] }
+        let isLost = server.directory.withLock {
+            $0[origin].catalog.hosts.found(addresses, isPartial: isPartial, for: name, at: .now)
+        }
         if isNeeded, isLost {
             server.logger.warning(
                 "this machine's resolver has no address for an instance", metadata: ["host": "\(name)"])
         }
     }
 
+    /// Asked for both families, the C library hides that one has failed if the other has an answer, as from a cache. So a family
+    /// that disappears is asked for by itself.
+    static func lookUp(
+        had before: [IPAddress], ask: (_ family: Int32) -> [IPAddress]?
+    ) -> (addresses: [IPAddress]?, isPartial: Bool) {
+        guard var found = ask(AF_UNSPEC) else { return (nil, false) }
+        var isPartial = false
+        for (family, isVersion6) in [(AF_INET, false), (AF_INET6, true)] {
+            func isOfFamily(_ address: IPAddress) -> Bool { address.isVersion6 == isVersion6 }
+            guard before.contains(where: isOfFamily), !found.contains(where: isOfFamily) else { continue }
+            if let more = ask(family) { found += more.filter(isOfFamily) } else { isPartial = true }
+        }
+        return (found, isPartial)
+    }
+
     /// Nil if the resolver has failed. Empty if the name has none, or they hold only for this machine.
-    private static func addresses(of name: DNSName) -> [IPAddress]? {
+    private static func addresses(of name: DNSName, family: Int32) -> [IPAddress]? {
         // The C library matches no name with a final dot against the file. Debian lists the machine's own name there as 127.0.1.1.
         let listed = Set(listedAddresses(of: "\(name)").filter { !isLocal($0) })
         guard listed.isEmpty else { return listed.sorted().compactMap { IPAddress($0) } }
         var hints = addrinfo()
+        hints.ai_family = family
         hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
         var list: UnsafeMutablePointer<addrinfo>?
         // With the dot, no search domain is tried: the name means what it does as an SRV record's target.

@@ -39,7 +39,7 @@ struct PageLeaseID: Codable, Sendable {
     func encode(to encoder: any Encoder) throws { try id.description.encode(to: encoder) }
 }
 
-/// A value that is an object of Kubernetes, or may be a damaged Secret.
+/// A value that is an object of Kubernetes, or may be a Secret that cannot be decoded.
 struct PageObject: Encodable {
     /// As text, so that its numbers keep their digits.
     let json: String
@@ -48,7 +48,7 @@ struct PageObject: Encodable {
     init?(_ value: [UInt8]) {
         if let object = KubernetesObject(value) {
             (json, secrets) = (object.document.json, object.secretPaths)
-        } else if KubernetesObject.mayBeDamagedSecret(value) {
+        } else if KubernetesObject.mayBeSecret(value) {
             // The empty path is the whole value.
             (json, secrets) = ("null", [[]])
         } else {

@@ -18,7 +18,7 @@ struct ObjectStyle {
     }
 
     /// Whether a value that is no object is not shown.
-    func hides(_ value: [UInt8]) -> Bool { !showsSecrets && KubernetesObject.mayBeDamagedSecret(value) }
+    func hides(_ value: [UInt8]) -> Bool { !showsSecrets && KubernetesObject.mayBeSecret(value) }
 
     func document(of object: KubernetesObject, after earlier: KubernetesObject? = nil) -> Document {
         var object = object

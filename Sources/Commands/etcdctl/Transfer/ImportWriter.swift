@@ -20,7 +20,7 @@ struct ImportWriter {
     private var expired: Expired
     private var leases: LivingLeases
     private(set) var written = 0
-    /// The keys of a transaction that got no response in time.
+    /// The keys of a transaction that got no response in time, or exceeded the quota: upstream etcd applies that all the same.
     private(set) var unconfirmed = 0
     private var hasWarnedOfUnreadable = false
     private var counts = (leased: 0, permanent: 0, skipped: 0, unchecked: 0, refused: 0)
@@ -140,7 +140,9 @@ struct ImportWriter {
         }
         do {
             guard try await etcd.transaction(if: conditions, then: puts).succeeded else { return false }
-        } catch let error as EtcdError where error.code == .deadlineExceeded || error.code == .unavailable {
+        } catch let error as EtcdError
+            where [.deadlineExceeded, .unavailable].contains(error.code) || EtcdError.noSpace ~= error
+        {
             unconfirmed = puts.count
             throw error
         }

@@ -55,7 +55,7 @@ enum ChangeText {
 
     private static func plainLines(of value: Etcd.Bytes, _ style: ObjectStyle) -> [String] {
         if style.hides(value.array) {
-            return ["(\(value.count) bytes that may be a damaged Secret: see --show-secrets)"]
+            return ["(\(value.count) bytes that may be a Secret: see --show-secrets)"]
         }
         if let encryption = KubernetesObject.encryption(of: value.array) {
             return ["(\(value.count) bytes, encrypted by Kubernetes with \(KeyText.shown(encryption)))"]
