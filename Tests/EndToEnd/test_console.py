@@ -368,7 +368,10 @@ def test_secrets_are_masked_and_broken_json_is_noticed(cluster_with, visit_of):
         visit.sees(text, within="body")
         assert not re.search("bmV3|b2xk|stringData|6b 38|7b 22|manager", visit.page.content())
 
-    for key, value in {"cut": secret("new", "ann")[:-2], "cut-json": secret("new", "ann", True)[:-2]}.items():
+    undecoded = {
+        "cut": secret("new", "ann")[:-2], "cut-json": secret("new", "ann", True)[:-2],
+        "yaml": b"apiVersion: v1\ndata:\n  p: bmV3\nkind: Secret\nmetadata: {}\n"}
+    for key, value in undecoded.items():
         put(member, key, value)
         visit.go(f"keys?key={key}")
         hides("are hidden")

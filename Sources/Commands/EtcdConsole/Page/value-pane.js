@@ -21,7 +21,8 @@ export function valuePane(content) {
     const isMasked = Boolean(secrets) && !wishes.secrets;
     if (managedFields) managedFields.hidden = isRaw;
     copyValue.hidden = isMasked;
-    fill(place, isRaw && isMasked ? hiddenBlock() : valueBlock(abridged(value, wishes), form));
+    // Only a tree can be masked in parts.
+    fill(place, isMasked && (isRaw || !value.tree) ? hiddenBlock() : valueBlock(abridged(value, wishes), form));
   }
   const forms = segments("Show as", value.forms, form, (choice) => {
     form = choice;
