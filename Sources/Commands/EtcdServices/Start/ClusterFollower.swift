@@ -19,10 +19,18 @@ struct ClusterFollower: Sendable {
         let observer = Task { await reportLostConnections() }
         defer { for task in followers + [observer] { task.cancel() } }
         let client = etcd.timingOut(after: Freshness.timeout)
-        var lastRead = ContinuousClock.now
+        var (lastRead, lastRevision) = (ContinuousClock.now, 0)
+        var probe = Etcd.Read(.key(layouts[0].root))
+        probe.content = .count
         repeat {
             var failure: String?
-            do { _ = try await client.count(.key(layouts[0].root)) } catch { failure = Self.reason(error) }
+            do {
+                // Linearizable reads never go back. Behind a proxy, nothing else shows a restore.
+                let revision = try await client.read(probe).header.revision
+                if revision < exchange(&lastRevision, with: revision) { failure = "the cluster was restored" }
+            } catch {
+                failure = Self.reason(error)
+            }
             let now = ContinuousClock.now
             let due = server.change(origin) { directory in
                 directory[origin].freshness.read(failure: failure, after: now - lastRead)

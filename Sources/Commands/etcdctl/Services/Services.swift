@@ -11,6 +11,7 @@ enum Services {
         "all", nil, false, "also failing and draining instances, which a terminal always shows")
     /// A cluster that keeps failing is not asked more often than this.
     private static let pauseBeforeListing = Duration.milliseconds(500)
+    private static let pauseBetweenProbes = Duration.seconds(1)
 
     static let command = Command(
         cluster: "services", "[name]", "Lists the registered instances of services, or follows them",
@@ -61,7 +62,7 @@ enum Services {
     }
 
     /// Lists again whenever the last connection was lost: the cluster may have been restored meanwhile, which a watch does not notice
-    /// once the revision has caught up.
+    /// once the revision has caught up. Behind a proxy the connection lasts, and only a revision that goes back shows a restore.
     private static func follow(_ source: InstanceSource, in etcd: Etcd, tags: [String], isJSON: Bool) async throws {
         var known = InstanceChanges()
         while true {
@@ -79,6 +80,15 @@ enum Services {
                     var wasReady = false
                     // States may be skipped, so `ready` after `ready` is a loss, too.
                     for await state in states where exchange(&wasReady, with: state == .ready) { break }
+                    return nil
+                }
+                group.addTask {
+                    var (probe, last) = (Etcd.Read(.key(source.keys.start)), 0)
+                    probe.content = .count
+                    repeat {
+                        guard let revision = try? await etcd.read(probe).header.revision else { continue }
+                        if revision < exchange(&last, with: revision) { break }
+                    } while (try? await Task.sleep(for: pauseBetweenProbes)) != nil
                     return nil
                 }
                 while let ended = try await group.next() {
