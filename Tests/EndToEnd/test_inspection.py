@@ -638,6 +638,34 @@ def test_history_is_found_behind_a_proxy(store_with, directory, kind, namespace)
     assert history == store.says("history", "/a/x")
 
 
+def test_history_is_whole_behind_a_proxy_that_merges_watches(store_with, directory):
+    """Upstream's merges a watch into another client's after 1,000 revisions, and the next write is its next event."""
+    store, port, is_over = store_with("3.5"), free_port(), threading.Event()
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(lambda _: store.call("KV.Put", key=b"x", value=b"old"), range(1_100)))
+    store.delete(b"x")
+    words = "history", "x", f"--rev={store.revision}", "--limit=3"
+
+    def write():
+        while not is_over.wait(0.2):
+            store.call("KV.Put", key=b"x", value=b"new")
+
+    flag = f"--advertise-client-url=127.0.0.1:{port}"
+    with closing(Proxy("grpc-proxy", [store.member.endpoint], directory, flag, port=port, binary=store.member.binary)) as proxy:
+        proxy.etcdctl = settings.ETCDCTL_UNDER_TEST
+        watch = [settings.ETCDCTL_UNDER_TEST, f"--endpoints={proxy.endpoint}", "watch", "x"]
+        with subprocess.Popen(watch, stdout=subprocess.PIPE) as other, ThreadPoolExecutor(1) as pool:
+            pool.submit(write)
+            try:
+                assert other.stdout.readline() == b"PUT\n"
+                with closing(Session(proxy)) as session:
+                    history = session.quiet(*words).output
+            finally:
+                is_over.set()
+                other.kill()
+    assert "old" in history and history == store.session.quiet(*words).output
+
+
 @contextmanager
 def frozen(member):
     halt(member.process.pid)

@@ -14,6 +14,8 @@ extension Inspector {
     private static let doubt = Duration.milliseconds(1_500)
     /// How fast upstream etcd reads its history, at the least, before it sends the first event.
     private static let revisionsPerSecond = 100_000
+    /// How many revisions of its history upstream etcd sends at a time.
+    private static let revisionsPerBatch = 1_000
 
     /// The revision of the last compaction, 0 if there was none. Only a watch is told that.
     func compactRevision(for keys: Etcd.KeyRange) async throws -> Int {
@@ -50,11 +52,15 @@ extension Inspector {
         var reached = compacted
         func mayWiden() -> Bool { readsAll && last - reached <= replayLimit }
         func follow(_ watched: Etcd.KeyRange, within silence: Duration) async throws -> Bool {
-            let watch = try await etcd.watch(watched, from: reached + 1, previous: previous)
+            var watch = try await etcd.watch(watched, from: reached + 1, previous: previous)
             while let batch = try await Self.nextBatch(of: watch, within: silence, askingProgress: trustsProgress) {
                 for event in batch.events where event.revision <= last && keys.contains(event.key) { try visit(event) }
                 if let event = batch.events.last { reached = event.revision }
                 if reached >= last || (trustsProgress && batch.events.isEmpty && batch.revision >= last) { return true }
+                // Upstream etcd's proxy takes a watch for current after its first batch, and may drop the others.
+                if Set(batch.events.map(\.revision)).count == Self.revisionsPerBatch {
+                    watch = try await etcd.watch(watched, from: reached + 1, previous: previous)
+                }
             }
             return false
         }
