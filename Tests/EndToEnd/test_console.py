@@ -629,6 +629,7 @@ def test_every_view_keeps_text_as_text_and_is_accessible(kind, cluster_with, vis
     check("2 events")
 
     visit.go("keys?key=torn")
+    visit.press("Show secrets")
     visit.sees("6b 38 73 00")
     visit.go("keys?key=json")
     visit.sees('"id": 9007199254740993,')

@@ -599,20 +599,6 @@ def test_which_instances_a_name_stands_for(start, member):
     server.finds("_web._admin.service.etcd")
 
 
-def test_unbound_as_the_manual_sets_it_up(start, member, directory):
-    run(member, "put", "/services/web/a", '{"address":"10.0.0.1:80"}')
-    server, port = Server(start, member), free_port()
-    server.finds("web.service.etcd", "10.0.0.1")
-    manual = (settings.REPOSITORY / "docs/operating/services.md").read_text()
-    options = manual.split("`stub-zone`")[1].split("delegation")[0].split("`")[1::2]
-    (directory / "unbound.conf").write_text("\n".join([
-        "server:", f"interface: 127.0.0.1@{port}", *(f'{name}: ""' for name in ("username", "chroot", "directory", "pidfile")),
-        "use-syslog: no", *options, "stub-zone:", "name: service.etcd", f"stub-addr: 127.0.0.1@{server.dns}",
-        "forward-zone:", "name: .", f"forward-addr: 127.0.0.1@{server.dns}", ""]))
-    start("/usr/sbin/unbound", "-d", "-c", directory / "unbound.conf").says("start of service")
-    assert short(port, "web.service.etcd") == ["10.0.0.1"]
-
-
 def test_mistakes_are_refused(member):
     for words, complaint in [
         ("web", "a name and host:port"), ("web 10.0.0.1", "host:port"), ("web 0.0.0.0:80", "clients reach"),

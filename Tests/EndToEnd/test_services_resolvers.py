@@ -106,7 +106,9 @@ class Network:
             check=True).stdout.splitlines()
 
     def dig(self, resolver, *words):
-        return self.run("dig", "-r", "+short", "+time=30", f"@{RESOLVERS[resolver]}", *words)
+        lines = self.run("dig", "-r", "+short", "+time=30", f"@{RESOLVERS[resolver]}", *words)
+        assert not any(line.startswith(";;") for line in lines), (resolver, words, lines[:3])
+        return lines
 
     def look_up(self, resolver, library, name):
         script = f"mount --bind {resolver}.resolv /etc/resolv.conf && ./{library} {name}"
