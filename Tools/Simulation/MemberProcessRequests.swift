@@ -110,6 +110,8 @@ extension MemberProcess {
         case .digest(let span):
             let view = core.applier.store.publisher.latest()
             hashLater { done(HistoryDigest(of: span, in: view).map { .digest($0) } ?? .failed) }
+        case .wholeDigest(let span, let view):
+            hashLater { done(HistoryDigest(ofWhole: span, in: view).map { .digest($0) } ?? .failed) }
         }
     }
 

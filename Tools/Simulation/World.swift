@@ -38,6 +38,8 @@ final class World {
     private lazy var transfers = SimulatedTransfers(world: self)
     /// Whether the trouble is over.
     var isHealed = false
+    /// Whether an operator's cluster is compacted at its newest revision more often than members can compare it.
+    let compactsEagerly: Bool
     private(set) lazy var backup = workloads.contains(.backup) ? SimulatedBackup(world: self) : nil
     private(set) var machines: [SimulatedMachine] = []
     private var numbers: [UInt64: Int] = [:]
@@ -54,6 +56,7 @@ final class World {
             (settings.spares, settings.workloads) = (0, hasBackup ? [.backup] : [])
         }
         self.settings = settings
+        compactsEagerly = seed.isMultiple(of: 5)
         recorder = Recorder(trace: trace)
         simulator = Simulator(seed: seed, recorder: recorder)
         random = simulator.makeRandom()

@@ -1,5 +1,5 @@
 /// One comparison of this member's history with the voters'. It asks as few as make a majority, and the rest only if those do not
-/// agree independently. About the whole store all are asked at once: by the end of the first hashes, the rest may have compacted.
+/// agree independently. About the whole store all are asked at once: by the end of the first hashes, the rest may have left that place.
 struct Comparison {
     let span: HistorySpan
     /// That of the store which is compared.
@@ -24,7 +24,7 @@ struct Comparison {
         asksEtcd: Bool,
         _ facts: Integrity.Facts, _ out: inout Outbox
     ) {
-        var span = HistorySpan(after: after, through: earlier.position.revision, index: earlier.position.index)
+        var span = HistorySpan(after: after, upTo: earlier)
         if keysAlone { span.isKeysAlone = true }
         self.span = span
         generation = earlier.generation

@@ -162,8 +162,7 @@ struct Comparisons {
         if whole == nil, isDue, facts.now >= wholeMayBegin {
             wholeIsDue = facts.now + Self.day
             whole = Comparison(
-                at: facts.compactedRevision > earlier.position.revision ? facts : earlier, after: nil,
-                keysAlone: comparesKeysAlone, timeout: facts.wholeTimeout,
+                at: earlier, after: nil, keysAlone: comparesKeysAlone, timeout: facts.wholeTimeout,
                 preferred: (teacher.map { [$0.member] } ?? []) + [facts.leader] + agreeing, asksEtcd: dispute.isOpen,
                 facts, &out)
         }

@@ -127,7 +127,7 @@ struct Donations {
         -> HashPoll
     {
         var poll = HashPoll(facts)
-        let span = HistorySpan(after: nil, through: facts.position.revision, index: facts.position.index)
+        let span = HistorySpan(after: nil, upTo: facts)
         let pauses = lead > 0 ? [lead] : []
         poll.ask(facts.memberID, .digest(span), &out)
         for voter in facts.otherVoters where voter != member {

@@ -10,11 +10,14 @@ package struct HistorySpan: Codable, Equatable, Sendable {
     package var index: UInt64?
     /// Whether only the keys that exist at `through` count, however the store is compacted. Nil from an earlier release.
     package var isKeysAlone: Bool?
+    /// The store's compacted revision at that place; see ``UncompactedViews``. Nil from an earlier release.
+    package var compacted: Int64?
 
-    package init(after: Int64?, through: Int64, index: UInt64? = nil) {
+    package init(after: Int64?, through: Int64, index: UInt64? = nil, compacted: Int64? = nil) {
         self.after = after
         self.through = through
         self.index = index
+        self.compacted = compacted
     }
 }
 
@@ -23,6 +26,15 @@ package struct HistoryDigest: Codable, Hashable, Sendable {
     /// The revision after which every change counts; the highest number if none does.
     package var base: Int64
     package var hash: UInt32
+}
+
+extension HistorySpan {
+    /// Up to the place at which the member is in `facts`.
+    init(after: Int64?, upTo facts: Integrity.Facts) {
+        self.init(
+            after: after, through: facts.position.revision, index: facts.position.index,
+            compacted: facts.compactedRevision)
+    }
 }
 
 extension HistoryDigest {

@@ -34,8 +34,10 @@ import Testing
                 var outcome = Errand.Outcome.failed
                 switch errand.work {
                 case .digest(let span):
-                    if span.after == nil { wholeComparisons += 1 }
                     outcome = HistoryDigest(of: span, in: leader.store.view()).map { .digest($0) } ?? .failed
+                case .wholeDigest(let span, let view):
+                    wholeComparisons += 1
+                    outcome = HistoryDigest(ofWhole: span, in: view).map { .digest($0) } ?? .failed
                 case .ask(let member, .history, _) where member.id == scene.lateID:
                     if lateAnswers { outcome = .history(HistoryReport(index: 0, revision: 1)) }
                 case .ask(_, .history(let span), _) where follower != .etcd:
@@ -61,6 +63,33 @@ import Testing
         #expect(scene.trio.carried.isEmpty == (follower != .etcd))
         try pass(seconds: 2, follower)
         #expect(scene.trio.carried.isEmpty == (follower == .different))
+    }
+
+    /// The digest with which the leader answers a peer.
+    private func answer(to span: HistorySpan) throws -> HistoryDigest? {
+        leader.errands = []
+        leader.loop.take(request: .reportHistory(span) { _ in })
+        leader.turn()
+        for case .wholeDigest(span, let view) in leader.errands.map(\.work) {
+            return HistoryDigest(ofWhole: span, in: view)
+        }
+        throw StartError("nothing was hashed")
+    }
+
+    @Test(arguments: [1, 2, 50]) mutating func noCompactionOvertakesAQuestion(compactions: Int) throws {
+        let store = leader.store
+        let span = HistorySpan(after: nil, through: store.currentRevision, compacted: store.compactedRevision)
+        let before = try #require(try answer(to: span))
+        for number in 0..<compactions {
+            try scene.put("k1", "later \(number)")
+            try scene.trio.settle()
+            leader.propose(.compaction, Requests.compaction(leader.store.currentRevision, physical: false))
+            try scene.trio.settle()
+            try leader.finishCompaction()
+        }
+        #expect(try answer(to: span) == before)
+        try pass(seconds: 10, .same)
+        #expect(try answer(to: span) == nil, "the old index is still pinned")
     }
 
     @Test mutating func neitherASlowAnswerNorALongDisputePutsOffTheNextComparison() throws {

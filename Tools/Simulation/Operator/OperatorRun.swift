@@ -14,7 +14,9 @@ struct OperatorRun {
     /// Returns how often the operator has done what.
     func run() -> [String: Int] {
         let person = TiredOperator(world: world, ledger: ledger)
-        LedgerWriter(number: 1, world: world).begin()
+        let writer = LedgerWriter(number: 1, world: world)
+        if world.compactsEagerly { writer.putsPerCompaction = 2 }
+        writer.begin()
         person.begin()
         faults.begin()
         watch(for: Self.duration)
@@ -38,6 +40,7 @@ struct OperatorRun {
 
 /// Puts new keys through any member that serves, with quiet times, and compacts now and then.
 private final class LedgerWriter: SimulatedClient {
+    var putsPerCompaction = 80
     private var count = 0
 
     override func begin() {
@@ -46,7 +49,7 @@ private final class LedgerWriter: SimulatedClient {
         }
         stay(with: random.pick(world.machines))
         guard let process = machine.process, process.isReady, !process.loop.refusesClients else { return }
-        if random.one(in: 80) {
+        if random.one(in: putsPerCompaction) {
             process.propose(.compaction, Requests.compaction(process.publishedRevision, physical: false)) { _ in }
         }
         count += 1

@@ -121,6 +121,7 @@ package final class MemberLoop {
     var logged = LoggedRequests()
     var leases: LeaseCalls
     var integrity: Integrity
+    var uncompacted = UncompactedViews()
     /// Whether the store may be wrong, so that clients must go to other members. Every turn asks, which would copy all of ``integrity``.
     package internal(set) var refusesClients = false
     /// Who waits for ``integrity`` to confirm a base of the backup.
@@ -310,6 +311,9 @@ package final class MemberLoop {
     package func settle() -> Orders {
         var output = MemberCore.Output()
         swap(&output, &applied)
+        for (view, _) in output.compactedViews where !core.isOnlyMember {
+            uncompacted.keep(view.hashes, until: now + core.settings.requestTimeout)
+        }
         if output.restored { followRestoration() }
         failStranded(&output)
         run { membership.follow(output, &$0) }
@@ -405,6 +409,7 @@ package final class MemberLoop {
         run { logged.expire(&$0) }
         run { storeV2.tick(&$0) }
         run { compactions.tick(&$0) }
+        uncompacted.expire(now: now)
     }
 
     /// The part of a tick that a stand-in does too.
@@ -518,6 +523,7 @@ package final class MemberLoop {
     /// The state machine was replaced.
     private func followRestoration() {
         compactions.storeReplaced()
+        uncompacted = UncompactedViews()
         pending.backendWork.append(.saveHistory(core.history.record))
         note(.appliedSnapshot(index: core.snapshotIndex, appliedIndex: core.appliedIndex))
     }

@@ -1,4 +1,5 @@
 import EtcdDataDirectory
+import EtcdMVCC
 import EtcdMembership
 import EtcdRepair
 
@@ -39,7 +40,7 @@ extension MemberLoop {
         if work == .catchUp {
             return whenCurrent(timeout: core.settings.requestTimeout) { finish($0 == nil ? .done : .failed) }
         }
-        guard let errand = Errand.Work(work, in: core.applier.cluster) else { return pause(0) { finish(.failed) } }
+        guard let errand = errand(for: work) else { return pause(0) { finish(.failed) } }
         order(errand) { finish(Integrity.Result($0)) }
     }
 
@@ -49,7 +50,7 @@ extension MemberLoop {
         report.opponents = core.history.record.opponents
         report.raisesAlarms = integrity.raisesAlarms
         report.member = core.settings.memberID
-        order(.digest(span)) { [unowned self] outcome in
+        order(errand(forDigestOf: span)) { [unowned self] outcome in
             if case .digest(let digest) = outcome { report.digest = digest }
             answer(reply, core.isDamaged ? nil : report)
         }
@@ -91,21 +92,24 @@ extension Integrity.Action {
     }
 }
 
-extension Errand.Work {
+extension MemberLoop {
     /// Nil for what the loop does itself, and for a member that is gone.
-    fileprivate init?(_ work: Integrity.Work, in cluster: Cluster) {
-        switch work {
-        case .pause, .catchUp: return nil
-        case .digest(let span): self = .digest(span)
-        case .hashStore: self = .hashStore
-        case .listCompactionHashes: self = .listCompactionHashes
-        case .history(let id, let span, let timeout):
-            guard let member = cluster.members[id] else { return nil }
-            self = .ask(member, .history(span), timeout: timeout)
+    private func errand(for work: Integrity.Work) -> Errand.Work? {
+        let members = core.applier.cluster.members
+        return switch work {
+        case .pause, .catchUp: nil
+        case .digest(let span): errand(forDigestOf: span)
+        case .hashStore: .hashStore
+        case .listCompactionHashes: .listCompactionHashes
+        case .history(let id, let span, let timeout): members[id].map { .ask($0, .history(span), timeout: timeout) }
         case .hash(let id, let revision, let timeout):
-            guard let member = cluster.members[id] else { return nil }
-            self = .ask(member, .hash(revision: revision), timeout: timeout)
+            members[id].map { .ask($0, .hash(revision: revision), timeout: timeout) }
         }
+    }
+
+    private func errand(forDigestOf span: HistorySpan) -> Errand.Work {
+        guard span.after == nil else { return .digest(span) }
+        return .wholeDigest(span, uncompacted.view(for: span) ?? core.applier.store.publisher.latest().hashes)
     }
 }
 

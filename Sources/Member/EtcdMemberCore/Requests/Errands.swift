@@ -16,8 +16,10 @@ package struct Errand: Sendable {
         case hashStore
         /// Look up this member's ``CompactionHashes``.
         case listCompactionHashes
-        /// Hash a part of the published view's history.
+        /// Hash the new revisions of the published view.
         case digest(HistorySpan)
+        /// Hash all that this view keeps.
+        case wholeDigest(HistorySpan, HashView)
         case readLog(LogRead)
     }
 

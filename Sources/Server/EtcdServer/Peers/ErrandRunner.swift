@@ -26,6 +26,8 @@ struct ErrandRunner: Sendable {
         case .hashStore: (try? await hashes.hash(at: 0).get()).map { .ownHash($0) } ?? .failed
         case .listCompactionHashes: .compactionHashes(hashes.compactions)
         case .digest(let span): await hashes.digest(of: span).map { .digest($0) } ?? .failed
+        case .wholeDigest(let span, let view):
+            await hashes.digest(ofWhole: span, in: view).map { .digest($0) } ?? .failed
         case .readLog(let read): await run(read)
         }
     }

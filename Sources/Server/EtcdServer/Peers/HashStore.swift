@@ -84,12 +84,12 @@ final class HashStore: Sendable {
         }
     }
 
-    /// The digest of `span` in the published view. That of new revisions is a short read, and must not wait for one of the whole store.
+    /// The digest of new revisions in the published view. It is a short read, and must not wait for one of the whole store.
     func digest(of span: HistorySpan) async -> HistoryDigest? {
-        guard span.after == nil else {
-            return try? await readers.runIfActive { [view = publisher.latest()] in HistoryDigest(of: span, in: view) }
-        }
-        let view = publisher.latest().hashes
+        try? await readers.runIfActive { [view = publisher.latest()] in HistoryDigest(of: span, in: view) }
+    }
+
+    func digest(ofWhole span: HistorySpan, in view: HashView) async -> HistoryDigest? {
         state.withLock { ($0.waiting, $0.digests) = ($0.waiting + 1, $0.digests + 1) }
         defer { state.withLock { ($0.waiting, $0.digests) = ($0.waiting - 1, $0.digests - 1) } }
         return try? await hashers.runIfActive { [self] in HistoryDigest(ofWhole: span, in: view, while: throttle()) }

@@ -81,7 +81,7 @@ extension MemberThread {
                 [
                     "revision": .stringConvertible(revision),
                     "remote-peer-ids": .array(differing.map { .string(Identity.text($0)) }),
-                    "advice": "bring back the members that are down; `etcdctl doctor` shows both sides",
+                    "advice": "bring back any member that is down; `etcdctl doctor` shows both sides",
                 ])
         case .refusesClients(let refuses):
             running.repairs.isUndecided.store(refuses, ordering: .relaxed)
@@ -91,7 +91,7 @@ extension MemberThread {
                 metadata: [
                     "reason": "its store differs from that of other members, and no majority shows which are right",
                     "advice":
-                        "bring back the members that are down; `etcdctl doctor` shows both sides, and the command for each choice",
+                        "bring back any member that is down; `etcdctl doctor` shows both sides, and the command for each choice",
                 ])
         case .otherKeys(let revision, let differing):
             running.peers.warn(
