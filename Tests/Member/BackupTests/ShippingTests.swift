@@ -1,3 +1,4 @@
+import EtcdRaftMessages
 import Testing
 
 @testable import EtcdBackup
@@ -59,6 +60,33 @@ import Testing
         }
         #expect(try site.lines() == ["1:bcde", "4:Y"])
         #expect(throws: BackupError.self) { try BackupCatalog(site.archive).line(for: .newest) }
+    }
+
+    /// Members that were restored from different snapshots follow one log once one of them has lost its history.
+    @Test(
+        arguments: [(nil, 7, false), (7, nil, false), (7, 8, false), (7, 7, true), (nil, nil, true)]
+            as [(UInt64?, UInt64?, Bool)])
+    func aLineIsContinuedOnlyWithTheOriginThatItKnows(first: UInt64?, second: UInt64?, isContinued: Bool) throws {
+        let (writer, heir) = (site.member(leads: true), site.member(leads: true))
+        (writer.history, heir.history) = (Lineage(origin: first), Lineage(origin: second))
+        site.apply("a", on: writer, heir)
+        site.run(1, writer)
+        site.apply("bc", on: writer, heir)
+        site.run(2, writer)
+        site.apply("d", on: heir)
+        site.run(70, heir)
+        #expect(try site.lines() == (isContinued ? ["1:bcd"] : ["1:bc", "4:"]))
+    }
+
+    /// `f` is a founder's change of members, `p` a put, `c` a proposed change, and `!` a forced one.
+    @Test(arguments: [("ffpc", nil), ("ffp!!", 3), ("fp!!pc", 2), ("fp!pcc!!p", 6)] as [(String, UInt64?)])
+    func aLogShowsWhereItWasLastForced(log: String, index: UInt64?) {
+        let entries = zip(UInt64(1)..., log).map { index, letter in
+            Entry(
+                term: letter == "f" ? 1 : 2, index: index, type: letter == "p" ? .normal : .configurationChange,
+                data: ConfigurationChange(id: letter == "c" ? index : 0, nodeID: index).encoded())
+        }
+        #expect(Lineage.Forcing(shownBy: entries)?.index == index)
     }
 
     @Test func aLeaderThatChangesBeforeTheFirstRequestLeavesOneLine() throws {

@@ -11,7 +11,7 @@ struct Continuation {
         case differs
         /// It ends with an entry that this member has not applied.
         case ahead
-        /// It ends before the journal begins.
+        /// It ends before the journal begins, or only one of the two knows what the store began with.
         case unknown
     }
 
@@ -22,7 +22,8 @@ struct Continuation {
     func verdict(on head: BackupHeader) -> Verdict {
         guard head.end.index <= journal.status.index else { return .ahead }
         guard hasOrigin(of: head) else { return .differs }
-        guard let blocks = journal.blocks(from: head.anchor.index, through: head.end.index) else { return .unknown }
+        guard knowsAsMuch(as: head), let blocks = journal.blocks(from: head.anchor.index, through: head.end.index)
+        else { return .unknown }
         return anchor(from: head.anchor.index, through: head.end.index, in: blocks) == head.anchor
             ? .continues : .differs
     }
@@ -36,6 +37,11 @@ struct Continuation {
     private func hasOrigin(of head: BackupHeader) -> Bool {
         let own = history
         return head.history?.forcing == own.forcing && head.history?.contradicts(own) != true
+    }
+
+    /// A member that has lost its history contradicts none, though it may have been restored from another snapshot than its peers.
+    private func knowsAsMuch(as head: BackupHeader) -> Bool {
+        head.writer == writer || head.history.map { $0.knownOrigin == history.knownOrigin } ?? true
     }
 
     private var history: Lineage { journal.history(through: journal.status.index) }
@@ -79,7 +85,7 @@ struct Continuation {
 
     /// The log file after `head`, with about `limit` bytes at most; nil if the journal does not continue it.
     func file(after head: BackupHeader, of line: BackupLine, limit: Int) -> (header: BackupHeader, blocks: [[UInt8]])? {
-        guard hasOrigin(of: head),
+        guard hasOrigin(of: head), knowsAsMuch(as: head),
             let blocks = journal.blocks(from: head.anchor.index, through: head.end.index, limit: limit),
             anchor(from: head.anchor.index, through: head.end.index, in: blocks) == head.anchor
         else { return nil }

@@ -18,7 +18,7 @@ package struct Lineage: Codable, Equatable, Sendable {
         package var fingerprint: UInt32
     }
 
-    /// A start with `--force-new-cluster`, which leaves no trace of its own in the log.
+    /// A start with `--force-new-cluster`. It leaves no trace in the log if the cluster had no other member.
     package struct Forcing: Codable, Equatable, Sendable {
         package var id: UInt64
         /// The last entry from before it.
@@ -162,7 +162,7 @@ package struct Lineage: Codable, Equatable, Sendable {
     }
 
     /// A member that joins has none yet.
-    private var knownOrigin: UInt64? { isOriginChosen || through == 0 && origin == Self.empty ? nil : origin }
+    package var knownOrigin: UInt64? { isOriginChosen || through == 0 && origin == Self.empty ? nil : origin }
 
     /// In one log, terms grow with the index, and an index has one entry.
     private func forks(from other: Lineage) -> Bool {
@@ -192,6 +192,21 @@ package struct Lineage: Codable, Equatable, Sendable {
     package var isWellFormed: Bool {
         terms.count <= Self.maximumTerms && terms.allSatisfy { $0.first <= $0.last && $0.last <= through }
             && zip(terms, terms.dropFirst()).allSatisfy { $0.last < $1.first }
+    }
+}
+
+extension Lineage.Forcing {
+    /// The last forcing that `entries` show. It writes changes of members without a proposal's ID, as only founders do otherwise. They
+    /// have the term of the old cluster's leader, so that they would pass for what that has committed meanwhile.
+    init?(shownBy entries: [Entry]) {
+        func isForced(_ entry: Entry) -> Bool {
+            entry.type == .configurationChange && entry.term > 1
+                && (try? ConfigurationChange(decoding: entry.data))?.id == 0
+        }
+        guard let last = entries.lastIndex(where: isForced) else { return nil }
+        let changes = entries[...last].reversed().prefix(while: isForced)
+        let hash = changes.reduce(0) { CRC32C.update($0, $1.data) }
+        self.init(id: entries[last].term << 32 | UInt64(hash), index: entries[last].index - UInt64(changes.count))
     }
 }
 
