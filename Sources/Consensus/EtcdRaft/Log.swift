@@ -205,17 +205,23 @@ extension Log {
 // MARK: - Handing out
 
 extension Log {
-    var hasNextUnstableEntries: Bool { !unstable.nextEntries.isEmpty }
+    // Every turn asks these several times, and a call would copy the whole log.
+    @inline(__always)
+    var hasNextUnstableEntries: Bool { Int(unstable.offsetInProgress - unstable.offset) < unstable.entries.count }
     var hasUnstableEntries: Bool { !unstable.entries.isEmpty }
-    var hasNextUnstableSnapshot: Bool { unstable.nextSnapshot != nil }
-    var hasUnstableSnapshot: Bool { unstable.snapshot != nil }
+    @inline(__always)
+    var hasNextUnstableSnapshot: Bool { hasUnstableSnapshot && !unstable.snapshotInProgress }
+    @inline(__always)
+    var hasUnstableSnapshot: Bool { if case .some = unstable.snapshot { true } else { false } }
 
     /// The highest index that may be applied: with `allowUnstable` this includes entries that are not in storage yet,
     /// which is safe if they are written before they are applied.
+    @inline(__always)
     private func maximumAppliable(allowUnstable: Bool) -> UInt64 {
         allowUnstable ? committed : min(committed, unstable.offset - 1)
     }
 
+    @inline(__always)
     func hasNextCommitted(allowUnstable: Bool) -> Bool {
         !applyingPaused && !hasUnstableSnapshot && applying < maximumAppliable(allowUnstable: allowUnstable)
     }

@@ -36,6 +36,9 @@ extension RawNode {
             lastIndex: replica.log.lastIndex, leadTransferee: replica.leadership.transferee)
     }
 
+    /// ``BasicStatus/leadTransferee``, for callers that ask in every turn.
+    package var leadTransferee: UInt64 { replica.leadership.transferee }
+
     public var status: Status {
         Status(
             basic: basicStatus, configuration: replica.tracker.configuration,

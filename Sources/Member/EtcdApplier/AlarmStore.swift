@@ -68,6 +68,10 @@ extension Alarm.Kind {
 struct AlarmStore {
     private let backend: Backend
     private(set) var raised: Set<Alarm> = []
+    /// Whether any member is out of space. Every turn asks several times, so it is stored.
+    private(set) var isOutOfSpace = false
+    /// Whether any member's data is known to differ from the others'.
+    private(set) var isCorrupt = false
 
     init(backend: Backend) throws(BackendError) {
         self.backend = backend
@@ -78,17 +82,18 @@ struct AlarmStore {
                 throw BackendError.corrupt(path: backend.path, what: "an alarm in the backend: \(error)")
             }
         }
+        summarize()
     }
 
-    /// Whether any member is out of space.
-    var isOutOfSpace: Bool { raised.contains { $0.kind == .noSpace } }
-
-    /// Whether any member's data is known to differ from the others'.
-    var isCorrupt: Bool { raised.contains { $0.kind == .corrupt } }
+    private mutating func summarize() {
+        isOutOfSpace = raised.contains { $0.kind == .noSpace }
+        isCorrupt = raised.contains { $0.kind == .corrupt }
+    }
 
     /// Raises `alarm` and returns it, even when it was raised already.
     mutating func raise(_ alarm: Alarm) -> [Alarm] {
         if raised.insert(alarm).inserted { backend.put(.alarm, alarm.encoded, []) }
+        summarize()
         return [alarm]
     }
 
@@ -96,6 +101,7 @@ struct AlarmStore {
     mutating func clear(_ alarm: Alarm) -> [Alarm] {
         guard raised.remove(alarm) != nil else { return [] }
         backend.delete(.alarm, alarm.encoded)
+        summarize()
         return [alarm]
     }
 

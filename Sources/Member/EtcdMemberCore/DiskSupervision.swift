@@ -69,7 +69,7 @@ extension MemberCore {
         if let start = diskSupervision.handover?.tick, watchdog.ticks - start >= settings.electionTicks {
             raft.resign()
             output.diskNotices.append(.resigned)
-        } else if raft.basicStatus.leadTransferee == 0, let best = bestFollower {
+        } else if raft.leadTransferee == 0, let best = bestFollower {
             output.diskNotices.append(.handingOver(to: best))
             raft.transferLeadership(to: best)
         }

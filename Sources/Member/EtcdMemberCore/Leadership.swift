@@ -33,7 +33,7 @@ extension MemberCore {
 
     func finishHandovers(now: Int64) {
         guard !handovers.isEmpty else { return }
-        let transferee = raft.basicStatus.leadTransferee
+        let transferee = raft.leadTransferee
         handovers.removeAll { handover in
             if leader == handover.target {
                 output.handovers.append((handover.token, nil))

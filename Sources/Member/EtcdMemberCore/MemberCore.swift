@@ -193,7 +193,7 @@ package final class MemberCore {
     package var isTransferTerm: Bool { transferTerm == term }
 
     /// Whether Raft accepts proposals now.
-    var takesProposals: Bool { leader != 0 && (!isLeader || raft.basicStatus.leadTransferee == 0) }
+    var takesProposals: Bool { leader != 0 && (!isLeader || raft.leadTransferee == 0) }
 
     /// Proposes requests now or not at all.
     func tryPropose(_ data: [[UInt8]]) -> Bool {

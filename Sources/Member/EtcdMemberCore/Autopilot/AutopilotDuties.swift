@@ -124,7 +124,7 @@ struct AutopilotDuties {
         facts.term = core.term
         facts.isLeader = core.isLeader
         facts.isCurrent = core.leader != 0 && core.hasAppliedInTerm
-        facts.isTransferringLeadership = core.raft.basicStatus.leadTransferee != 0
+        facts.isTransferringLeadership = core.raft.leadTransferee != 0
         facts.isFit = core.isFitForAutopilot
         facts.isDisputed = !core.history.record.opponents.isEmpty
         facts.isDonating = activity.isDonating

@@ -37,6 +37,7 @@ struct LeaseCalls {
     }
 
     /// When ``send(_:)`` has something to do, if nothing else happens.
+    @inline(__always)
     var deadline: Int64 { forwarding.deadline }
 
     mutating func take(_ input: Input, _ context: inout LoopContext) {

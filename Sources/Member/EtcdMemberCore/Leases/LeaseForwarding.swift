@@ -76,6 +76,7 @@ struct LeaseForwarding<Client> {
     var isEmpty: Bool { waiting.isEmpty }
 
     /// When ``advance(leader:now:)`` has something to do, if nothing else happens.
+    @inline(__always)
     var deadline: Int64 {
         guard !waiting.isEmpty else { return .max }
         var next = min(retryAt, waiting[numbers.lowerBound]?.deadline ?? 0)

@@ -36,7 +36,8 @@ struct CommitDeferral {
     private var kept: Message?
 
     /// When the deferred order is due; the maximum time if there is none.
-    var deadline: Int64 { kept == nil ? .max : entriesAt + Self.maximumDelay }
+    @inline(__always)
+    var deadline: Int64 { if case .some = kept { entriesAt + Self.maximumDelay } else { .max } }
 
     /// The order to pass to the log for Raft's `order`; nil if it can wait.
     mutating func pass(_ order: consuming Message, now: Int64) -> Message? {
