@@ -42,10 +42,20 @@ package struct KubernetesObject: Equatable, Sendable {
         }
         if value.starts(with: magic) { return true }
         if value.starts(with: cborMagic) { return has("Secret") }
-        if has("\nkind: Secret\n") { return true }
+        if has("kind: Secret"), isSecretInYAML(value) { return true }
         // Whole JSON without data only refers to a Secret.
         return has("\"Secret\"") && has("\"kind\"")
             && (has("\"data\"") || has("\"stringData\"") || has("\"annotations\"") || Document(json: value) == nil)
+    }
+
+    /// One that is indented and has no data only refers to a Secret.
+    private static func isSecretInYAML(_ value: [UInt8]) -> Bool {
+        let lines = value.split { $0 == 0x0A || $0 == 0x0D }
+        func has(_ text: String, after indentation: String) -> Bool {
+            lines.contains { $0.drop(while: indentation.utf8.contains).starts(with: text.utf8) }
+        }
+        return lines.contains { $0.elementsEqual("kind: Secret".utf8) }
+            || has("kind: Secret", after: " -") && ["data:", "stringData:"].contains { has($0, after: " -") }
     }
 
     /// The provider, its version and the key's name, such as `aescbc:v1:key1`, if the API server has encrypted the value.
@@ -59,6 +69,9 @@ package struct KubernetesObject: Equatable, Sendable {
 
     /// Where a Secret has what must not be seen in passing. `kubectl apply` and others keep copies in annotations.
     package var secretPaths: [[String]] {
+        if case .list(let items) = document[["items"]], items.contains(where: { $0[["kind"]] == .text("Secret") }) {
+            return [["items"]]
+        }
         guard document[["kind"]] == .text("Secret") else { return [] }
         func paths(in member: Document, at path: [String]) -> [[String]] {
             guard case .object = member else { return [path] }
