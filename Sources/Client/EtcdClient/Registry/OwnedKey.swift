@@ -34,6 +34,9 @@ struct Rivalry {
 
     func yields(to lease: LeaseID) -> Bool { overruled.contains(lease) }
 
+    /// Whom it has yielded to stays the newer one.
+    mutating func wishChanged() { isFirst = true }
+
     /// - Parameter lease: the lease of another registrar that the key had.
     mutating func corrected(_ lease: LeaseID?) {
         if let lease, !isFirst { overruled = overruled.suffix(Self.mostRivals - 1) + [lease] }
@@ -112,7 +115,7 @@ final class OwnedKey: Sendable {
                     try await hold(wanted)
                 }
             } catch is Outdated {
-                state.withLock { $0.rivalry = Rivalry() }
+                state.withLock { $0.rivalry.wishChanged() }
             } catch {
                 retireLease()
                 state.withLock { $0.leavingSince = nil }
