@@ -698,28 +698,35 @@ def test_long_polls_staleness_and_a_second_cluster(start, member, member_with):
     after(lambda: run(member, "del", "/services/web/near"), lambda: last["cluster"] == "fallback")
 
 
-def test_a_restore_behind_upstreams_proxy(start, member, directory):
+@pytest.mark.parametrize("writes, restarts", [(5, 0), (0, 2)], ids=["the last writes are lost", "only the term goes back"])
+def test_a_restore_behind_upstreams_proxy(start, member, directory, writes, restarts):
     """The proxy keeps its clients' connections and watches."""
     run(member, "put", "/services/web/a", '{"address":"10.0.0.1:80"}')
     member.kill()
     shutil.copytree(member.data_dir, directory / "backup")
     member.start()
-    for _ in range(5):
-        run(member, "put", "/services/web/a", '{"address":"10.0.0.2:80"}')
+    for _ in range(restarts):
+        member.kill()
+        member.start()
     proxy = SimpleNamespace(endpoint=f"127.0.0.1:{free_port()}")
     start(
         settings.GENUINE, "grpc-proxy", "start", f"--endpoints={member.endpoint}", f"--listen-addr={proxy.endpoint}",
         f"--data-dir={directory / 'proxy'}")
     wait_until(lambda: run(proxy, "get", "a", check=False).returncode == 0, "the proxy")
     server, follower = Server(start, proxy), start(*control(proxy, "services", "--follow"))
+    server.finds("web.service.etcd", "10.0.0.1")
+    follower.says("10.0.0.1:80")
+    for _ in range(1 + writes):
+        run(member, "put", "/services/web/a", '{"address":"10.0.0.2:80"}')
     server.finds("web.service.etcd", "10.0.0.2")
     follower.says("10.0.0.2:80")
     member.kill()
     shutil.rmtree(member.data_dir)
     shutil.move(directory / "backup", member.data_dir)
     member.start()
-    server.finds("web.service.etcd", "10.0.0.1")
-    follower.says("added, web, 10.0.0.1:80")
+    run(member, "put", "/services/web/a", '{"address":"10.0.0.3:80"}')
+    server.finds("web.service.etcd", "10.0.0.3")
+    follower.says("added, web, 10.0.0.3:80")
 
 
 @pytest.mark.parametrize("is_noticed", [True, False])

@@ -15,19 +15,16 @@ struct ClusterFollower: Sendable {
 
     /// Never returns. Its reads also let the client notice a frozen member, and move the watches away from it.
     func run() async {
-        var followers = layouts.indices.map { index in Task { await follow(index) } }
+        let probe = RestoreProbe(reading: layouts[0].root)
+        var followers = layouts.indices.map { index in Task { await follow(index, probe) } }
         let observer = Task { await reportLostConnections() }
         defer { for task in followers + [observer] { task.cancel() } }
         let client = etcd.timingOut(after: Freshness.timeout)
-        var (lastRead, lastRevision) = (ContinuousClock.now, 0)
-        var probe = Etcd.Read(.key(layouts[0].root))
-        probe.content = .count
+        var lastRead = ContinuousClock.now
         repeat {
             var failure: String?
             do {
-                // Linearizable reads never go back. Behind a proxy, nothing else shows a restore.
-                let revision = try await client.read(probe).header.revision
-                if revision < exchange(&lastRevision, with: revision) { failure = "the cluster was restored" }
+                if try await probe.findsRestore(in: client) { failure = "the cluster was restored" }
             } catch {
                 failure = Self.reason(error)
             }
@@ -40,7 +37,7 @@ struct ClusterFollower: Sendable {
             for index in due {
                 followers[index].cancel()
                 await followers[index].value
-                followers[index] = Task { await follow(index) }
+                followers[index] = Task { await follow(index, probe) }
             }
         } while (try? await Task.sleep(for: Freshness.interval)) != nil
     }
@@ -55,12 +52,13 @@ struct ClusterFollower: Sendable {
         }
     }
 
-    private func follow(_ index: Int) async {
+    private func follow(_ index: Int, _ probe: RestoreProbe) async {
         let layout = layouts[index]
         var wasDenied = false
         repeat {
             do {
                 for try await step in etcd.mirror(.prefix(layout.root)) {
+                    probe.note(step)
                     let decoded = Directory.Step(step, in: layout)
                     report(server.change(origin) { $0.take(decoded, from: origin, layout: index) })
                 }

@@ -62,17 +62,17 @@ enum Services {
     }
 
     /// Lists again whenever the last connection was lost: the cluster may have been restored meanwhile, which a watch does not notice
-    /// once the revision has caught up. Behind a proxy the connection lasts, and only a revision that goes back shows a restore.
+    /// once the revision has caught up. Behind a proxy the connection lasts, and only the probe shows a restore.
     private static func follow(_ source: InstanceSource, in etcd: Etcd, tags: [String], isJSON: Bool) async throws {
         var known = InstanceChanges()
         while true {
-            let states = etcd.connectionStates
+            let (states, probe) = (etcd.connectionStates, RestoreProbe(reading: source.keys.start))
             known = try await withThrowingTaskGroup(of: InstanceChanges?.self) { [known] group in
                 defer { group.cancelAll() }
                 group.addTask {
                     var changes = known
                     do {
-                        try await show(&changes, of: source, in: etcd, tags: tags, isJSON: isJSON)
+                        try await show(&changes, of: source, in: etcd, probe: probe, tags: tags, isJSON: isJSON)
                     } catch  where Task.isCancelled || Etcd.isWorthRetrying(error) {}
                     return changes
                 }
@@ -83,11 +83,8 @@ enum Services {
                     return nil
                 }
                 group.addTask {
-                    var (probe, last) = (Etcd.Read(.key(source.keys.start)), 0)
-                    probe.content = .count
                     repeat {
-                        guard let revision = try? await etcd.read(probe).header.revision else { continue }
-                        if revision < exchange(&last, with: revision) { break }
+                        if (try? await probe.findsRestore(in: etcd)) == true { break }
                     } while (try? await Task.sleep(for: pauseBetweenProbes)) != nil
                     return nil
                 }
@@ -102,9 +99,11 @@ enum Services {
     }
 
     private static func show(
-        _ changes: inout InstanceChanges, of source: InstanceSource, in etcd: Etcd, tags: [String], isJSON: Bool
+        _ changes: inout InstanceChanges, of source: InstanceSource, in etcd: Etcd, probe: RestoreProbe,
+        tags: [String], isJSON: Bool
     ) async throws {
         for try await step in etcd.mirror(source.keys) {
+            probe.note(step)
             let found = changes.take(step) { pair in
                 source.instances(in: pair, leftOut: leftOut).filter {
                     Etcd.ServiceInstance.tags($0.tags, include: tags)
