@@ -44,7 +44,9 @@ struct Comparisons {
     private var disputedIndex: UInt64 = 0
     private var wholeIsDue = Int64.min
     private var wholeMayBegin = Int64.min
-    private var wholeFailures: Int64 = 0
+    private var wholeFailures = 0
+    /// Whether a majority agreed on the last new revisions.
+    private var hadMajority = true
     /// Whether the last comparison of the whole store met voters that have compacted elsewhere. The next is of the keys alone.
     private var comparesKeysAlone = false
     /// The voters that agreed last. They are asked early, so that one which is down delays a single comparison.
@@ -144,6 +146,8 @@ struct Comparisons {
         guard verdict != .outvoted || !isJudged(poll) else { return state = .idle }
         undecided = verdict == .agreed ? 0 : undecided + 1
         if verdict == .agreed { revision = max(revision, comparison.span.through) }
+        // The whole store may have been undecided only for lack of them.
+        if !exchange(&hadMajority, with: verdict == .agreed), hadMajority, wholeFailures > 0 { wholeMayBegin = .min }
         if undecided >= Self.attempts { skip(to: comparison.span.through) }
         // The other side may have found a difference in older revisions.
         let accusers = poll.reports.filter { $0.value.opponents?.contains(facts.memberID) == true }.keys
@@ -176,15 +180,13 @@ struct Comparisons {
         let showsNothing = isKeysAlone && (poll.verdict == .agreed || poll.differing.isEmpty)
         let verdict = showsNothing ? .undecided : conclude(comparison, facts, &out)
         comparesKeysAlone = !isKeysAlone && verdict == .undecided && poll.hasOtherBases
-        wholeFailures = verdict == .agreed ? 0 : min(wholeFailures + 1, 10)
+        wholeFailures = verdict == .agreed ? 0 : wholeFailures + 1
         if verdict != .agreed { wholeIsDue = .min }
         if !poll.agreeing.isEmpty || !poll.differing.isEmpty || wholeFailures >= Self.attempts { isUnverified = false }
-        // A dispute is to end soon after the deciding voter is back, however long that took.
-        let doublings = min(wholeFailures, dispute.isOpen ? 1 : .max)
         // What took longer than reading the file was a stall, not work.
         // The first attempts without a verdict are repeated soon: wrong values may be served, or clients refused.
-        let work = (1..<Int64(Self.attempts)).contains(wholeFailures) ? 0 : min(poll.work, facts.maximumRead)
-        wholeMayBegin = facts.now + max((facts.pause << doublings) / 2, work * Self.wholeShare)
+        let work = (1..<Self.attempts).contains(wholeFailures) ? 0 : min(poll.work, facts.maximumRead)
+        wholeMayBegin = facts.now + max(facts.pause / 2, work * Self.wholeShare)
         guard comparison.generation == facts.generation, verdict != .outvoted, !isKeysAlone else { return }
         if poll.isIndependent { out.add(.confirm(revision: comparison.span.through)) }
         if let teacher = lineageSource(among: poll.agreeing, in: poll, facts) {

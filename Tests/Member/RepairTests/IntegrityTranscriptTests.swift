@@ -182,6 +182,14 @@ private struct Scene {
         #expect(scene.pass(seconds: 10) == ["612: dispute []", "612: serve clients"])
     }
 
+    @Test(arguments: [30, 600, 3_600] as [Int64])
+    func aMemberIsJudgedAsSoonAsAMajorityIsBackHoweverLongThatTook(seconds: Int64) {
+        var scene = Scene(.ours(hash: 7), .down, .down, .down)
+        #expect(scene.pass(seconds: seconds) == [])
+        scene.peers = [.ours(hash: 7), .ours(hash: 8), .ours(hash: 8), .ours(hash: 8)]
+        #expect(scene.pass(seconds: 5).last?.hasSuffix(": stop") == true)
+    }
+
     @Test func aDisputeOutlastsARestartAndAMemberOfEtcdMayEndIt() {
         var scene = Scene(.ours(hash: 8), .etcd(hash: 7), opponents: [2])
         #expect(scene.pass(seconds: 10) == ["0: refuse clients", "2: dispute []", "2: serve clients"])
