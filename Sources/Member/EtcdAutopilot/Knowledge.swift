@@ -7,7 +7,7 @@ struct Knowledge {
     private enum State {
         /// The member has not caught up yet, so the last run's record may still wait, and must not be overwritten.
         case restoring
-        case current(savedAt: Int64)
+        case current(savedAt: Int64, retentions: [UInt64: Int64])
     }
 
     /// More records than a leader gets at once from its followers.
@@ -61,9 +61,10 @@ struct Knowledge {
         case .restoring:
             let isReplaying = waiting.first?.record.anchor.map { $0.index <= cluster.committedIndex } ?? false
             guard facts.isCurrent, !isReplaying else { return nil }
-        case .current(let savedAt): guard now >= savedAt + interval else { return nil }
+        case .current(let savedAt, let saved):
+            guard now >= savedAt + interval || retentions != saved else { return nil }
         }
-        state = .current(savedAt: now)
+        state = .current(savedAt: now, retentions: retentions)
         return record(facts.lineage, now: now)
     }
 

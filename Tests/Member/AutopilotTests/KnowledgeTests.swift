@@ -91,6 +91,18 @@ import Testing
         #expect(knowledge.follow(facts, AutopilotPace())?.ages == [.init(revision: 10, milliseconds: 0)])
     }
 
+    @Test func aNewRetentionIsSavedAtOnce() {
+        var facts = MemberAutopilot.Facts(cluster: .init(now: 0, members: []), lineage: Lineage(origin: Lineage.empty))
+        // So that the empty list of members counts as an old one.
+        facts.cluster.committedIndex = 1
+        var knowledge = Knowledge()
+        let first = knowledge.follow(facts, AutopilotPace())
+        let unchanged = knowledge.follow(facts, AutopilotPace())
+        knowledge.retentions[2] = 3_600_000
+        let changed = knowledge.follow(facts, AutopilotPace())
+        #expect(first != nil && unchanged == nil && changed?.retentions.map(\.milliseconds) == [3_600_000])
+    }
+
     @Test func theLargestRecordFitsAndACorruptFileIsIgnored() throws {
         let disk = MemoryDisk()
         try disk.createDirectory("/member")
