@@ -141,6 +141,24 @@ import Testing
         #expect(unused == nil)
     }
 
+    @Test(arguments: [
+        ["/services/db/a": #"{"address":"db.example.org:1"}"#],
+        ["/skydns/etcd/service/db": #"{"host":"db.example.org"}"#],
+        [
+            "/services/db/a": #"{"address":"db.example.org:1"}"#,
+            "/services/db/standby": #"{"address":"10.0.0.9:1","metadata":{"priority":"20"}}"#,
+        ],
+    ])
+    func aServerThatStartsGivesNoAnswerBeforeItHasLookedUpTheHost(pairs: [String: String]) throws {
+        var directory = Directory(nil)
+        for layout in layouts.indices { directory.list(pairs, from: .primary, layout: layout) }
+        #expect(try directory.ask("db.service.etcd", "A").summary.hasPrefix("SERVFAIL"))
+        #expect(try directory.ask("db.service.etcd", "SRV").summary.hasPrefix("NOERROR"))
+        let due = directory[.primary].catalog.hosts.takeDue(at: .now)
+        _ = directory[.primary].catalog.hosts.found([IPAddress("10.0.0.1")!], for: try #require(due), at: .now)
+        #expect(try directory.ask("db.service.etcd", "A").summary.hasSuffix("A 10.0.0.1"))
+    }
+
     @Test func addressesOutlastAFailingResolverForAWhile() throws {
         var hosts = HostTable()
         let (name, start) = (try #require(DNSName("db.example")), ContinuousClock.now)

@@ -51,6 +51,7 @@ struct Directory: Sendable {
         if step.endsListing {
             self[origin].catalog.endListing(layout: layout)
             self[origin].freshness.listed(layout: layout)
+            self[origin].catalog.hosts.isLoading = !self[origin].isLoaded
         }
         return flaws
     }

@@ -15,6 +15,7 @@ struct HostTable: Sendable {
     private typealias Queue = ArraySlice<(name: DNSName, due: ContinuousClock.Instant)>
 
     private struct Host {
+        var isOfFirstListing: Bool
         var instances = 0
         var addresses: [IPAddress]?
         var answeredAt: ContinuousClock.Instant?
@@ -28,12 +29,18 @@ struct HostTable: Sendable {
     private var failing: Queue = []
     private var retried: Set<DNSName> = []
 
+    /// Until the first listing is complete.
+    var isLoading = true
+
+    /// Whether other servers know its addresses, and this one has not asked since its start.
+    func isAwaited(_ name: DNSName) -> Bool { hosts[name].map { $0.isOfFirstListing && $0.addresses == nil } ?? false }
+
     /// Only a lookup of the name itself takes its addresses away: that it is late says nothing about them.
     func addresses(of name: DNSName) -> [IPAddress] { hosts[name]?.addresses ?? [] }
 
     mutating func count(_ name: DNSName, _ change: Int) {
         if hosts[name] == nil { unknown.append(name) }
-        hosts[name, default: Host()].instances += change
+        hosts[name, default: Host(isOfFirstListing: isLoading)].instances += change
     }
 
     /// A name that must be given to ``found(_:for:at:)``.

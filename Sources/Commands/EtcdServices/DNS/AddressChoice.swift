@@ -12,6 +12,10 @@ struct AddressChoice {
     private var seen: Set<IPAddress> = []
     private var followed: Set<DNSName> = []
     private var (isIncomplete, knowsAny) = (false, false)
+    /// See ``HostTable/isAwaited(_:)``.
+    private var awaitsLookup = false
+    /// Whether there is no answer yet. A client then asks the next server, which it would not do after an empty one.
+    var isEarly: Bool { awaitsLookup && found.isEmpty }
     /// Whether there are host names, and none has a known address of either family.
     var isUnknown: Bool { isIncomplete && !knowsAny }
 
@@ -51,6 +55,7 @@ struct AddressChoice {
         guard let name = host.relative(to: domain) else {
             let addresses = directory[origin].catalog.hosts.addresses(of: host)
             if addresses.isEmpty { isIncomplete = true }
+            if directory[origin].catalog.hosts.isAwaited(host) { awaitsLookup = true }
             for address in addresses { add(address) }
             return
         }

@@ -104,7 +104,7 @@ struct Zone: Sendable {
             let plain = found?.node == nil ? Zone.plainForm(of: name) : nil
             if let plain { found = directory.find(plain, asTag: !plain.parent.isRoot) }
             guard let found else {
-                (response.code, response.remark, response.isAuthoritative) = (.servFail, .notReady, false)
+                failAsNotReady()
                 return nil
             }
             if found.node == nil, !name.isRoot, !Zone.mayHaveServiceForms(below: name) { response.code = .nxDomain }
@@ -112,6 +112,12 @@ struct Zone: Sendable {
                 response.remark = response.code == .nxDomain ? .staleNXDomain : .staleAnswer
             }
             guard let node = found.node else { return nil }
+            let wantsAddresses = type == .a || type == .aaaa || type == .any
+            var choice = wantsAddresses ? choose(node.healthy, of: found.origin, from: directory) : nil
+            guard choice?.isEarly != true else {
+                failAsNotReady()
+                return nil
+            }
             // A lone host name without a port is how SkyDNS writes an alias. It is one for every type (RFC 1034, 3.6.2), which the apex
             // and the forms for SRV records cannot be.
             let mayBeAlias = !name.isRoot && plain == nil
@@ -120,24 +126,24 @@ struct Zone: Sendable {
             {
                 return (host, zone.ttl, node.healthy[0], found.origin)
             }
-            switch type {
-            case .srv: addServices(node)
-            case .a, .aaaa, .any:
-                var choice = choose(node.healthy, of: found.origin, from: directory)
-                if choice.isUnknown {
-                    let literal = node.healthy.filter { $0.ipAddress != nil }
-                    if !literal.isEmpty {
-                        choice = choose(literal, of: found.origin, from: directory)
-                    } else if mayBeAlias, let one = rotated(node.healthy).first, case .name(let host) = one.host {
-                        // The client's resolver may know better. It must not cache an alias that stands beside SRV records.
-                        return (host, 0, one, found.origin)
-                    }
+            if choice?.isUnknown == true {
+                let literal = node.healthy.filter { $0.ipAddress != nil }
+                if !literal.isEmpty {
+                    choice = choose(literal, of: found.origin, from: directory)
+                } else if mayBeAlias, let one = rotated(node.healthy).first, case .name(let host) = one.host {
+                    // The client's resolver may know better. It must not cache an alias that stands beside SRV records.
+                    return (host, 0, one, found.origin)
                 }
-                add(choice)
-                if type == .any, response.code == .noError, response.count(in: .answer) == 0 { addServices(node) }
-            default: break
+            }
+            if let choice { add(choice) }
+            if type == .srv || type == .any && response.code == .noError && response.count(in: .answer) == 0 {
+                addServices(node)
             }
             return nil
+        }
+
+        private mutating func failAsNotReady() {
+            (response.code, response.remark, response.isAuthoritative) = (.servFail, .notReady, false)
         }
 
         /// Those of the best rank come first, in a random rotation.

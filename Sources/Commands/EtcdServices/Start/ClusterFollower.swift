@@ -15,7 +15,7 @@ struct ClusterFollower: Sendable {
 
     /// Never returns. Its reads also let the client notice a frozen member, and move the watches away from it.
     func run() async {
-        let probe = RestoreProbe(reading: layouts[0].root)
+        let probe = RestoreProbe(reading: Etcd.Bytes(layouts[0].root))
         var followers = layouts.indices.map { index in Task { await follow(index, probe) } }
         let observer = Task { await reportLostConnections() }
         defer { for task in followers + [observer] { task.cancel() } }
