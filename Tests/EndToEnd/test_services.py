@@ -395,10 +395,14 @@ def test_the_newer_of_two_registrars_keeps_an_id(start, member, directory, addre
     first = checked(start, member, directory / "first", "--ttl=600")
     second = checked(start, member, directory / "second", "--ttl=600", address=address)
     first.says(f"the ID one is taken by another registrar, for {address}")
+    (directory / "first").unlink()
+    wait_until(lambda: "unhealthy" in run(member, "services", "--all").stdout, "the older one's check to fail")
+    (directory / "first").touch()
+    first.says("is taken", 2)
     assert second.ends(signal.SIGTERM) == 0
     first.says(": registered", 2)
     checked(start, member, directory / "third", "--ttl=600", address=address)
-    first.says("is taken", 2)
+    first.says("is taken", 3)
     before = stored(member)
     assert first.ends(signal.SIGTERM) == 0
     assert stored(member) == before != {}
@@ -469,6 +473,27 @@ def test_the_first_process_of_a_container_reaps_orphans(start, member, directory
         for orphan in $(cat {directory}/child; sleep 0.1 & echo $!); do while kill -0 $orphan; do sleep 0.05; done; done
         exit 7"""
     assert start(*isolated, *control(member, "register", "web", "10.0.0.1:80", check, "--", "sh", "-c", script)).ends() == 7
+
+
+def test_a_key_that_is_written_during_the_drain_goes_unless_it_is_a_successors(start, member, directory):
+    old = checked(start, member, directory / "old", "--drain=1h")
+    old.process.send_signal(signal.SIGTERM)
+    old.says("draining")
+    run(member, "put", "/services/web/one", '{"address":"10.0.0.1:80"}')
+    wait_until(lambda: not run(member, "services").stdout, "the key to go again")
+    new = checked(start, member, directory / "new")
+    assert old.ends(signal.SIGTERM) == 0
+    assert "10.0.0.1:80" in run(member, "services").stdout and new.log.read_text().count(": registered") == 1
+
+
+@pytest.mark.parametrize("alarm", ["NOSPACE", "CORRUPT"])
+def test_a_first_registration_waits_for_the_end_of_an_alarm(start, member, alarm):
+    own = member.ask("Maintenance.Status").header.member_id
+    member.ask("Maintenance.Alarm", action="ACTIVATE", memberID=own, alarm=alarm)
+    register = start(*control(member, "register", "web", "10.0.0.1:80"))
+    register.says("etcdserver: ")
+    member.ask("Maintenance.Alarm", action="DEACTIVATE", memberID=own, alarm=alarm)
+    register.says(": registered")
 
 
 def test_the_drain_waits_until_the_key_is_gone(start, member):

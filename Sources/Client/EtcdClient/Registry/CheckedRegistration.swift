@@ -69,15 +69,18 @@ extension Etcd.ServiceRegistry {
         if let failure { throw failure }
     }
 
-    /// Shows a deregistered instance as draining, and returns after `time` or when the task is cancelled.
+    /// Shows a deregistered instance as draining and keeps its key away. Returns after `time` or when the task is cancelled.
     package func drain(_ instance: Etcd.ServiceInstance, for time: Duration, lease duration: Duration) async {
         guard time > .zero, !Task.isCancelled else { return }
         let showing = etcd.spawn {
             _ = try? await etcd.registry(layout.unhealthy).keepRegistered(instance.saying("draining"), for: duration)
         }
+        let key = OwnedKey(of: instance, in: self, for: duration)
+        key.wish.set(.vacated)
+        let guarding = etcd.spawn { _ = try? await key.run() }
         try? await etcd.sleep(for: time)
-        showing.cancel()
-        await showing.value
+        for task in [showing, guarding] { task.cancel() }
+        for task in [showing, guarding] { await task.value }
     }
 
     private static func untilCancelled(_ key: OwnedKey) async throws {

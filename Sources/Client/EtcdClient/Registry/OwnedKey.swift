@@ -31,11 +31,12 @@ struct Rivalry {
 
     private var isFirst = true
     private var overruled: [LeaseID] = []
+    /// The lease of the registrar that it has last yielded to.
+    var newer: LeaseID?
 
     func yields(to lease: LeaseID) -> Bool { overruled.contains(lease) }
 
-    /// Whom it has yielded to stays the newer one.
-    mutating func wishChanged() { isFirst = true }
+    mutating func wishChanged() { (isFirst, overruled) = (true, newer.map { [$0] } ?? []) }
 
     /// - Parameter lease: the lease of another registrar that the key had.
     mutating func corrected(_ lease: LeaseID?) {
@@ -48,6 +49,8 @@ struct Rivalry {
 final class OwnedKey: Sendable {
     enum Wish: Equatable {
         case undecided, absent
+        /// Absent, unless another registrar has it.
+        case vacated
         case present(Bytes)
     }
 
@@ -175,8 +178,8 @@ final class OwnedKey: Sendable {
             retireLease()
             return true
         }
-        guard Etcd.isWorthRetrying(error) || EtcdError.noSpace ~= error || state.withLock({ $0.wasEverRegistered })
-        else { return false }
+        let isAlarm = EtcdError.noSpace ~= error || (error as? EtcdError)?.code == .dataLoss
+        guard Etcd.isWorthRetrying(error) || isAlarm || state.withLock({ $0.wasEverRegistered }) else { return false }
         tell(.writeFailed(reason: (error as? EtcdError)?.reasonOfSilence ?? "\(error)"))
         return true
     }
@@ -190,7 +193,7 @@ final class OwnedKey: Sendable {
         let found = listing == nil ? state.withLock { $0.written } : listing?.first
         let foreign = foreignLease(of: found)
         if let found, let foreign, state.withLock({ $0.rivalry.yields(to: foreign) }) {
-            state.withLock { $0.isRegistered = false }
+            state.withLock { ($0.isRegistered, $0.rivalry.newer) = (false, foreign) }
             let address = layout.decode(instance.service, found).first?.address ?? "an unknown address"
             tell(.writeFailed(reason: "the ID \(instance.id) is taken by another registrar, for \(address)"))
             return listing?.header.revision
@@ -233,7 +236,7 @@ final class OwnedKey: Sendable {
     /// This instance's check says nothing about one that another registrar has at another address.
     private func isAnothers(_ pair: KeyValue) -> Bool {
         guard let lease = rival(pair.lease) else { return false }
-        return state.withLock { $0.rivalry.yields(to: lease) }
+        return wish.value == .vacated || state.withLock { $0.rivalry.yields(to: lease) }
             || layout.decode(instance.service, pair).contains { $0.address != instance.address }
     }
 
