@@ -632,6 +632,6 @@ def test_no_damage_to_any_file_gives_a_wrong_restore(backing_up, member_with, ur
 ])
 def test_what_cannot_be_restored_is_refused(directory, flags, message):
     assert message in utl("backup", "restore", f"file://{directory}", "--data-dir", directory / "data", *flags).stderr
-    assert (directory / "data/member").is_file() == ("no backup" not in message)
+    assert (directory / "data/member").is_file() == (flags not in ([], ["--follow"]))
     assert "no backup" in utl("backup", "restore", f"file://{directory}", "--data-dir", directory / "data").stderr
     assert not list(directory.glob("*/*"))

@@ -85,6 +85,40 @@ def test_a_kept_moment_outlasts_its_timeline(backing_up, member_with, url, direc
     assert "no moment is kept" in utl("backup", "restore", url, "--kept", "v1.2", "--dry-run").stderr
 
 
+def test_verify_misses_a_kept_moment_that_was_not_deleted(backing_up, url, directory):
+    member, verify = backing_up(), ["backup", "verify", url, "--scratch-dir", directory]
+    succeeds("backup", "keep", url, "lost", "--scratch-dir", directory)
+    typed(member, "put a b", "backup base")
+    shutil.rmtree(directory / "backup/kept")
+    assert "the moment kept as lost is gone" in utl(*verify).stdout
+    utl("backup", "delete", url, "--kept", "lost")
+    succeeds(*verify)
+
+
+def test_a_restored_file_is_no_larger_than_what_it_holds(backing_up, member_with, url):
+    member = backing_up()
+    for _ in range(40):
+        revision = ask(member, "KV.Put", key=b"k", value=b"v" * 200_000).header.revision
+    ask(member, "KV.Compact", revision=revision, physical=True)
+    member.stop()
+    restored = member_with()
+    succeeds("backup", "restore", url, "--data-dir", restored.data_dir)
+    assert ask(restored.start(), "Maintenance.Status").dbSize < 2_000_000
+    assert keys(restored) == {b"k": b"v" * 200_000}
+
+
+def test_a_dry_run_names_no_revision_that_it_does_not_know(backing_up, url, directory):
+    member = backing_up()
+    (directory / "backup/.incomplete").rename(directory / "away")
+    revisions = [ask(member, "KV.Put", key=b"k").header.revision for _ in range(8)]
+    ask(member, "Maintenance.Defragment")
+    member.kill()
+    (directory / "away").rename(directory / "backup/.incomplete")
+    backed_up(member.start())
+    assert "only a restore can find" in utl("backup", "restore", url, "--at-revision", revisions[2], "--dry-run").stderr
+    assert f"at revision {revisions[-1]} " in succeeds("backup", "restore", url, "--dry-run")
+
+
 def test_the_list_of_changes_leads_to_the_moment(backing_up, url):
     member = backing_up()
     typed(member, "put app/a secret", "put other\x1b[2J secret", "del absent", "user add ann:secret")

@@ -9,6 +9,10 @@ extension BackupArchive {
     private static let keptFolder = "kept/"
     /// Leaves room in an object's name.
     private static let maximumNameLength = 100
+    /// Marks a name whose moment an operator has deleted.
+    private static let marker = "deleted"
+    /// How many names a base records: a daily moment for years, in at most 100 kB.
+    static let recordedNames = 1_000
 
     private static func isName(_ name: String) -> Bool {
         (1...maximumNameLength).contains(name.utf8.count) && name.first != "."
@@ -26,16 +30,20 @@ extension BackupArchive {
         return archive
     }
 
-    package func keptNames() throws -> [String] {
-        var names: [String] = []
+    package func keptNames() throws -> [String] { try keptMoments(expecting: []).present }
+
+    /// The names that are there, and those of `expected` that are gone although no operator has deleted them.
+    package func keptMoments(expecting expected: [String]) throws -> (present: [String], lost: [String]) {
+        var (names, lost): ([String], Set<String>) = ([], Set(expected.filter(Self.isName)))
         var after: String?
         while true {
             let page = try store.list(prefix: Self.keptFolder, after: after, limit: ObjectPage.limit)
             for parts in page.objects.map({ $0.name.split(separator: "/", maxSplits: 2).map(String.init) }) {
-                guard parts.count == 3, Self.isName(parts[1]), BackupLine.number(of: parts[2]) != nil else { continue }
-                if parts[1] != names.last { names.append(parts[1]) }
+                guard parts.count == 3, Self.isName(parts[1]) else { continue }
+                if parts[2] == Self.marker { lost.remove(parts[1]) }
+                if BackupLine.number(of: parts[2]) != nil, parts[1] != names.last { names.append(parts[1]) }
             }
-            guard page.hasMore, let last = page.objects.last else { return names }
+            guard page.hasMore, let last = page.objects.last else { return (names, lost.subtracting(names).sorted()) }
             after = last.name
         }
     }
@@ -93,6 +101,8 @@ extension BackupArchive {
                 _ = try archive.create(.info(.init(info.end)), of: line, info)
                 try archive.record(start: info.end.index, of: line)
             }
+            // A user who may not delete leaves it, and only this moment's loss would then go unnoticed.
+            try? archive.store.delete(Self.marker)
             return info.end
         } catch {
             _ = try? archive.clear(line.number, keepsMarker: false)
@@ -100,7 +110,9 @@ extension BackupArchive {
         }
     }
 
+    /// Also for a moment that is lost, which is then missed no more.
     package func deleteKept(_ name: String) throws {
+        _ = try Self.isCreated(folder(of: name).store.create(Self.marker, []))
         let archive = try kept(name)
         for number in try archive.lineNumbers() { _ = try archive.clear(number, keepsMarker: false) }
     }

@@ -22,6 +22,8 @@ package struct SnapshotRestoration {
     package var revisionBump: Int64 = 0
     /// The store's revision, if the caller knows it. A compaction may have dropped the changes that show it.
     package var knownRevision: Int64 = 0
+    /// If set, a database with much free space is defragmented, provided that this many bytes stay free on the disk.
+    package var defragmentationReserve: Int?
     /// How names among the peer URLs are resolved.
     package var comparison = URLComparison()
     /// Called with the bytes copied so far and the total.
@@ -207,5 +209,9 @@ package struct SnapshotRestoration {
         // A matching checksum says only that the file is as it was saved. No member starts from a history with gaps,
         // unless a raised revision has just made it count as compacted.
         try Store.checkHistory(in: backend)
+        guard let reserve = defragmentationReserve,
+            try disk.freeBytes(parentDirectory(of: path)) - reserve >= backend.sizeInUse
+        else { return }
+        try backend.defragment(ifItFrees: backend.fileSize / 10)
     }
 }

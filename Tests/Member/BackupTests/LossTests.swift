@@ -143,6 +143,42 @@ import Testing
         #expect((standby.doubt != nil) == goesFurther)
     }
 
+    @Test(arguments: [false, true]) func aKeptMomentMayBeDeletedButMustNotVanish(isDeleted: Bool) throws {
+        if isDeleted { try site.archive.deleteKept("k") }
+        _ = site.archive.perform(.publish(position.line, save(12, in: position.line)))
+        for name in names("kept/k/0") { cause(.removed, to: name) }
+        #expect(complains() == !isDeleted)
+        _ = site.archive.perform(.publish(position.line, save(13, in: position.line)))
+        #expect(complains() == !isDeleted, "a later base has forgotten it")
+        #expect(throws: BackupError.self) { try site.archive.deleteKept("k") }
+        #expect(!complains())
+    }
+
+    /// A writer that is busy adds a file to its line before it finds that gone.
+    @Test(arguments: [false, true]) func aStoreThatIsEmptiedUnderItsWriterIsNoNewOne(isBusy: Bool) throws {
+        let (site, emptied) = (Site(), Site.emptySnapshot)
+        let member = site.member(leads: true)
+        func publish() throws -> Shipper.Position {
+            let position = try #require(member.shipper.position)
+            var base = position.line.header(for: .info(.init(position.end)), writer: 0)
+            (base.end, base.first, base.databaseHash) = (position.end, position.end.index + 1, emptied)
+            site.store.objects[position.line.name(of: .database(.init(base.end)))] = emptied
+            _ = site.archive.perform(.publish(position.line, base))
+            site.run(2, member)
+            return position
+        }
+        site.apply("a", on: member)
+        site.run(2, member)
+        _ = try publish()
+        site.store.objects = [:]
+        if isBusy { site.apply("b", on: member) }
+        site.run(70, member)
+        let line = try publish().line
+        var scrub = Scrub()
+        for _ in 1...2 { _ = scrub.pass(over: site.archive, own: line, without: [], cutoff: -1) }
+        #expect(line.number == 2 && scrub.holes == 1)
+    }
+
     @Test func aLineMayBeDeletedButMustNotVanish() throws {
         _ = try site.archive.remove(1)
         #expect(!complains())

@@ -171,10 +171,13 @@ struct RestoreBackup {
         }
         if invocation[Self.dryRun] {
             let (restoration, number) = try plan()
-            let (moment, base) = try restoration.rehearse()
+            let (moment, base, hasRevision) = try restoration.rehearse()
+            let place =
+                hasRevision
+                ? "\(moment)" : "an unrecorded revision (index \(moment.index), \(GoTime.text(moment.time)))"
             line.finish()
             return StandardOutput.write(
-                "would restore timeline \(number) at \(moment), from the base snapshot at \(base.end) and "
+                "would restore timeline \(number) at \(place), from the base snapshot at \(base.end) and "
                     + "\(moment.index - base.end.index) entries\n")
         }
         if !directory.hasMember { try requireBackup() }
@@ -202,9 +205,10 @@ struct RestoreBackup {
     /// Start scripts try a restore before there has ever been a backup, and then start a new member.
     func requireBackup() throws {
         guard !invocation.has(BackupOptions.kept) else { return }
-        if BackupArchive.isUncreated(url: invocation.arguments[0]) { try directory.release() }
+        let mayBeFirstStart = target == .newest && line == nil
+        if mayBeFirstStart, BackupArchive.isUncreated(url: invocation.arguments[0]) { try directory.release() }
         guard try archive.lineNumbers().isEmpty else { return }
-        if try archive.keptNames().isEmpty { try directory.release() }
+        if mayBeFirstStart, try archive.keptNames().isEmpty { try directory.release() }
         throw BackupError.refused("there is no backup at this URL")
     }
 
@@ -230,6 +234,7 @@ struct RestoreBackup {
             invocation.has(Self.bump)
             ? Int64(clamping: invocation[Self.bump]) : BackupRestoration.bump(from: moment.revision, highest: highest)
         var member = member
+        member.reserve = reserve.bytes
         let staged = try member.write(
             from: database, origin: line.origin, moment: moment, bump: bump, scratch: scratch, on: OwnerKeepingDisk())
         try directory.install(staged)

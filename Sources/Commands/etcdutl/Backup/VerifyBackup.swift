@@ -57,6 +57,7 @@ enum VerifyBackup {
         var isTip: Bool
         var name: String?
         var hasLostParent: Bool
+        var lostMoments: [String]
 
         var label: String { name.map { "kept as \($0)" } ?? "timeline \(contents.line.number)" }
     }
@@ -74,8 +75,11 @@ enum VerifyBackup {
                 let needsParent = number == nil && $0.bases.first?.previousBase?.index == 0
                 let isOrphan =
                     try needsParent && $0.lacksParent(among: lines) && archive.lacksLine(before: $0.line.number)
+                let isTip = tips.contains($0.line)
+                let expected = isTip && number == nil ? $0.bases.last?.keptNames ?? [] : []
                 return Part(
-                    archive: archive, contents: $0, isTip: tips.contains($0.line), name: name, hasLostParent: isOrphan)
+                    archive: archive, contents: $0, isTip: isTip, name: name, hasLostParent: isOrphan,
+                    lostMoments: expected.isEmpty ? [] : try archive.keptMoments(expecting: expected).lost)
             }
         }
         let isNamed = invocation.has(BackupOptions.kept)
@@ -115,6 +119,9 @@ enum VerifyBackup {
             }
             if part.hasLostParent {
                 problems.append("the timeline before it is gone, but has neither expired nor been deleted")
+            }
+            problems += part.lostMoments.map {
+                "the moment kept as \($0) is gone; if that is meant, run `etcdutl backup delete URL --kept \($0)`"
             }
             guard part.isTip, let oldest, let end = result.end else { return }
             if end.time < oldest { problems.append("its newest change is older than --max-age") }

@@ -58,6 +58,9 @@ package struct BackupHeader: Equatable, Sendable {
     package var previousBase: BackupFile.Base?
     /// Of a base: a later one was there when it was published.
     package var isLate = false
+    /// Of a base: the moments that were kept when it was published, and those that were missed. What removes old objects takes all
+    /// of a kept moment at once.
+    package var keptNames: [String] = []
 
     package init() {}
 
@@ -124,6 +127,7 @@ package struct BackupHeader: Equatable, Sendable {
             writer.int64(29, previousBase.milliseconds)
         }
         writer.bool(30, isLate)
+        for name in keptNames { writer.string(31, name) }
         return writer.bytes
     }
 
@@ -165,6 +169,7 @@ package struct BackupHeader: Equatable, Sendable {
                 let milliseconds = try reader.int64(tag)
                 previousBase?.milliseconds = milliseconds
             case 30: isLate = try reader.bool(tag)
+            case 31: keptNames.append(String(decoding: try reader.bytes(tag), as: UTF8.self))
             default: try reader.skip(tag)
             }
         }

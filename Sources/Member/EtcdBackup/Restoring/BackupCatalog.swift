@@ -48,8 +48,10 @@ package struct LineContents {
     /// Whether it has bases and none can be read, as without its key. Where it ends is then unknown.
     package var isUnreadable: Bool { bases.isEmpty && !files.bases.isEmpty }
 
-    /// Whether it is known to have had a base: no files are merged before the first.
-    package var hasHadBase: Bool { !files.bases.isEmpty || !files.merged.isEmpty || !files.starts.isEmpty }
+    /// Whether it is known to have had a base: no files are merged before the first. One that has lost even its opening counts too.
+    package var hasHadBase: Bool {
+        !files.bases.isEmpty || !files.merged.isEmpty || !files.starts.isEmpty || files.sizes[.line] == nil
+    }
 
     /// Whether it had a base before its oldest usable one, and no expiry has recorded its removal.
     package var hasLostStart: Bool {

@@ -67,9 +67,9 @@ package struct BackupRestoration {
         }
     }
 
-    /// Reads and checks all that a restore would, and writes nothing. Returns where it would end; after a restart of the cluster's
-    /// only member, the revision and the index may be approximate.
-    package func rehearse() throws -> (moment: Moment, base: BackupHeader) {
+    /// Reads and checks all that a restore would, and writes nothing. Returns where it would end. A member that restarts knows no
+    /// revisions for the entries that it had applied before; among those, only a replay tells the revision.
+    package func rehearse() throws -> (moment: Moment, base: BackupHeader, hasRevision: Bool) {
         let base = try newestUsableBase { base, total in
             var done = 0
             try archive.readDatabase(base, of: line) {
@@ -77,11 +77,19 @@ package struct BackupRestoration {
                 try progress(done, total.all)
             }
         }
-        var moment = base.end
-        try walk(from: base, through: .max, at: { moment }) {
-            moment = Moment(index: $0.index, revision: max(moment.revision, $0.revision), time: $0.time)
+        var (moment, hasRevision) = (base.end, true)
+        let walked = Result {
+            try walk(from: base, through: .max, at: { moment }) {
+                moment = Moment(index: $0.index, revision: max(moment.revision, $0.revision), time: $0.time)
+                hasRevision = $0.revision > 0 || hasRevision && !$0.changesState
+            }
         }
-        return (moment, base)
+        if !hasRevision, case .revision = target {
+            throw BackupError.refused(
+                "only a restore can find \(target.text): its writer had restarted; run it without --dry-run")
+        }
+        try walked.get()
+        return (moment, base, hasRevision)
     }
 
     private func bytes(from base: BackupHeader) -> (base: Int, all: Int) {
@@ -143,6 +151,8 @@ package struct BackupRestoration {
 package struct RestoredMember {
     package var configuration: MemberConfiguration
     package var comparison = URLComparison()
+    /// The bytes that stay free on the disk.
+    package var reserve = 0
 
     package init(_ configuration: MemberConfiguration) { self.configuration = configuration }
 
@@ -160,6 +170,8 @@ package struct RestoredMember {
         var restoration = SnapshotRestoration(snapshot: database)
         (restoration.checksIntegrity, restoration.revisionBump, restoration.comparison) = (false, bump, comparison)
         restoration.knownRevision = moment.revision
+        // No defragmentation is in the log, so a replayed file is as large as the cluster's has ever been, perhaps beyond its quota.
+        restoration.defragmentationReserve = reserve
         try restoration.restore(staged, on: disk)
         var mark = RestoreMark(clusterID: origin.clusterID)
         mark.place = Fork(lineID: origin.lineID, index: moment.index)

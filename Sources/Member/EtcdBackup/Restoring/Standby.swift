@@ -189,6 +189,7 @@ package final class Standby {
         do {
             let (replay, base) = try restoration.replay(to: path, on: disk)
             header = base
+            header.keptNames = []
             (header.end, header.first) = (replay.moment, replay.moment.index + 1)
             header.history = restoration.contents.end.last.history
         }

@@ -11,6 +11,8 @@ package struct Scrub: Sendable {
     private var audits: [UInt64: LogAudit] = [:]
     /// The folders whose first moments are lost. Like a hole, that takes two passes to show, since they may be expiring.
     private var (suspected, lost): (Set<String>, Set<String>) = ([], [])
+    /// The kept moments of the last pass, with the lost ones.
+    private var keptNames: [String] = []
     private var (passes, failures) = (0, 0)
     private var left = Scrub.allowance
     private var notes: [BackupNote] = []
@@ -45,10 +47,13 @@ package struct Scrub: Sendable {
                 }
             }
             var folders = lines.map { ("timeline \($0.line.number)", $0) }
-            for name in try archive.keptNames() {
+            let kept = try archive.keptMoments(expecting: keptNames + (lines.last?.bases.last?.keptNames ?? []))
+            keptNames = kept.lost + kept.present
+            for name in kept.present {
                 folders += try BackupCatalog(archive.folder(of: name)).lines.map { ("the moment kept as \(name)", $0) }
             }
             var found = Set(folders.filter { Self.hasLostFirstBase($1, cutoff: cutoff) }.map(\.0))
+            found.formUnion(kept.lost.map { "the moment kept as \($0)" })
             for orphan in lines where orphan.line.opening.elapsed > cutoff && orphan.lacksParent(among: lines) {
                 let number = orphan.line.number
                 if try archive.lacksLine(before: number) { found.insert("the parent of timeline \(number)") }

@@ -86,6 +86,8 @@ package struct Shipper {
     private var surveyedAt: Int64 = 0
     /// Without `current`: the furthest line through whose end the member has passed.
     private var parent: LineEnd?
+    /// The last line with a base that the member has continued.
+    private var restorable: LineEnd?
     /// That of the line which is continued, or else of the parent.
     private var odometer = Odometer()
     /// Since when the store has answered and had no line to continue.
@@ -231,12 +233,16 @@ package struct Shipper {
         }
         guard survey.isConfirmed else { return .confirm }
         isAfterGap = mayBeOurs
-        var line = continuation.opening(number: survey.next, id: random(), clusterID: clusterID, suffix: suffix)
+        // A line that has vanished stays the parent, so that its loss shows.
+        let lost = restorable.flatMap { end in survey.ends.contains { $0.line == end.line } ? nil : end }
+        let number = min(max(survey.next, (lost?.line.number ?? 0) + 1), BackupLine.largestNumber)
+        var line = continuation.opening(number: number, id: random(), clusterID: clusterID, suffix: suffix)
+        let before = parent ?? lost
         line.opening.restoredFrom = restoredFrom?.clusterID ?? 0
         line.opening.parent =
-            parent.map { Fork(lineID: $0.line.opening.lineID, index: $0.end.index) } ?? continuation.forcedFork(
+            before.map { Fork(lineID: $0.line.opening.lineID, index: $0.end.index) } ?? continuation.forcedFork(
                 from: own) ?? restoredFrom?.place
-        line.opening.elapsed = parent == nil ? 0 : odometer.reading(at: now)
+        line.opening.elapsed = before == nil ? 0 : odometer.reading(at: now)
         unreadable = own.last.flatMap { $0.head == nil && $0.line.opening.suffix == suffix ? $0.line.number : nil }
         return .store(.begin(line))
     }
@@ -271,6 +277,7 @@ package struct Shipper {
             guard isFresh(now) else { return mustLook = true }
             invariant(current?.end.index == header.first - 1, "a log file does not follow the line's end")
             current?.head = header
+            if current?.hasBase == true { restorable = current }
             odometer = Odometer(reading: header.elapsed, seenAt: startedAt)
             knownAt = startedAt
             if current?.hasBase == true { markSafe(header.end, now) }
@@ -288,6 +295,7 @@ package struct Shipper {
         if hasMoved, end.head?.writer != continuation.writer { holdsDuty = false }
         if hasMoved { odometer = Odometer(reading: end.last.elapsed, seenAt: now) }
         parent = nil
+        if end.hasBase { restorable = end }
         (current, knownAt, justRead, mustLook) = (end, readAt, (hasMoved, readAt), false)
         (survey, strandedSince, restsAt, lookedAt) = (nil, nil, nil, now)
         if end.hasBase { markSafe(end.end, now) } else { journal.markSafe(nil, now: now) }
