@@ -146,8 +146,12 @@ struct Comparisons {
         guard verdict != .outvoted || !isJudged(poll) else { return state = .idle }
         undecided = verdict == .agreed ? 0 : undecided + 1
         if verdict == .agreed { revision = max(revision, comparison.span.through) }
-        // The whole store may have been undecided only for lack of them.
-        if !exchange(&hadMajority, with: verdict == .agreed), hadMajority, wholeFailures > 0 { wholeMayBegin = .min }
+        if verdict != .agreed {
+            hadMajority = false
+        } else if whole == nil, !exchange(&hadMajority, with: true), wholeFailures > 0 {
+            // The whole store may have been undecided only for lack of them.
+            wholeMayBegin = .min
+        }
         if undecided >= Self.attempts { skip(to: comparison.span.through) }
         // The other side may have found a difference in older revisions.
         let accusers = poll.reports.filter { $0.value.opponents?.contains(facts.memberID) == true }.keys

@@ -106,9 +106,15 @@ struct HashPoll {
 
     func vote(of member: UInt64) -> HistoryReport.Vote? {
         if let report = reports[member] { return own.vote(of: report) }
-        guard let hash = hashes[member], HistoryDigest(base: hash.compactRevision, hash: hash.hash) == own.digest
+        guard let hash = hashes[member], HistoryDigest(base: hash.compactRevision, hash: hash.hash) == own.digest,
+            !differsBeyondKeys
         else { return nil }
         return .same
+    }
+
+    /// etcd's hash covers only keys, so it would confirm both sides of such a difference.
+    private var differsBeyondKeys: Bool {
+        reports.values.contains { ($0.digest ?? own.digest) == own.digest && own.vote(of: $0)?.isBeyondKeys == true }
     }
 
     var agreeing: [UInt64] { voters.filter { vote(of: $0) == .same } }

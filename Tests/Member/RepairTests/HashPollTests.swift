@@ -14,7 +14,7 @@ import Testing
     }
 
     private func verdict(_ answers: [Integrity.Result], isVoter: Bool = true) -> HistoryVerdict {
-        var facts = Integrity.Facts(memberID: 100, position: Self.report())
+        var facts = Integrity.Facts(memberID: 100, position: Self.report(records: 1))
         facts.isVoter = isVoter
         facts.otherVoters = answers.indices.map { UInt64($0 + 1) }
         var (poll, out) = (HashPoll(facts), Outbox())
@@ -52,20 +52,22 @@ import Testing
         }
     }
 
-    /// A letter for each other voter: `=` has this history, `a` and `b` have others, `-` is silent, and `e` and `x` are members of etcd
-    /// with this hash and another.
+    /// A letter for each other voter: `=` has this history, `a` and `b` have others, `r` has other records, `-` is silent, and `e` and `x`
+    /// are members of etcd with this hash and another.
     @Test(arguments: [
         ("=-", true, HistoryVerdict.agreed), ("a=", true, .agreed), ("aa", true, .outvoted), ("a-", true, .undecided),
         ("ab", true, .undecided), ("--", true, .undecided), ("a", true, .undecided), ("=", true, .agreed),
         ("aa=", true, .undecided), ("==a", true, .agreed), ("aaa", true, .outvoted), ("=---", true, .undecided),
         ("aaa=", true, .outvoted), ("aab-", true, .undecided), ("a", false, .outvoted), ("a=-", false, .undecided),
         ("aa=", false, .outvoted), ("==a", false, .agreed), ("ae", true, .agreed), ("xx", true, .undecided),
+        ("re", true, .undecided), ("r=", true, .agreed), ("rr", true, .outvoted), ("r=ee", true, .undecided),
     ])
     func oneMajorityDecidesBothWays(voters: String, isVoter: Bool, expected: HistoryVerdict) {
         let answers = voters.map { letter -> Integrity.Result in
             switch letter {
             case "=": .history(Self.report())
             case "a", "b": .history(Self.report(hash: letter == "a" ? 1 : 2))
+            case "r": .history(Self.report(records: 99))
             case "e", "x":
                 .hash(MemberHash(memberID: 0, hash: letter == "e" ? 7 : 1, compactRevision: 1, currentRevision: 5))
             default: .failed

@@ -144,10 +144,13 @@ extension Examination {
                     + "give the other members' metrics as --metrics-urls.")
         } else {
             let canReplace = view.hasQuorum
+            // The replacement joins as a learner, and etcd allows only one by default.
+            let learner = view.members.first { $0.listed.isLearner && $0.id != member.id }
+            let first = learner.map { " promote or remove \($0.label), and" } ?? ""
             add(
                 .warning, member,
                 "\(name) does not respond at \(urls) (\(reason)), and no peer is connected to it. Start it."
-                    + (canReplace ? " If its data is lost, replace it." : ""),
+                    + (canReplace ? " If its data is lost,\(first) replace it." : ""),
                 canReplace ? replacement(of: member) : [])
         }
     }
