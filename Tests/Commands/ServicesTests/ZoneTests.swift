@@ -159,6 +159,29 @@ import Testing
         #expect(try directory.ask("db.service.etcd", "A").summary.hasSuffix("A 10.0.0.1"))
     }
 
+    @Test(arguments: ["10.0.0.1:1", "[fd00::1]:1", "a.example.org:1"])
+    func oneAddressEndsTheWaitForBothFamilies(address: String) throws {
+        let pairs = ["/services/db/a": #"{"address":"\#(address)"}"#, "/services/db/b": #"{"address":"silent.org:1"}"#]
+        var directory = Directory(nil)
+        for layout in layouts.indices { directory.list(pairs, from: .primary, layout: layout) }
+        let sound = try #require(DNSName("a.example.org"))
+        _ = directory[.primary].catalog.hosts.found([IPAddress("10.0.0.1")!], for: sound, at: .now)
+        for type in ["A", "AAAA"] { #expect(try directory.ask("db.service.etcd", type).summary.hasPrefix("NOERROR")) }
+    }
+
+    @Test func aResolverThatStartsAfterTheServerIsAwaitedForAWhile() throws {
+        var (hosts, now) = (HostTable(), ContinuousClock.now)
+        let name = try #require(DNSName("db.example"))
+        hosts.count(name, 1)
+        var attempts = 0
+        while hosts.isAwaited(name), let due = hosts.takeDue(at: now) {
+            _ = hosts.found(nil, for: due, at: now)
+            attempts += 1
+            now += .seconds(1)
+        }
+        #expect(attempts == 11 && !hosts.isAwaited(name))
+    }
+
     @Test func addressesOutlastAFailingResolverForAWhile() throws {
         var hosts = HostTable()
         let (name, start) = (try #require(DNSName("db.example")), ContinuousClock.now)
@@ -187,6 +210,7 @@ import Testing
 
     @Test func namesThatKeepFailingTakeFewLookupsAndComeLast() throws {
         var (hosts, now) = (HostTable(), ContinuousClock.now)
+        hosts.isLoading = false
         let (sound, address) = (try #require(DNSName("sound.example")), try #require(IPAddress("10.0.0.1")))
         for number in 0..<30 { hosts.count(try #require(DNSName("h\(number).silent.example")), 1) }
         hosts.count(sound, 1)
@@ -211,6 +235,7 @@ import Testing
 
     @Test func aNameKeepsItsAddressesAndItsTurnBehindSilentOnes() throws {
         var (hosts, now) = (HostTable(), ContinuousClock.now)
+        hosts.isLoading = false
         let (sound, absent) = (try #require(DNSName("sound.example")), try #require(DNSName("absent.example")))
         let address = try #require(IPAddress("10.0.0.1"))
         for number in 0..<3_000 { hosts.count(try #require(DNSName("h\(number).silent.example")), 1) }

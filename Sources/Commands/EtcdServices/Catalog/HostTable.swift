@@ -28,11 +28,14 @@ struct HostTable: Sendable {
     private var known: Queue = []
     private var failing: Queue = []
     private var retried: Set<DNSName> = []
+    /// Awaited names for which the resolver has failed. At a boot it may come up after this server.
+    private var early: Queue = []
+    private var firstLookup: ContinuousClock.Instant?
 
     /// Until the first listing is complete.
     var isLoading = true
 
-    /// Whether other servers know its addresses, and this one has not asked since its start.
+    /// Whether other servers know its addresses, and this one has had no answer yet since its start.
     func isAwaited(_ name: DNSName) -> Bool { hosts[name].map { $0.isOfFirstListing && $0.addresses == nil } ?? false }
 
     /// Only a lookup of the name itself takes its addresses away: that it is late says nothing about them.
@@ -46,6 +49,7 @@ struct HostTable: Sendable {
     /// A name that must be given to ``found(_:for:at:)``.
     mutating func takeDue(at now: ContinuousClock.Instant) -> DNSName? {
         while let name = popDue(at: now) {
+            firstLookup = firstLookup ?? now
             if hosts[name]?.instances != 0 { return name }
             hosts[name] = nil
             retried.remove(name)
@@ -55,6 +59,7 @@ struct HostTable: Sendable {
 
     private mutating func popDue(at now: ContinuousClock.Instant) -> DNSName? {
         if let name = unknown.popFirst() { return name }
+        if let first = early.first, first.due <= now { return early.removeFirst().name }
         if let first = known.first, first.due <= now { return known.removeFirst().name }
         guard retried.count < Self.mostRetries, let first = failing.first, first.due <= now else { return nil }
         retried.insert(first.name)
@@ -68,6 +73,10 @@ struct HostTable: Sendable {
     mutating func found(
         _ answer: [IPAddress]?, isPartial: Bool = false, for name: DNSName, at now: ContinuousClock.Instant
     ) -> Bool {
+        if answer == nil, isAwaited(name), let firstLookup, now - firstLookup < Self.refresh {
+            early.append((name, now + Freshness.interval))
+            return false
+        }
         let (before, hasFailed) = (hosts[name]?.addresses, answer == nil || isPartial)
         if !hasFailed { hosts[name]?.answeredAt = now }
         let isRecent = hosts[name]?.answeredAt.map { now - $0 < Self.maximumStaleness } ?? false

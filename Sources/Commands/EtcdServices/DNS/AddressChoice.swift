@@ -14,8 +14,11 @@ struct AddressChoice {
     private var (isIncomplete, knowsAny) = (false, false)
     /// See ``HostTable/isAwaited(_:)``.
     private var awaitsLookup = false
-    /// Whether there is no answer yet. A client then asks the next server, which it would not do after an empty one.
-    var isEarly: Bool { awaitsLookup && found.isEmpty }
+    /// Whether an instance is registered by its address, of either family.
+    private var hasLiteral = false
+    /// Whether there is no address of either family yet. A client then asks the next server, which it would not do after an empty
+    /// answer. musl fails if one family does.
+    var isEarly: Bool { awaitsLookup && !knowsAny && !hasLiteral }
     /// Whether there are host names, and none has a known address of either family.
     var isUnknown: Bool { isIncomplete && !knowsAny }
 
@@ -37,6 +40,9 @@ struct AddressChoice {
         _ instances: [Instance], of origin: Directory.Origin, from directory: borrowing Directory, depth: Int = 0
     ) {
         guard let best = instances.first?.rank else { return }
+        // Within a rank, host names stand between the two families.
+        let last = instances.boundary { $0.rank == best } - 1
+        if instances[0].ipAddress != nil || instances[last].ipAddress != nil { hasLiteral = true }
         let start = isVersion6 ? instances.boundary { $0.rank == best && $0.family == .version4 } : 0
         let count = instances.boundary { $0.rank == best && (isVersion6 || $0.family != .version6) } - start
         for step in 0..<count {
