@@ -562,6 +562,7 @@ let toolTargets = place(
         program("bolt-check", ["EtcdBolt", "EtcdDisk"]),
         program("check-history", ["EtcdDisk", "Linearizability"]),
         program("count-allocations", ["CEtcdAllocations", "EtcdServer"]),
+        library("TestedPrograms", ["EtcdPrograms", "simulate", "bolt-check", "check-history", "count-allocations"]),
         program("grpc-bench", ["EtcdRPC"] + nio),
         program("client-bench", ["EtcdClient"]),
         program("raft-transcript", ["RaftTranscript"]),

@@ -61,7 +61,7 @@ def stages(folder: Path, commands: str) -> tuple[int, list[str]]:
     script = f'set -euo pipefail; logs=logs python="{sys.executable}"; . "{settings.REPOSITORY}/Scripts/stages"; {commands}'
     environment = {key: value for key, value in os.environ.items() if not key.startswith("PYTEST_")}
     done = subprocess.run(
-        ["bash", "-c", script], cwd=folder, env=environment | {"PATH": f"{folder}:{os.environ['PATH']}"},
+        ["bash", "-c", script], cwd=folder, env=environment,
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     return done.returncode, done.stdout.splitlines()
 
@@ -122,9 +122,10 @@ REPORT = """<testsuites>
 
 @pytest.mark.parametrize(("report", "last"), [(REPORT, "1 passed, 1 failed"), ("", "0 passed, 1 failed")], ids=["fails", "traps"])
 def test_a_unit_test_gets_no_second_run(tmp_path, report, last):
-    swift = tmp_path / "swift"
-    swift.write_text(f"#!/bin/sh\n[ -e ran ] && exit 0\ntouch ran\necho '{report}' >logs/made-swift-testing.xml\nexit 1\n")
-    swift.chmod(0o755)
+    tests = tmp_path / ".build/debug/swift-etcdPackageTests.xctest"
+    tests.parent.mkdir(parents=True)
+    tests.write_text(f"#!/bin/sh\n[ -e ran ] && exit 0\ntouch ran\necho '{report}' >logs/made.xml\nexit 1\n")
+    tests.chmod(0o755)
     code, output = stages(tmp_path, "unit made")
     assert (code, output[-1]) == (1, f"tests: {last}, 0 skipped"), output
 
