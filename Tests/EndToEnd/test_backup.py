@@ -526,7 +526,10 @@ def test_an_entry_with_another_result_stops_a_standby_just_before_it(with_standb
     with following(url, directory / "standby") as says:
         says("following line 1 at revision 3 ")
     shutil.copytree(directory / "standby", directory / "other")
-    assert "at revision 3 " in succeeds("backup", "restore", url, "--data-dir", directory / "standby")
+    takeover = ["backup", "restore", url, "--data-dir", directory / "standby"]
+    refusal = utl(*takeover).stderr
+    assert "--skip-hash-check" in refusal
+    assert "at revision 3 " in succeeds(*takeover, *re.search(r"with (--at-index \d+)", refusal)[1].split())
     assert "at revision 4 " in succeeds("backup", "restore", url, "--data-dir", directory / "other", "--skip-hash-check")
 
 

@@ -91,7 +91,7 @@ def test_verify_misses_a_kept_moment_that_was_not_deleted(backing_up, url, direc
     typed(member, "put a b", "backup base")
     shutil.rmtree(directory / "backup/kept")
     assert "the moment kept as lost is gone" in utl(*verify).stdout
-    utl("backup", "delete", url, "--kept", "lost")
+    succeeds("backup", "delete", url, "--kept", "lost")
     succeeds(*verify)
 
 

@@ -12,7 +12,7 @@ extension BackupArchive {
     /// Marks a name whose moment an operator has deleted.
     private static let marker = "deleted"
     /// How many names a base records: a daily moment for years, in at most 100 kB.
-    static let recordedNames = 1_000
+    private static let recordedNames = 1_000
 
     private static func isName(_ name: String) -> Bool {
         (1...maximumNameLength).contains(name.utf8.count) && name.first != "."
@@ -46,6 +46,19 @@ extension BackupArchive {
             guard page.hasMore, let last = page.objects.last else { return (names, lost.subtracting(names).sorted()) }
             after = last.name
         }
+    }
+
+    /// ``BackupHeader/keptNames`` for the base after `previous`. Trouble with the kept moments must not hold up a base.
+    func keptNames(after previous: BackupFile.Base?, in line: BackupLine) throws -> [String] {
+        var earlier: BackupHeader?
+        if let previous {
+            earlier = try Self.unlessUnusable { try open(.info(previous), of: line).header }
+        } else if let parent = line.opening.parent {
+            earlier = (try? BackupCatalog(self))?.lines.first { $0.line.opening.lineID == parent.lineID }?.bases.last
+        }
+        let expected = earlier?.keptNames ?? []
+        guard let kept = try? keptMoments(expecting: expected) else { return expected }
+        return Array((kept.lost + kept.present).prefix(Self.recordedNames))
     }
 
     /// The backup that holds the moment `name`.
@@ -112,8 +125,11 @@ extension BackupArchive {
 
     /// Also for a moment that is lost, which is then missed no more.
     package func deleteKept(_ name: String) throws {
-        _ = try Self.isCreated(folder(of: name).store.create(Self.marker, []))
-        let archive = try kept(name)
+        let archive = try folder(of: name)
+        // Before the refusal: a running member may know a name that no base has yet.
+        _ = try Self.isCreated(archive.store.create(Self.marker, []))
+        let lines = try archive.lineNumbers().isEmpty ? BackupCatalog(self).lines : []
+        if !lines.contains(where: { $0.bases.last?.keptNames.contains(name) == true }) { _ = try kept(name) }
         for number in try archive.lineNumbers() { _ = try archive.clear(number, keepsMarker: false) }
     }
 }

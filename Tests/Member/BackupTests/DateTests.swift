@@ -65,6 +65,20 @@ import Testing
         #expect(found.joined(separator: " ") == expected)
     }
 
+    /// The other members' drifts, in seconds, and what the time may be when this clock shows 1,000.
+    @Test(
+        arguments: [
+            ([], 1_000...1_000), ([0, 600], 1_000...1_000), ([-600, 600], 1_000...1_000), ([1, 1], 1_000...1_000),
+            ([-600, -600], 400...1_000), ([600, 700], 1_000...1_600), ([-600], 400...1_000),
+            ([0, 0, -600, -600], 1_000...1_000), ([0, -600, -600, -600], 400...1_000),
+        ] as [([Int64], ClosedRange<Int64>)])
+    func aClockThatMostOthersContradictDatesNothingWell(drifts: [Int64], expected: ClosedRange<Int64>) {
+        var clock = ClockSteps(time: 1_000 * Self.second, now: 0)
+        clock.compare(with: drifts.map { PeerClock(drift: $0 * Self.second, roundTrip: 0) })
+        let times = clock.times(showing: 1_000 * Self.second, now: 0)
+        #expect(times.lowerBound / Self.second...times.upperBound / Self.second == expected)
+    }
+
     @Test(arguments: [-2_592_000, -5, 0, 5, 2_592_000] as [Int64])
     func noStepOfTheClockDatesABaseEarly(step: Int64) {
         let shown = Mutex(Int64(0))

@@ -150,12 +150,14 @@ import Testing
         #expect(complains() == !isDeleted)
         _ = site.archive.perform(.publish(position.line, save(13, in: position.line)))
         #expect(complains() == !isDeleted, "a later base has forgotten it")
-        #expect(throws: BackupError.self) { try site.archive.deleteKept("k") }
+        if !isDeleted { try site.archive.deleteKept("k") }
         #expect(!complains())
     }
 
     /// A writer that is busy adds a file to its line before it finds that gone.
-    @Test(arguments: [false, true]) func aStoreThatIsEmptiedUnderItsWriterIsNoNewOne(isBusy: Bool) throws {
+    @Test(arguments: [false, true], [1, 2]) func aLineThatVanishesUnderItsWriterIsMissed(isBusy: Bool, number: Int)
+        throws
+    {
         let (site, emptied) = (Site(), Site.emptySnapshot)
         let member = site.member(leads: true)
         func publish() throws -> Shipper.Position {
@@ -170,13 +172,25 @@ import Testing
         site.apply("a", on: member)
         site.run(2, member)
         _ = try publish()
-        site.store.objects = [:]
+        if number == 2 {
+            site.apply("b", on: member)
+            site.run(2, member)
+            var line = try site.archive.line(1)
+            (line.number, line.opening) = (2, try site.archive.end(of: line).last)
+            (line.opening.name, line.opening.lineID) = ("000002/line", 77)
+            _ = site.archive.perform(Shipper.Request.begin(line))
+            site.run(70, member)
+            site.apply("c", on: member)
+            site.run(2, member)
+            #expect(try publish().line.number == 2)
+        }
+        site.store.objects = site.store.objects.filter { !$0.key.hasPrefix("00000\(number)/") }
         if isBusy { site.apply("b", on: member) }
         site.run(70, member)
         let line = try publish().line
         var scrub = Scrub()
         for _ in 1...2 { _ = scrub.pass(over: site.archive, own: line, without: [], cutoff: -1) }
-        #expect(line.number == 2 && scrub.holes == 1)
+        #expect(line.number == number + 1 && scrub.holes == 1)
     }
 
     @Test func aLineMayBeDeletedButMustNotVanish() throws {

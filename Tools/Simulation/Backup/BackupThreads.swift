@@ -64,6 +64,14 @@ final class BackupThreads {
         process.later(0, keepUp)
         if process.random.one(in: 3) { process.later(process.random.within(0...8_000_000), demandBase) }
         saveDates()
+        probeClocks()
+    }
+
+    private func probeClocks() {
+        let others = process.world.members.compactMap(\.process).filter { $0 !== process }
+        let own = backup.timeOfDay(on: process)
+        journal.note(clocks: others.map { PeerClock(drift: backup.timeOfDay(on: $0) - own, roundTrip: 0) })
+        process.later(backup.pace.round * 1_000, probeClocks)
     }
 
     private func saveDates() {

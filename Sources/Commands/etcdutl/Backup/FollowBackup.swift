@@ -162,11 +162,7 @@ extension RestoreBackup {
             try check()
             endProgress()
             // The operator can mend all else, and would otherwise lose writes that the backup has.
-            let isFinal =
-                switch error as? BackupError {
-                case .diverged: true
-                default: error is SilentStore && !standby.findings.isBehind
-                }
+            let isFinal = error is SilentStore && !standby.findings.isBehind
             let hasRival = standby.findings.hasRival && line == nil
             let isMistake = standby.missesItsLine || hasRival || !isFinal
             if error is SilentStore, isMistake {

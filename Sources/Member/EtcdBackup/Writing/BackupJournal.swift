@@ -200,6 +200,8 @@ package final class BackupJournal: Sendable {
         state.withLock { $0.dates.confirm(commit: commit, applied: $0.status.index, askedAt: askedAt) }
     }
 
+    package func note(clocks: [PeerClock]) { state.withLock { $0.clock.compare(with: clocks) } }
+
     // MARK: The backup's side
 
     package var status: Status { state.withLock { $0.status } }

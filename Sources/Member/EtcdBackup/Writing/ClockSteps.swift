@@ -1,5 +1,5 @@
 /// Notices steps of the time of day by the monotonic clock. Either side of a step may be the wrong one, so for a while a reading
-/// stands for both.
+/// stands for both. A clock that is steadily wrong shows only beside the other members', and a reading then stands for theirs too.
 struct ClockSteps {
     /// Members' clocks may differ by this much, in nanoseconds; beyond it etcd warns.
     static let skew: Int64 = 1_000_000_000
@@ -9,12 +9,27 @@ struct ClockSteps {
     /// The time of day less the monotonic clock's, and since when it has held.
     private var steady: (offset: Int64, since: Int64)
     private var steppedAt: Int64?
+    /// How far the middle one of the members' clocks, or the middle two, are ahead of this one.
+    private var drift: ClosedRange<Int64> = 0...0
 
     /// `time` is in nanoseconds since 1970, and `now` in milliseconds of the monotonic clock.
     init(time: Int64, now: Int64) { steady = (time &- now &* 1_000_000, now) }
 
+    mutating func compare(with peers: [PeerClock]) {
+        let drifts = peers.map { $0.drift.magnitude > Self.skew + $0.roundTrip / 2 ? $0.drift : 0 }
+        let all = (drifts + [0]).sorted()
+        drift = min(0, all[(all.count - 1) / 2])...max(0, all[all.count / 2])
+    }
+
     /// What the time may be when the clock shows `time`.
     mutating func times(showing time: Int64, now: Int64) -> ClosedRange<Int64> {
+        let own = steadyTimes(showing: time, now: now)
+        guard drift != 0...0 else { return own }
+        let (earliest, latest) = (Int128(time) + Int128(drift.lowerBound), Int128(time) + Int128(drift.upperBound))
+        return min(own.lowerBound, Int64(clamping: earliest))...max(own.upperBound, Int64(clamping: latest))
+    }
+
+    private mutating func steadyTimes(showing time: Int64, now: Int64) -> ClosedRange<Int64> {
         let expected = steady.offset &+ now &* 1_000_000
         if (time &- expected).magnitude > Self.skew {
             let step = steppedAt ?? now
@@ -28,4 +43,13 @@ struct ClockSteps {
         (steady.offset, steppedAt) = (time &- now &* 1_000_000, nil)
         return time...time
     }
+}
+
+/// What a probe has measured of another member, in nanoseconds.
+package struct PeerClock: Sendable {
+    /// How far its clock is ahead of this member's, give or take half of the round trip.
+    var drift: Int64
+    var roundTrip: Int64
+
+    package init(drift: Int64, roundTrip: Int64) { (self.drift, self.roundTrip) = (drift, roundTrip) }
 }

@@ -237,12 +237,12 @@ package struct Shipper {
         let lost = restorable.flatMap { end in survey.ends.contains { $0.line == end.line } ? nil : end }
         let number = min(max(survey.next, (lost?.line.number ?? 0) + 1), BackupLine.largestNumber)
         var line = continuation.opening(number: number, id: random(), clusterID: clusterID, suffix: suffix)
-        let before = parent ?? lost
+        let before = [parent, lost].compactMap(\.self).max { $0.end.index < $1.end.index }
         line.opening.restoredFrom = restoredFrom?.clusterID ?? 0
         line.opening.parent =
             before.map { Fork(lineID: $0.line.opening.lineID, index: $0.end.index) } ?? continuation.forcedFork(
                 from: own) ?? restoredFrom?.place
-        line.opening.elapsed = before == nil ? 0 : odometer.reading(at: now)
+        line.opening.elapsed = before.map { max($0.last.elapsed, odometer.reading(at: now)) } ?? 0
         unreadable = own.last.flatMap { $0.head == nil && $0.line.opening.suffix == suffix ? $0.line.number : nil }
         return .store(.begin(line))
     }

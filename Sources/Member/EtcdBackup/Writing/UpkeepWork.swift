@@ -98,11 +98,7 @@ extension BackupArchive {
                 let (bases, own) = (try list(line.number, part: "base/").files.bases, BackupFile.Base(header.end))
                 header.previousBase = bases.last { $0 < own } ?? .init(index: 0, milliseconds: 0)
                 header.isLate = bases.contains { $0 > own }
-                let earlier = try bases.last.flatMap { base in
-                    try Self.unlessUnusable { try open(.info(base), of: line).header }
-                }
-                let kept = try keptMoments(expecting: earlier?.keptNames ?? [])
-                header.keptNames = Array((kept.lost + kept.present).prefix(Self.recordedNames))
+                header.keptNames = try keptNames(after: bases.last, in: line)
                 let size = try create(.info(.init(header.end)), of: line, header) ?? 0
                 guard try exists(line) else { return .failed("timeline \(line.number) was deleted") }
                 // After a failure the scrub writes it.

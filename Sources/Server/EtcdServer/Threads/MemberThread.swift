@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdBackend
+import EtcdBackup
 import EtcdConfiguration
 import EtcdInvariants
 import EtcdLease
@@ -348,12 +349,19 @@ final class MemberThread: @unchecked Sendable {
         }
         if orders.hasTicked { running.metrics.autopilot.failureTolerance.set(core.failureTolerance) }
         if orders.hasTicked { misses.note(reads: Self.diskReads, core, now: loop.now) }
+        if orders.hasTicked { core.backupJournal?.note(clocks: peerClocks) }
         observation.note(orders.applied, core.applier)
         conditionLog.note(orders, core, now: loop.now)
         if orders.hasTicked || orders.applied.leaderChanged {
             running.leaders.note(hasLeader: core.leader != 0, leaderEnded: orders.leaderEnded, now: loop.now)
         }
         if orders.applied.leaderChanged { noteLeader() }
+    }
+
+    private var peerClocks: [PeerClock] {
+        running.peers.statuses.values.compactMap { peer in
+            peer.roundTripNanoseconds.map { PeerClock(drift: peer.clockDriftNanoseconds, roundTrip: $0) }
+        }
     }
 
     private static var diskReads: Int {
