@@ -101,7 +101,7 @@ package final class MemberCore {
     var leaderHeardAt: Int64 = 0
     /// What the log shows at the start, before it is applied: how far it is committed, and whether it ends with this member as the only voter.
     package var start = (commit: UInt64(0), isOnlyVoter: false)
-    var isOnlyVoter: Bool {
+    package var isOnlyVoter: Bool {
         appliedIndex < start.commit
             ? start.isOnlyVoter : confState.voters.count == 1 && confState.voters.contains(settings.memberID)
     }

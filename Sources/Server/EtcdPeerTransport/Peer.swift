@@ -124,6 +124,7 @@ final class Peer {
     func activate() {
         guard status.activeSince == nil else { return }
         status.activeSince = NIODeadline.now().milliseconds
+        prober.hurry()
         metrics.active.set(1)
         post()
         core.logger.info(

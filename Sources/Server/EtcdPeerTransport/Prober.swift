@@ -25,6 +25,9 @@ final class Prober {
         connection = RequestConnection(dialer: core.dialer)
     }
 
+    /// The next tick probes: a backup cannot date changes before that.
+    func hurry() { lastProbe = nil }
+
     func tick(_ now: NIODeadline) {
         if connection.isBusy { return }
         if let lastProbe, now - lastProbe < PeerTimeout.probe { return }

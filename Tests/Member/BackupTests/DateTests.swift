@@ -79,6 +79,19 @@ import Testing
         #expect(times.lowerBound / Self.second...times.upperBound / Self.second == expected)
     }
 
+    @Test(arguments: [(0, false, false), (0, true, true), (1, false, true)] as [(Int, Bool, Bool)])
+    func aClockThatNoOtherWasComparedWithDatesNothingWell(probed: Int, isOnlyVoter: Bool, isDatedWell: Bool) throws {
+        let site = Site()
+        let member = site.member(leads: true)
+        site.run(1, member)
+        let clocks = Array(repeating: PeerClock(drift: 0, roundTrip: 0), count: probed)
+        member.journal.note(clocks: clocks, isOnlyVoter: isOnlyVoter)
+        site.apply("a", on: member)
+        var dates = member.journal.unsafeDates
+        let times = dates.times(index: 1, term: member.term)
+        #expect(try #require(times).contains(0) == !isDatedWell)
+    }
+
     @Test(arguments: [-2_592_000, -5, 0, 5, 2_592_000] as [Int64])
     func noStepOfTheClockDatesABaseEarly(step: Int64) {
         let shown = Mutex(Int64(0))

@@ -70,8 +70,10 @@ final class BackupThreads {
     private func probeClocks() {
         let others = process.world.members.compactMap(\.process).filter { $0 !== process }
         let own = backup.timeOfDay(on: process)
-        journal.note(clocks: others.map { PeerClock(drift: backup.timeOfDay(on: $0) - own, roundTrip: 0) })
-        process.later(backup.pace.round * 1_000, probeClocks)
+        journal.note(
+            clocks: others.map { PeerClock(drift: backup.timeOfDay(on: $0) - own, roundTrip: 0) },
+            isOnlyVoter: process.core.isOnlyVoter)
+        process.later(backup.pace.interval * 1_000, probeClocks)
     }
 
     private func saveDates() {

@@ -53,6 +53,8 @@ package final class BackupJournal: Sendable {
         var dates = EntryDates()
         var knownDates: KnownDates
         var clock: ClockSteps
+        /// As just after a start. Nothing then shows how far this clock is ahead.
+        var lacksOtherClock = false
         /// The bytes of entries after which the backup's side is woken; 0 while it has nothing to write.
         var bytesUntilNews = 0
 
@@ -97,6 +99,7 @@ package final class BackupJournal: Sendable {
                 record.notBefore =
                     dates.notBefore(index: record.index, term: record.term, now: now, time: times.lowerBound)
                     ?? (times.lowerBound < times.upperBound ? times.lowerBound : nil)
+                if lacksOtherClock { record.notBefore = 0 }
                 return
             }
             record.time = times.upperBound
@@ -200,7 +203,13 @@ package final class BackupJournal: Sendable {
         state.withLock { $0.dates.confirm(commit: commit, applied: $0.status.index, askedAt: askedAt) }
     }
 
-    package func note(clocks: [PeerClock]) { state.withLock { $0.clock.compare(with: clocks) } }
+    /// - Parameter clocks: those of the members that are connected and were probed.
+    package func note(clocks: [PeerClock], isOnlyVoter: Bool) {
+        state.withLock {
+            $0.clock.compare(with: clocks)
+            $0.lacksOtherClock = clocks.isEmpty && !isOnlyVoter
+        }
+    }
 
     // MARK: The backup's side
 

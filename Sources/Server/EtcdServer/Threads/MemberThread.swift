@@ -349,7 +349,7 @@ final class MemberThread: @unchecked Sendable {
         }
         if orders.hasTicked { running.metrics.autopilot.failureTolerance.set(core.failureTolerance) }
         if orders.hasTicked { misses.note(reads: Self.diskReads, core, now: loop.now) }
-        if orders.hasTicked { core.backupJournal?.note(clocks: peerClocks) }
+        if orders.hasTicked { core.backupJournal?.note(clocks: peerClocks, isOnlyVoter: core.isOnlyVoter) }
         observation.note(orders.applied, core.applier)
         conditionLog.note(orders, core, now: loop.now)
         if orders.hasTicked || orders.applied.leaderChanged {
@@ -359,7 +359,7 @@ final class MemberThread: @unchecked Sendable {
     }
 
     private var peerClocks: [PeerClock] {
-        running.peers.statuses.values.compactMap { peer in
+        running.peers.statuses.values.filter { $0.activeSince != nil }.compactMap { peer in
             peer.roundTripNanoseconds.map { PeerClock(drift: peer.clockDriftNanoseconds, roundTrip: $0) }
         }
     }
