@@ -62,9 +62,9 @@ struct Comparisons {
         (self.raisesAlarms, judges) = (raisesAlarms, !raisesAlarms)
     }
 
-    mutating func start(_ facts: Integrity.Facts, opponents: Set<UInt64>, _ out: inout Outbox) {
+    mutating func start(_ facts: Integrity.Facts, dispute earlier: Dispute, _ out: inout Outbox) {
         guard case .idle = state else { invariantFailure("comparisons start once") }
-        dispute = Dispute(opponents)
+        dispute = earlier
         revision = facts.position.revision
         isUnverified = judges && !facts.isConfirmed && revision > 1 && !facts.otherVoters.isEmpty
         if dispute.refusesClients { out.note(.refusesClients(true)) }
@@ -116,7 +116,7 @@ struct Comparisons {
         revision = facts.position.revision
         isUnverified = false
         if let claimant = facts.claimant, !facts.removed.contains(claimant) {
-            dispute.add([claimant], inWholeStore: true, now: facts.now, &out)
+            dispute.add([claimant], inWholeStore: true, beyondKeys: nil, now: facts.now, &out)
         }
         if facts.mustChooseOrigin { out.add(.chooseOrigin) }
         if facts.isLeader { out.add(.confirm(revision: revision)) }
@@ -171,7 +171,8 @@ struct Comparisons {
             wholeIsDue = facts.now + Self.day
             whole = Comparison(
                 at: earlier, after: nil, keysAlone: comparesKeysAlone, timeout: facts.wholeTimeout,
-                preferred: (teacher.map { [$0.member] } ?? []) + [facts.leader] + agreeing, asksEtcd: dispute.isOpen,
+                preferred: (teacher.map { [$0.member] } ?? []) + [facts.leader] + agreeing,
+                asksEtcd: dispute.isOpen && !dispute.isBeyondKeys,
                 facts, &out)
         }
         rest(facts, &out)
@@ -261,7 +262,9 @@ struct Comparisons {
         if verdict == .undecided, !differing.isEmpty {
             if !dispute.opponents.isSuperset(of: differing) { disputedIndex = max(disputedIndex, poll.own.index) }
             if !dispute.isOpen { wholeMayBegin = .min }
-            dispute.add(differing, inWholeStore: isWhole || !isWholeCompared(facts), now: facts.now, &out)
+            dispute.add(
+                differing, inWholeStore: isWhole || !isWholeCompared(facts),
+                beyondKeys: isWhole || !dispute.isOpen ? poll.differsBeyondKeys : nil, now: facts.now, &out)
         }
         guard verdict == .outvoted else { return verdict }
         let what =

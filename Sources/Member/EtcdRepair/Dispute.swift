@@ -7,33 +7,40 @@ struct Dispute {
     private static let gracePauses: Int64 = 2
 
     private(set) var opponents: Set<UInt64>
+    /// See ``HashPoll/differsBeyondKeys``. Members of etcd cannot decide it then, also while the opponents are silent.
+    private(set) var isBeyondKeys: Bool
     private(set) var refusesClients: Bool
     /// Whether the difference may lie before the revisions that are compared next.
     var needsWholeStore: Bool
     private var openedAt: Int64 = 0
 
     /// The dispute of an earlier run, if there are `opponents`.
-    init(_ opponents: Set<UInt64>) {
+    init(_ opponents: Set<UInt64>, isBeyondKeys: Bool = false) {
         self.opponents = opponents
+        self.isBeyondKeys = isBeyondKeys
         refusesClients = !opponents.isEmpty
         needsWholeStore = true
     }
 
     var isOpen: Bool { !opponents.isEmpty }
 
-    mutating func add(_ members: [UInt64], inWholeStore: Bool, now: Int64, _ out: inout Outbox) {
+    /// - Parameter beyondKeys: nil if the comparison says nothing new about that.
+    mutating func add(_ members: [UInt64], inWholeStore: Bool, beyondKeys: Bool?, now: Int64, _ out: inout Outbox) {
         invariant(!members.isEmpty, "a dispute is with somebody")
         if !isOpen { (openedAt, needsWholeStore) = (now, inWholeStore) }
-        guard !opponents.isSuperset(of: members) else { return }
+        let wasBeyondKeys = isBeyondKeys
+        if let beyondKeys { isBeyondKeys = beyondKeys }
+        guard !opponents.isSuperset(of: members) || wasBeyondKeys != isBeyondKeys else { return }
         opponents.formUnion(members)
         needsWholeStore = needsWholeStore || inWholeStore
-        out.add(.dispute(opponents))
+        out.add(.dispute(opponents, isBeyondKeys: isBeyondKeys))
     }
 
     mutating func drop(_ members: Set<UInt64>, _ out: inout Outbox) {
         guard !opponents.isDisjoint(with: members) else { return }
         opponents.subtract(members)
-        out.add(.dispute(opponents))
+        if !isOpen { isBeyondKeys = false }
+        out.add(.dispute(opponents, isBeyondKeys: isBeyondKeys))
         guard !isOpen, refusesClients else { return }
         refusesClients = false
         out.note(.refusesClients(false))

@@ -112,8 +112,8 @@ struct HashPoll {
         return .same
     }
 
-    /// etcd's hash covers only keys, so it would confirm both sides of such a difference.
-    private var differsBeyondKeys: Bool {
+    /// Whether a member differs, but not in its keys. etcd's hash covers only those, so it would confirm both sides.
+    var differsBeyondKeys: Bool {
         reports.values.contains { ($0.digest ?? own.digest) == own.digest && own.vote(of: $0)?.isBeyondKeys == true }
     }
 

@@ -88,7 +88,7 @@ package struct Integrity {
         /// Stop using the store, for this reason.
         case stop(String)
         /// Keep on disk that these members contradict this one.
-        case dispute(Set<UInt64>)
+        case dispute(Set<UInt64>, isBeyondKeys: Bool)
         /// Ask for what an operator has decided, and tell ``Integrity/keepStore()``.
         case readDecision
         /// The store is that of a member with this history.
@@ -150,8 +150,8 @@ package struct Integrity {
     /// To be called in the first turn: a member that parted from its cluster may never become ready.
     ///
     /// - Parameter opponents: the members that are known to contradict this one.
-    package mutating func start(_ facts: Facts, opponents: Set<UInt64>) -> [Action] {
-        comparisons.start(facts, opponents: opponents, &out)
+    package mutating func start(_ facts: Facts, opponents: Set<UInt64>, beyondKeys: Bool = false) -> [Action] {
+        comparisons.start(facts, dispute: Dispute(opponents, isBeyondKeys: beyondKeys), &out)
         return out.take()
     }
 

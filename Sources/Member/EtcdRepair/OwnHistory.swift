@@ -79,8 +79,8 @@ package struct OwnHistory {
         return true
     }
 
-    package mutating func dispute(with opponents: Set<UInt64>) {
-        (record.opponents, claimant) = (opponents, nil)
+    package mutating func dispute(with opponents: Set<UInt64>, beyondKeys: Bool = false) {
+        (record.opponents, record.differsBeyondKeys, claimant) = (opponents, beyondKeys, nil)
     }
 
     private func isContradicted(by message: Message) -> Bool {

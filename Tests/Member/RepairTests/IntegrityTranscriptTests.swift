@@ -29,6 +29,7 @@ private struct Scene {
     private var hasToldOfKeys = false
     var peersRaiseAlarms: Bool?
     var peersPasswords: UInt64?
+    var peersRecords: UInt64?
     var facts = Integrity.Facts(memberID: 1, position: HistoryReport(index: 10, revision: 5, isConfirmed: true))
     private var integrity: Integrity
     private var due: [(time: Int64, ticket: Ticket, work: Integrity.Work)] = []
@@ -36,7 +37,7 @@ private struct Scene {
 
     init(
         _ peers: Peer..., lineage: Lineage = Lineage(".a"), leader: UInt64 = 2, opponents: Set<UInt64> = [],
-        period: Int64 = 0
+        beyondKeys: Bool = false, period: Int64 = 0
     ) {
         self.peers = peers
         facts.leader = leader
@@ -46,7 +47,7 @@ private struct Scene {
         integrity = Integrity(
             CorruptionChecks(initial: false, periodMilliseconds: period, compactions: false, compactionsMilliseconds: 0)
         )
-        follow(integrity.start(facts, opponents: opponents))
+        follow(integrity.start(facts, opponents: opponents, beyondKeys: beyondKeys))
         follow(integrity.becomeReady())
     }
 
@@ -101,7 +102,7 @@ private struct Scene {
             var report = HistoryReport(
                 index: 10, revision: 5, digest: digest, lineage: lineage, isConfirmed: isConfirmed)
             (report.opponents, report.raisesAlarms) = (peersOpponents, peersRaiseAlarms)
-            report.passwords = peersPasswords
+            (report.passwords, report.records) = (peersPasswords, peersRecords)
             return .history(report)
         case .hash(let member, _, _):
             switch peers[Int(member - 2)] {
@@ -123,7 +124,7 @@ private struct Scene {
                 }
                 due.append((facts.now + pause, ticket, work))
             case .stop: (line, facts.isDamaged) = ("stop", true)
-            case .dispute(let opponents): line = "dispute \(opponents.sorted())"
+            case .dispute(let opponents, _): line = "dispute \(opponents.sorted())"
             case .note(.refusesClients(let refuses)): line = refuses ? "refuse clients" : "serve clients"
             case .note(.otherKeys(_, let members)):
                 if !exchange(&hasToldOfKeys, with: true) { line = "other keys than \(members)" }
@@ -193,6 +194,16 @@ private struct Scene {
     @Test func aDisputeOutlastsARestartAndAMemberOfEtcdMayEndIt() {
         var scene = Scene(.ours(hash: 8), .etcd(hash: 7), opponents: [2])
         #expect(scene.pass(seconds: 10) == ["0: refuse clients", "2: dispute []", "2: serve clients"])
+    }
+
+    @Test func etcdDecidesNoDifferenceInUsersWhetherTheOpponentAnswersOrNot() {
+        var scene = Scene(.ours(hash: 7), .etcd(hash: 7))
+        (scene.facts.position.records, scene.peersRecords) = (1, 2)
+        #expect(scene.pass(seconds: 60) == ["2: dispute [2]", "7: refuse clients"])
+        scene.peers = [.down, .etcd(hash: 7)]
+        #expect(scene.pass(seconds: 600) == [])
+        var restarted = Scene(.down, .etcd(hash: 7), opponents: [2], beyondKeys: true)
+        #expect(restarted.pass(seconds: 600) == ["0: refuse clients"])
     }
 
     @Test func aDisputeThatEtcdHasDecidedStaysDecided() {

@@ -44,7 +44,7 @@ extension Examination {
         if donors.count(where: \.takesPart) >= ClusterView.quorum(of: view.voters.count) {
             offer(
                 member, "\(lead) If the data of \(name) is the wrong one, let it give way; it keeps its file.",
-                deciding("--give-way", member, standing))
+                deciding("--give-way", member, standing) + handover(to: donors.filter { $0.id != member.id }))
         } else if silent.isEmpty, !donors.isEmpty, view.voters.allSatisfy({ $0.state?.hasLeader == true }) {
             offer(
                 member,
@@ -65,6 +65,14 @@ extension Examination {
         offer(
             member, "If \(Self.names(opponents)) will never return, let \(name) go on with its own data.",
             deciding("--keep", member, standing))
+    }
+
+    /// A leader that runs etcd gives no store.
+    private func handover(to donors: [MemberView]) -> [String] {
+        guard let leader = view.leader, leader.standing == nil, let url = leader.endpoint?.url,
+            let heir = donors.first(where: { $0.standing != nil && $0.takesPart })
+        else { return [] }
+        return [writer.line(["move-leader", NumberText.hex(heir.id)], at: [url])]
     }
 
     private mutating func withdrawal(of member: MemberView, _ standing: MemberStanding) {

@@ -17,6 +17,8 @@ package struct HistoryRecord: Equatable, Sendable {
     package var opponents: Set<UInt64> = [] {
         didSet { isChosen = isChosen || !opponents.isEmpty }
     }
+    /// Whether the opponents have the same keys, and differ in something else.
+    package var differsBeyondKeys = false
     /// The last revision at which a majority had the same store. Nil for a store that has come from another member or through another
     /// program, until enough others have confirmed it: a copy is no second opinion on its original.
     package var confirmedRevision: Int64? {
@@ -40,7 +42,8 @@ package struct HistoryRecord: Equatable, Sendable {
 /// The file `member/history`: a ``HistoryRecord`` as of the last snapshot or later. The WAL has the rest.
 ///
 /// It is a protobuf message with the lineage in field 1, the opponents in 2, the confirmed revision in 3, whether `db` was
-/// exchanged in 4, chosen in 5 and rewritten in 6, the fingerprint in 7, and then its CRC-32C in four bytes, little-endian.
+/// exchanged in 4, chosen in 5 and rewritten in 6, the fingerprint in 7, whether the opponents differ beyond keys in 8, and then
+/// its CRC-32C in four bytes, little-endian.
 package struct HistoryFile: Sendable {
     private let disk: any Disk
     private let member: String
@@ -74,6 +77,7 @@ package struct HistoryFile: Sendable {
             var confirmed: Int64?
             var left: UInt64?
             var (isExchanged, isChosen, isRewritten) = (false, false, false)
+            var differsBeyondKeys = false
             var reader = WireReader(body)
             while let tag = try reader.next() {
                 switch tag.field {
@@ -84,11 +88,13 @@ package struct HistoryFile: Sendable {
                 case 5: isChosen = try reader.bool(tag)
                 case 6: isRewritten = try reader.bool(tag)
                 case 7: left = try reader.varint(tag)
+                case 8: differsBeyondKeys = try reader.bool(tag)
                 default: try reader.skip(tag)
                 }
             }
             var record = lineage.map(HistoryRecord.init)
             record?.leftStore = left
+            record?.differsBeyondKeys = differsBeyondKeys
             record?.isChosen = isChosen
             record?.isRewritten = isRewritten
             record?.opponents = Set(opponents)
@@ -107,6 +113,7 @@ package struct HistoryFile: Sendable {
         writer.bool(5, record.isChosen)
         writer.bool(6, record.isRewritten)
         if let left = record.leftStore { writer.alwaysVarint(7, left) }
+        writer.bool(8, record.differsBeyondKeys && !record.opponents.isEmpty)
         try file.write(Self.sealed(writer.bytes))
         try unconfirmed.remove()
     }

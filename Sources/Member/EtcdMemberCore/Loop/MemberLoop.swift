@@ -370,7 +370,8 @@ package final class MemberLoop {
     /// The only voter need not wait out an election timeout to find that nobody else leads.
     private func begin() {
         hasBegun = true
-        carryOut(integrity.start(integrityFacts, opponents: core.history.record.opponents))
+        let record = core.history.record
+        carryOut(integrity.start(integrityFacts, opponents: record.opponents, beyondKeys: record.differsBeyondKeys))
         if core.confState.voters == [core.settings.memberID] {
             core.campaign()
             wantsTurn = true

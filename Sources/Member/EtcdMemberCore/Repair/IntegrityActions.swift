@@ -14,7 +14,8 @@ extension MemberLoop {
             case .work(let ticket, let work): start(work, as: ticket)
             case .note(let event): note(.integrity(event))
             case .stop(let reason): core.distrustStore(.differs, reason)
-            case .dispute(let opponents): core.history.dispute(with: opponents)
+            case .dispute(let opponents, let isBeyondKeys):
+                core.history.dispute(with: opponents, beyondKeys: isBeyondKeys)
             case .adopt(let lineage): core.history.record.lineage.adopt(lineage)
             case .chooseOrigin: core.history.record.lineage.choose(origin: core.nextRequestID())
             case .confirm(let revision):
