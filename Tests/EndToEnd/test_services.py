@@ -27,6 +27,7 @@ from harness import settings
 from harness.member import clean_environment
 from harness.ports import free_port
 from harness.waiting import halt, wait_until
+from test_backup import ask
 
 pytestmark = pytest.mark.ours_only
 COREDNS = Path(os.environ.get("COREDNS", settings.REPOSITORY / ".coredns/bin/coredns"))
@@ -395,17 +396,24 @@ def test_the_newer_of_two_registrars_keeps_an_id(start, member, directory, addre
     first = checked(start, member, directory / "first", "--ttl=600")
     second = checked(start, member, directory / "second", "--ttl=600", address=address)
     first.says(f"the ID one is taken by another registrar, for {address}")
+    assert second.ends(signal.SIGTERM) == 0
+    first.says(": registered", 2)
+    checked(start, member, directory / "third", "--ttl=600", address=address)
+    first.says("is taken", 2)
+    before = stored(member)
+    assert first.ends(signal.SIGTERM) == 0
+    assert stored(member) == before != {}
+
+
+def test_the_older_registrar_still_yields_after_its_check_has_failed(start, member, directory):
+    first = checked(start, member, directory / "first", "--ttl=600")
+    checked(start, member, directory / "second", "--ttl=600", address="10.0.0.2:80")
+    first.says("is taken")
     (directory / "first").unlink()
     wait_until(lambda: "unhealthy" in run(member, "services", "--all").stdout, "the older one's check to fail")
     (directory / "first").touch()
     first.says("is taken", 2)
-    assert second.ends(signal.SIGTERM) == 0
-    first.says(": registered", 2)
-    checked(start, member, directory / "third", "--ttl=600", address=address)
-    first.says("is taken", 3)
-    before = stored(member)
-    assert first.ends(signal.SIGTERM) == 0
-    assert stored(member) == before != {}
+    assert "10.0.0.2:80" in run(member, "services").stdout
 
 
 def test_a_resumed_registrar_that_fails_leaves_its_replacement_alone(start, member, directory):
@@ -475,24 +483,30 @@ def test_the_first_process_of_a_container_reaps_orphans(start, member, directory
     assert start(*isolated, *control(member, "register", "web", "10.0.0.1:80", check, "--", "sh", "-c", script)).ends() == 7
 
 
-def test_a_key_that_is_written_during_the_drain_goes_unless_it_is_a_successors(start, member, directory):
-    old = checked(start, member, directory / "old", "--drain=1h")
+@pytest.mark.parametrize("layout, key, successor", [
+    ("standard", "/services/web/one", "one"), ("go-kit=/kit/", "/kit/web/10.0.0.1:80", "two")])
+def test_a_key_that_is_written_during_the_drain_goes_unless_it_is_a_successors(start, member, directory, layout, key, successor):
+    def registered() -> str:
+        return run(member, "get", key, "-w", "fields").stdout.partition('"Key"')[2]
+
+    old = checked(start, member, directory / "old", "--drain=1h", f"--layout={layout}")
     old.process.send_signal(signal.SIGTERM)
     old.says("draining")
-    run(member, "put", "/services/web/one", '{"address":"10.0.0.1:80"}')
-    wait_until(lambda: not run(member, "services").stdout, "the key to go again")
-    new = checked(start, member, directory / "new")
+    run(member, "put", key, "10.0.0.1:80")
+    wait_until(lambda: not registered(), "the key to go again")
+    checked(start, member, directory / "new", f"--layout={layout}", f"--id={successor}")
+    before = registered()
     assert old.ends(signal.SIGTERM) == 0
-    assert "10.0.0.1:80" in run(member, "services").stdout and new.log.read_text().count(": registered") == 1
+    assert registered() == before != ""
 
 
 @pytest.mark.parametrize("alarm", ["NOSPACE", "CORRUPT"])
 def test_a_first_registration_waits_for_the_end_of_an_alarm(start, member, alarm):
-    own = member.ask("Maintenance.Status").header.member_id
-    member.ask("Maintenance.Alarm", action="ACTIVATE", memberID=own, alarm=alarm)
+    own = ask(member, "Maintenance.Status").header.member_id
+    ask(member, "Maintenance.Alarm", action="ACTIVATE", memberID=own, alarm=alarm)
     register = start(*control(member, "register", "web", "10.0.0.1:80"))
     register.says("etcdserver: ")
-    member.ask("Maintenance.Alarm", action="DEACTIVATE", memberID=own, alarm=alarm)
+    ask(member, "Maintenance.Alarm", action="DEACTIVATE", memberID=own, alarm=alarm)
     register.says(": registered")
 
 

@@ -208,6 +208,11 @@ import Testing
         #expect(isLost && hosts.addresses(of: name) == six)
     }
 
+    @Test(arguments: [AF_INET, AF_INET6]) func anEmptyAnswerForOneFamilyHidesNoFailureOfAFirstLookup(failing: Int32) {
+        #expect(HostLookups.lookUp(had: []) { $0 == failing ? nil : [] }.addresses == nil)
+        #expect(HostLookups.lookUp(had: []) { _ in [] }.addresses == [])
+    }
+
     @Test func namesThatKeepFailingTakeFewLookupsAndComeLast() throws {
         var (hosts, now) = (HostTable(), ContinuousClock.now)
         hosts.isLoading = false

@@ -101,7 +101,11 @@ final class OwnedKey: Sendable {
     ) {
         (etcd, layout) = (registry.etcd, registry.layout)
         key = Bytes(registry.layout.key(instance))
-        mark = RegistrarMark(id: instance.id)
+        // Registrars of one key must know each other, and some layouts make it from the address.
+        var other = instance
+        other.id += "-"
+        let isKeyedByID = registry.layout.key(other) != registry.layout.key(instance)
+        mark = RegistrarMark(id: isKeyedByID ? instance.id : instance.address)
         self.instance = instance
         self.duration = duration
         self.checker = checker

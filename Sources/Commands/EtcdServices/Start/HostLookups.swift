@@ -63,11 +63,12 @@ final class HostLookups: Sendable {
     }
 
     /// Asked for both families, the C library hides that one has failed if the other has an answer, as from a cache. So a family
-    /// that disappears is asked for by itself.
+    /// that disappears is asked for by itself, and both are if there is nothing.
     static func lookUp(
         had before: [IPAddress], ask: (_ family: Int32) -> [IPAddress]?
     ) -> (addresses: [IPAddress]?, isPartial: Bool) {
         guard var found = ask(AF_UNSPEC) else { return (nil, false) }
+        if before.isEmpty, found.isEmpty, ask(AF_INET) == nil || ask(AF_INET6) == nil { return (nil, false) }
         var isPartial = false
         for (family, isVersion6) in [(AF_INET, false), (AF_INET6, true)] {
             func isOfFamily(_ address: IPAddress) -> Bool { address.isVersion6 == isVersion6 }

@@ -74,6 +74,10 @@ struct ImportWriter {
             try await settleExpired(among: batch, refused: present.refused.count)
             do {
                 if try await commit(batch, present: present, isGuarded: isGuarded) { return }
+            } catch EtcdError.tooManyOperations where batch.count > 1 {
+                let middle = batch.startIndex + batch.count / 2
+                try await write(batch[..<middle])
+                return try await write(batch[middle...])
             } catch EtcdError.leaseNotFound {
                 leases.forget(batch.compactMap(\.lease))
             } catch EtcdError.keyNotFound {
