@@ -259,6 +259,7 @@ package final class MemberCore {
         if message.type == .propose && keepsForLater(message) { return }
         if isOnlyVoter, history.ignores(message, members: applier.cluster) { return }
         guard history.follows(message) else { return }
+        if message.type == .append, let refusal = refusal(ofAppend: message) { return output.refusal = refusal }
         if message.type == .append, message.term >= term { announcedCommit = message.commit }
         if message.type == .snapshot && message.term >= term && !admitsSnapshot(message) { return }
         let committedBefore = committedIndex
@@ -523,6 +524,7 @@ package final class MemberCore {
         // Raft does not use these fields, here or in etcd.
         if message.type == .preVote || message.type == .append && raft.isProbing(message.to) {
             message.context = history.record.lineage.encoded
+            if message.type == .append { message.context += checksum(ofEntryAt: message.index) }
         }
         if message.type == .heartbeatResponse {
             (message.index, message.commit) = (commitWatchdog.durableIndex, digestedIndex)

@@ -172,7 +172,7 @@ struct Comparisons {
             whole = Comparison(
                 at: earlier, after: nil, keysAlone: comparesKeysAlone, timeout: facts.wholeTimeout,
                 preferred: (teacher.map { [$0.member] } ?? []) + [facts.leader] + agreeing,
-                asksEtcd: dispute.isOpen && !dispute.isBeyondKeys,
+                asksEtcd: dispute.isOpen,
                 facts, &out)
         }
         rest(facts, &out)
@@ -257,7 +257,10 @@ struct Comparisons {
         }
         out.note(.compared(verdict, revision: comparison.span.through, differing: differing))
         if verdict != .outvoted, poll.own.index >= disputedIndex, isWhole || !dispute.needsWholeStore {
-            dispute.drop(verdict == .agreed ? dispute.opponents : Set(agreeing), &out)
+            // A member that has restarted since that place no longer knows its records there, and agrees in keys alone.
+            let witnesses = agreeing.filter { !dispute.isBeyondKeys || poll.reports[$0]?.records != nil }
+            dispute.drop(
+                verdict == .agreed && witnesses.count >= poll.needed ? dispute.opponents : Set(witnesses), &out)
         }
         if verdict == .undecided, !differing.isEmpty {
             if !dispute.opponents.isSuperset(of: differing) { disputedIndex = max(disputedIndex, poll.own.index) }

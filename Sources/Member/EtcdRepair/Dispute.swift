@@ -7,7 +7,7 @@ struct Dispute {
     private static let gracePauses: Int64 = 2
 
     private(set) var opponents: Set<UInt64>
-    /// See ``HashPoll/differsBeyondKeys``. Members of etcd cannot decide it then, also while the opponents are silent.
+    /// See ``HashPoll/differsBeyondKeys``. Only members that tell their records can decide it then, which those of etcd do not.
     private(set) var isBeyondKeys: Bool
     private(set) var refusesClients: Bool
     /// Whether the difference may lie before the revisions that are compared next.

@@ -114,7 +114,10 @@ struct HashPoll {
 
     /// Whether a member differs, but not in its keys. etcd's hash covers only those, so it would confirm both sides.
     var differsBeyondKeys: Bool {
-        reports.values.contains { ($0.digest ?? own.digest) == own.digest && own.vote(of: $0)?.isBeyondKeys == true }
+        reports.values.contains {
+            let hasOtherKeys = $0.digest?.base == own.digest?.base && $0.digest != own.digest
+            return !hasOtherKeys && own.vote(of: $0)?.isBeyondKeys == true
+        }
     }
 
     var agreeing: [UInt64] { voters.filter { vote(of: $0) == .same } }

@@ -51,10 +51,9 @@ package struct OwnHistory {
             } else if stranger?.id == message.from {
                 stranger = nil
             }
-            // Only a term's leader commits in it. So this probe is stale, or from another run of that term with nothing to show yet.
-            if let last = record.lineage.terms.last, last.number == message.term, last.first > message.commit {
-                return false
-            }
+            if lacksOwnTerm(message, commit: message.commit) { return false }
+        // Raft would answer one that it does not need with this member's commit index.
+        case .snapshot: return !lacksOwnTerm(message, commit: message.snapshot?.metadata.index ?? 0)
         case .readIndexResponse:
             // A leader has all that was committed in earlier terms.
             if let last = record.lineage.terms.last, last.number < message.term, last.last > message.index {
@@ -64,6 +63,11 @@ package struct OwnHistory {
         default: return true
         }
         return stranger?.id != message.from || stranger?.term != message.term
+    }
+
+    /// Only a term's leader commits in it. So such a message is stale, or from another run of that term with nothing to show yet.
+    private func lacksOwnTerm(_ message: Message, commit: UInt64) -> Bool {
+        record.lineage.terms.last.map { $0.number == message.term && $0.first > commit } ?? false
     }
 
     /// Whether the only voter must keep `message` from Raft, since it does not know the sender. A leader shows that a majority has

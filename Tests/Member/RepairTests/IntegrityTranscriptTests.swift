@@ -206,6 +206,14 @@ private struct Scene {
         #expect(restarted.pass(seconds: 600) == ["0: refuse clients"])
     }
 
+    @Test func membersThatDoNotKnowTheirUsersAtAPlaceEndNoDisputeAboutThem() {
+        var scene = Scene(.ours(hash: 7), .ours(hash: 7), opponents: [2], beyondKeys: true)
+        scene.facts.position.records = 1
+        #expect(scene.pass(seconds: 60) == ["0: refuse clients"])
+        scene.peersRecords = 1
+        #expect(scene.pass(seconds: 10).last?.hasSuffix("serve clients") == true)
+    }
+
     @Test func aDisputeThatEtcdHasDecidedStaysDecided() {
         var scene = Scene(.ours(hash: 8), .etcd(hash: 7))
         scene.differsInNewRevisions = true

@@ -96,7 +96,11 @@ extension Lineage {
         var probe = Message(type: .append, to: 2, term: 2, context: Lineage(".").encoded)
         probe.commit = commit
         let follows = history.follows(probe)
-        #expect(follows == isHeard)
+        var snapshot = Message(type: .snapshot, to: 2, term: 2)
+        snapshot.snapshot = Snapshot(
+            data: [], metadata: SnapshotMetadata(confState: ConfState(voters: [1]), index: commit, term: 2))
+        let takesSnapshot = history.follows(snapshot)
+        #expect(follows == isHeard && takesSnapshot == isHeard)
     }
 
     @Test func aTermBeginsInOnePlaceForAllWhoHaveSeenThat() {

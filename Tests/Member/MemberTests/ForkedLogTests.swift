@@ -1,0 +1,37 @@
+import EtcdRaftMessages
+import Testing
+
+@testable import EtcdMemberCore
+
+/// A term has had two leaders, and a follower has an entry of the one that is not committed yet.
+@Suite struct ForkedLogTests {
+    enum Sign: CaseIterable { case entry, probe }
+
+    @Test(arguments: Sign.allCases, [false, true])
+    func aFollowerStopsBeforeItTakesAnotherLeadersEntryForItsOwn(sign: Sign, isForked: Bool) throws {
+        let trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        try trio.settle()
+        let followers = trio.members.filter { !$0.core.isLeader }
+        let (term, last) = (leader.core.term, leader.core.log.lastIndex)
+        func append(to member: SimulatedMember, after index: UInt64, _ data: [[UInt8]], context: [UInt8] = []) throws {
+            var message = Message(type: .append, to: member.core.settings.memberID, term: term, context: context)
+            (message.from, message.index, message.logTerm) = (leader.core.settings.memberID, index, term)
+            message.commit = last
+            message.entries = data.map { Entry(term: term, index: index + 1, data: $0) }
+            member.take(.messages([message]))
+            member.turn()
+            if member.end == nil { try member.settle() }
+        }
+        let theirs: [UInt8] = isForked ? [2] : [1]
+        try append(to: followers[0], after: last, [[1]])
+        try append(to: followers[1], after: last, [theirs])
+        switch sign {
+        case .entry: try append(to: followers[0], after: last, [theirs])
+        case .probe:
+            try append(to: followers[0], after: last + 1, [], context: followers[1].core.checksum(ofEntryAt: last + 1))
+        }
+        #expect((followers[0].end != nil) == isForked)
+        #expect(followers[0].core.appliedIndex == last)
+    }
+}
