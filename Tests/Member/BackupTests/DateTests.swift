@@ -16,6 +16,8 @@ import Testing
             ("10 40 60 70", "2"), ("10 50 60", "2"), ("10 40", "2+"), ("60 70", ""),
             // Applied late.
             ("10 20-90 20-90 95", "1-3"), ("10 60-90 95", "1"), ("10 15-20 60", "2"),
+            // Dated by a clock that was compared with no other, and so may be behind.
+            ("10 0-40 60", "1-2"), ("10 0-40 45 60", "3"),
             // A clock that is ahead for a while, before the time and after it; one that is behind.
             ("10 9000 20 40 60", "1 4 2?"), ("10 40 9000 70", "2 3?"), ("10 40 60 5 70", "2 4 3?"),
             // The pause before a step hides how large it is.
@@ -63,6 +65,13 @@ import Testing
                 separator: "-")
         }
         #expect(found.joined(separator: " ") == expected)
+    }
+
+    @Test func aChoiceNamesNoRevisionThatWasNotRecorded() {
+        var search = TimeSearch(for: 50)
+        search.take(Moment(index: 7, revision: 3, time: 10), times: 10...10, changesState: true)
+        search.take(Moment(index: 8, time: 90), times: 0...90, changesState: true)
+        #expect(search.crossings.map { "\($0.to)".prefix(22) } == ["an unrecorded revision"])
     }
 
     /// The other members' drifts, in seconds, and what the time may be when this clock shows 1,000.

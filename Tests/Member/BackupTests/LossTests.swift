@@ -159,6 +159,7 @@ import Testing
         throws
     {
         let (site, emptied) = (Site(), Site.emptySnapshot)
+        site.pace.unmergedFiles = 3
         let member = site.member(leads: true)
         func publish() throws -> Shipper.Position {
             let position = try #require(member.shipper.position)
@@ -173,12 +174,10 @@ import Testing
         site.run(2, member)
         _ = try publish()
         if number == 2 {
-            site.apply("b", on: member)
-            site.run(2, member)
-            var line = try site.archive.line(1)
-            (line.number, line.opening) = (2, try site.archive.end(of: line).last)
-            (line.opening.name, line.opening.lineID) = ("000002/line", 77)
-            _ = site.archive.perform(Shipper.Request.begin(line))
+            for _ in 1...3 {
+                site.apply("b", on: member)
+                site.run(2, member)
+            }
             site.run(70, member)
             site.apply("c", on: member)
             site.run(2, member)

@@ -171,13 +171,10 @@ struct RestoreBackup {
         }
         if invocation[Self.dryRun] {
             let (restoration, number) = try plan()
-            let (moment, base, hasRevision) = try restoration.rehearse()
-            let place =
-                hasRevision
-                ? "\(moment)" : "an unrecorded revision (index \(moment.index), \(GoTime.text(moment.time)))"
+            let (moment, base) = try restoration.rehearse()
             line.finish()
             return StandardOutput.write(
-                "would restore timeline \(number) at \(place), from the base snapshot at \(base.end) and "
+                "would restore timeline \(number) at \(moment), from the base snapshot at \(base.end) and "
                     + "\(moment.index - base.end.index) entries\n")
         }
         if !directory.hasMember { try requireBackup() }

@@ -13,7 +13,9 @@ package struct Moment: Equatable, Sendable, CustomStringConvertible {
         (self.index, self.revision, self.time) = (index, revision, time)
     }
 
-    package var description: String { "revision \(revision) (index \(index), \(GoTime.text(time)))" }
+    package var description: String {
+        "\(revision > 0 ? "revision \(revision)" : "an unrecorded revision") (index \(index), \(GoTime.text(time)))"
+    }
 }
 
 /// The first frame of every file but a base's snapshot. docs/reference/backup-format.md describes the fields.

@@ -68,8 +68,8 @@ package struct BackupRestoration {
     }
 
     /// Reads and checks all that a restore would, and writes nothing. Returns where it would end. A member that restarts knows no
-    /// revisions for the entries that it had applied before; among those, only a replay tells the revision.
-    package func rehearse() throws -> (moment: Moment, base: BackupHeader, hasRevision: Bool) {
+    /// revisions for the entries that it had applied before; among those, only a replay tells the revision, and it is 0 here.
+    package func rehearse() throws -> (moment: Moment, base: BackupHeader) {
         let base = try newestUsableBase { base, total in
             var done = 0
             try archive.readDatabase(base, of: line) {
@@ -89,7 +89,8 @@ package struct BackupRestoration {
                 "only a restore can find \(target.text): its writer had restarted; run it without --dry-run")
         }
         try walked.get()
-        return (moment, base, hasRevision)
+        if !hasRevision { moment.revision = 0 }
+        return (moment, base)
     }
 
     private func bytes(from base: BackupHeader) -> (base: Int, all: Int) {

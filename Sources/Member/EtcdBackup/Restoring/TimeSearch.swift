@@ -37,6 +37,8 @@ struct TimeSearch {
     /// The date of the entry that has ended the last crossing; nil while the entries are before the time.
     private var endedBy: Int64? = .min
     private var moment = Moment()
+    /// Nil while a change has had no recorded revision; a moment then has 0.
+    private var revision: Int64? = 0
 
     /// Goes on from the search of the line before it in its history.
     init(for time: Int64, line: Int = 1, after parent: TimeSearch? = nil) {
@@ -104,12 +106,20 @@ struct TimeSearch {
 
     /// Takes the next entry, which was committed within `times`.
     mutating func take(_ next: Moment, times: ClosedRange<Int64>, changesState: Bool) {
-        moment = Moment(index: next.index, revision: max(moment.revision, next.revision), time: next.time)
+        if next.revision > 0 { revision = next.revision } else if changesState { revision = nil }
+        moment = Moment(index: next.index, revision: revision ?? 0, time: next.time)
         watchClock(times)
         let last = crossings.count - 1
         if next.time <= time {
-            if endedBy.take() == nil { crossings.removeLast() }
-            crossings.append(Crossing(from: moment, to: moment))
+            let previous = endedBy.take() == nil ? crossings.removeLast() : nil
+            var crossing = Crossing(from: moment, to: moment)
+            // Its writer could not compare its clock yet, which may be behind. Only the next entry that is dated well vouches for it.
+            if let previous, times.lowerBound == 0, !isLongPast(next.time),
+                changesState || previous.from.index != previous.to.index
+            {
+                crossing.from = previous.from
+            }
+            crossings.append(crossing)
         } else if endedBy == nil {
             if crossings[last].problem == nil { crossings[last].isOpenEnded = false }
             if times.lowerBound > time { endedBy = next.time } else if changesState { crossings[last].to = moment }
