@@ -505,8 +505,9 @@ at revision {now}: 4 to create, 1 to change, 1 to delete, 1 skipped since their 
     assert (list(store.call("Lease.LeaseTimeToLive", ID=alive, keys=True).keys), store.plan.exists()) == ([b"/p/alive"], False)
 
 
-def test_an_import_keeps_within_the_members_limit_of_operations(store_with):
-    store = store_with("ours", "--max-txn-ops=8")
+@pytest.mark.parametrize("limit", ["--max-txn-ops=8", "--max-request-bytes=1000"])
+def test_an_import_keeps_within_the_limits_of_the_member(store_with, limit):
+    store = store_with("ours", limit)
     export = "".join(json.dumps({"key": f"/p/{number:03}", "value": "v"}) + "\n" for number in range(100))
     assert store.ctl("import", stdin=export).ok
     assert store.values() == {b"/p/%03d" % number: b"v" for number in range(100)}

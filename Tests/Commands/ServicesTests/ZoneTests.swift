@@ -211,6 +211,8 @@ import Testing
     @Test(arguments: [AF_INET, AF_INET6]) func anEmptyAnswerForOneFamilyHidesNoFailureOfAFirstLookup(failing: Int32) {
         #expect(HostLookups.lookUp(had: []) { $0 == failing ? nil : [] }.addresses == nil)
         #expect(HostLookups.lookUp(had: []) { _ in [] }.addresses == [])
+        let recovered = [IPAddress("10.0.0.1")!]
+        #expect(HostLookups.lookUp(had: []) { $0 == failing ? recovered : [] }.addresses == recovered)
     }
 
     @Test func namesThatKeepFailingTakeFewLookupsAndComeLast() throws {

@@ -68,7 +68,10 @@ final class HostLookups: Sendable {
         had before: [IPAddress], ask: (_ family: Int32) -> [IPAddress]?
     ) -> (addresses: [IPAddress]?, isPartial: Bool) {
         guard var found = ask(AF_UNSPEC) else { return (nil, false) }
-        if before.isEmpty, found.isEmpty, ask(AF_INET) == nil || ask(AF_INET6) == nil { return (nil, false) }
+        if before.isEmpty, found.isEmpty {
+            guard let four = ask(AF_INET), let six = ask(AF_INET6) else { return (nil, false) }
+            found = four + six
+        }
         var isPartial = false
         for (family, isVersion6) in [(AF_INET, false), (AF_INET6, true)] {
             func isOfFamily(_ address: IPAddress) -> Bool { address.isVersion6 == isVersion6 }
@@ -97,10 +100,10 @@ final class HostLookups: Sendable {
                 entry.pointee.ai_addr, entry.pointee.ai_addrlen, &text, socklen_t(text.count), nil, 0, NI_NUMERICHOST)
             return String(validating: text.prefix { $0 != 0 }, as: UTF8.self)
         }
-        return texts.contains(where: isLocal) ? [] : texts.compactMap { IPAddress($0) }
+        return texts.filter { !isLocal($0) }.compactMap { IPAddress($0) }
     }
 
     private static func isLocal(_ address: String) -> Bool {
-        address.hasPrefix("127.") || address.hasPrefix("fe80:") || address == "::1"
+        ["127.", "169.254.", "fe80:"].contains(where: address.hasPrefix) || address == "::1"
     }
 }

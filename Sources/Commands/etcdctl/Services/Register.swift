@@ -241,6 +241,7 @@ enum Register {
                         }
                     }
                     if signals > 0 { keeper?.cancel() }
+                    if signals > 1 { kill(id, SIGTERM) }
                 case .signal:
                     signals += 1
                     // A second signal waits neither for the cluster nor for clients.
@@ -253,7 +254,7 @@ enum Register {
                         tell.yield(.drained)
                     }
                 case .drained:
-                    if let process { kill(process, SIGTERM) }
+                    if signals < 2, let process { kill(process, SIGTERM) }
                 case .ended(let outcome):
                     service.store(0, ordering: .relaxed)
                     keeper?.cancel()

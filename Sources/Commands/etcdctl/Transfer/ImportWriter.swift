@@ -74,7 +74,7 @@ struct ImportWriter {
             try await settleExpired(among: batch, refused: present.refused.count)
             do {
                 if try await commit(batch, present: present, isGuarded: isGuarded) { return }
-            } catch EtcdError.tooManyOperations where batch.count > 1 {
+            } catch let error as EtcdError where batch.count > 1 && (error == .tooManyOperations || error.isAboutSize) {
                 let middle = batch.startIndex + batch.count / 2
                 try await write(batch[..<middle])
                 return try await write(batch[middle...])
