@@ -257,6 +257,10 @@ package final class MemberCore {
         }
         if message.type == .heartbeatResponse { noteDigested(message) }
         if message.type == .propose && keepsForLater(message) { return }
+        // Until the replay has reached its removals, a forced member still knows its old leader, whose term they have.
+        if start.isOnlyVoter, appliedIndex < start.commit, [.append, .heartbeat, .snapshot].contains(message.type) {
+            return
+        }
         if isOnlyVoter, history.ignores(message, members: applier.cluster) { return }
         guard history.follows(message) else { return }
         if message.type == .append, let refusal = refusal(ofAppend: message) { return output.refusal = refusal }

@@ -198,6 +198,12 @@ package struct Integrity {
         for request: StoreRequest, leaderURLs: [String], _ facts: Facts
     ) -> (StoreOffer, [Action]) {
         if request.isDecided { comparisons.dispute.drop([request.member], &out) }
+        // etcd's hash would confirm this store, and the member that knows better may be the one that asks.
+        if facts.isLeader, comparisons.dispute.isBeyondKeys, !request.isDecided,
+            facts.otherMembers.contains(request.member)
+        {
+            return (.otherHistory(.unknown), out.take())
+        }
         let offer = donations.offer(for: request, leaderURLs: leaderURLs, facts, &out)
         return (offer, out.take())
     }

@@ -34,4 +34,21 @@ import Testing
         #expect((followers[0].end != nil) == isForked)
         #expect(followers[0].core.appliedIndex == last)
     }
+
+    /// Its last entries have the old leader's term, and are not that leader's.
+    @Test func aForcedMemberIgnoresItsOldLeaderWhileItReplaysItsLog() throws {
+        let trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        let forced = try #require(trio.follower)
+        leader.put("key", "value")
+        try trio.settle()
+        let (term, last) = (leader.core.term, forced.core.log.lastIndex)
+        forced.core.start = (commit: last + 1, isOnlyVoter: true)
+        var message = Message(type: .append, to: forced.core.settings.memberID, term: term)
+        (message.from, message.index, message.logTerm) = (leader.core.settings.memberID, last - 1, term)
+        message.entries = [Entry(term: term, index: last, data: [2])]
+        forced.take(.messages([message]))
+        forced.turn()
+        #expect(forced.end == nil)
+    }
 }

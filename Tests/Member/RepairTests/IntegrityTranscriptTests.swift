@@ -214,6 +214,13 @@ private struct Scene {
         #expect(scene.pass(seconds: 10).last?.hasSuffix("serve clients") == true)
     }
 
+    @Test func aLeaderWhoseUsersAreDisputedGivesItsStoreOnlyByADecision() {
+        var scene = Scene(.down, .etcd(hash: 7), leader: 1, opponents: [2], beyondKeys: true)
+        #expect(scene.offer(to: Lineage(".a")) == .otherHistory(.unknown))
+        #expect(scene.pass(seconds: 10) == ["0: refuse clients"])
+        #expect(scene.offer(to: Lineage(".a"), isDecided: true) == .comparing)
+    }
+
     @Test func aDisputeThatEtcdHasDecidedStaysDecided() {
         var scene = Scene(.ours(hash: 8), .etcd(hash: 7))
         scene.differsInNewRevisions = true
