@@ -157,6 +157,10 @@ final class OwnedKey: Sendable {
     /// Ends only by an error.
     private func hold(_ wanted: Wish) async throws {
         var pause = Backoff(longest: Etcd.longestPause)
+        // A failing instance has no lease whose loss would tell of a restore that brings its key back.
+        let trust =
+            wanted == .absent && checker != nil
+            ? min(Self.longestTrust, max(duration / 3, .seconds(2))) : Self.longestTrust
         while true {
             let revision = try await etcd.retrying(if: mayPass) { () -> Int? in
                 guard case .present(let value) = wanted else { return try await remove() }
@@ -164,7 +168,7 @@ final class OwnedKey: Sendable {
             }
             let (start, loss) = (etcd.engine.surroundings.now, state.withLock { $0.current?.loss } ?? Latch())
             // However the wait ends, the next read tells what is the case.
-            _ = try? await etcd.within(Self.longestTrust) { [self] in
+            _ = try? await etcd.within(trust) { [self] in
                 try await cancelling(upon: { (try? await loss.wait()).map { _ in Outdated() } }) {
                     guard let revision else { return try await etcd.sleep(for: Self.longestTrust) }
                     try await etcd.waitForChange(of: .key(key), after: revision)
