@@ -64,6 +64,20 @@ import Testing
         return try BackupCatalog(site.archive).lines.map(\.line.number)
     }
 
+    /// Another member has written on meanwhile, and its readings may be lower.
+    @Test(arguments: [(295, false), (301, true)] as [(UInt64, Bool)])
+    func aMemberLetsNothingExpireBeforeItHasSeenTheEnd(seen: UInt64, expires: Bool) throws {
+        let own = try line(1, "a", 1...301)
+        var upkeep = Upkeep(pace: site.pace, baseInterval: .max, retention: Self.retention)
+        let position = Shipper.Position(
+            line: own, end: Moment(index: seen), isOnDuty: true, odometer: Odometer(reading: 301 * Self.hour))
+        for now in stride(from: 0, to: site.pace.round, by: 100) {
+            guard case .store(let request) = upkeep.next(position, now: now, timeOfDay: 0) else { break }
+            upkeep.finish(site.archive.perform(request), now: now)
+        }
+        #expect(try (site.archive.files(of: own).bases.first?.index != 1) == expires)
+    }
+
     /// The clock's hour now, and when the last base but one was taken.
     @Test(arguments: [(301, 295), (10_000, 295), (0, 295), (301, 0), (301, 10_000)] as [(Int64, Int64)])
     func noClockChangesWhatExpires(now: Int64, then: Int64) throws {

@@ -227,14 +227,16 @@ package struct Upkeep {
         if !isTidy { newestBase = usableBases(files).last }
         lacksBase = newestBase.map { $0.index < brokenUpTo } ?? !files.bases.isEmpty
         let cutoff = retention > 0 ? position.odometer.reading(at: now) - retention : -1
+        // Readings compare only with those of files that this member has seen: one that was paused has counted on by itself.
+        let expiry = files.bases.last?.index ?? 0 <= position.end.index ? cutoff : -1
         // Before a base, for which a full store has no room; and so that bases which take longer than their interval leave time for it.
-        if !isTidy, now >= tidying.resumesAt, let request = tidy(files, position, cutoff) { return .store(request) }
+        if !isTidy, now >= tidying.resumesAt, let request = tidy(files, position, expiry) { return .store(request) }
         isTidy = true
         guard position.isContinued else { return nil }
-        if cutoff >= 0, line.number > 1, deadline.isDue(linesExpireAt, now: now) {
+        if expiry >= 0, line.number > 1, deadline.isDue(linesExpireAt, now: now) {
             // However short the retention is: a member may write to a line for a round before it finds the next.
             return .store(
-                .removeLines(line, cutoff: cutoff, settled: position.odometer.reading(at: now) - 2 * pace.round))
+                .removeLines(line, cutoff: expiry, settled: position.odometer.reading(at: now) - 2 * pace.round))
         }
         guard let newest = newestBase, !lacksBase else { return baseStep(position, now) }
         // A wrong clock can only cause a base too many.
