@@ -472,6 +472,14 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
         #expect(commands.count == 2 && zip(commands, words).allSatisfy { $0.contains($1) }, "\(commands)")
     }
 
+    @Test func theStoreOfADisputedLeaderIsNotOfferedAsTheClusters() {
+        let commands = choices([
+            1: #""state":"disputed","opponents":["3"]"#,
+            3: #""state":"undecided","relation":"unknown","damage":"corrupt""#,
+        ])
+        #expect(commands.contains { $0.contains("snapshot save 2-") }, "\(commands)")
+    }
+
     @Test func aNameStaysText() {
         var facts = ClusterFacts.healthy()
         facts.kill(3)

@@ -110,6 +110,15 @@ extension Examination {
                 member,
                 "If the cluster's data is the right one, stop \(name), move its data directory aside, and replace it.",
                 replacement(of: member))
+        } else if let leader = view.leader, leader.awaitsDecision {
+            // The store comes from the leader, whoever serves.
+            offer(
+                member,
+                "If the data of \(described([leader])), which is in dispute, is the right one, let \(name) take it; it keeps its file.",
+                deciding("--give-way", member, standing))
+            offer(
+                member, "If the data of \(other.label) is the right one, save it. \(Self.forcing(other.label))",
+                saving(other))
         } else {
             offer(
                 member, "If the cluster's data is the right one, let \(name) give way; it keeps its file.",
