@@ -50,6 +50,15 @@ import Testing
     }
 
     /// Whatever follows a bad status, the check fails, with a bounded output.
+    /// As when one snapshot is restored again and again.
+    @Test(arguments: [false, true]) func aLeaseThatKeepsComingBackIsARivalsUnlessItWasItsOwn(wasOwn: Bool) {
+        var rivalry = Rivalry()
+        let lease = Etcd.LeaseID(rawValue: 7)
+        if wasOwn { rivalry.granted(lease) }
+        for _ in 1...3 { rivalry.corrected(lease) }
+        #expect(rivalry.yields(to: lease) == !wasOwn)
+    }
+
     @Test func fuzzedResponses() throws {
         var random = SplitMix64(seed: 9112)
         let pieces = [

@@ -33,6 +33,10 @@ struct Rivalry {
     private var overruled: [LeaseID] = []
     /// The lease of the registrar that it has last yielded to.
     var newer: LeaseID?
+    /// Its own last leases, which a restore may bring back any number of times.
+    private var own: [LeaseID] = []
+
+    mutating func granted(_ lease: LeaseID) { own = own.suffix(Self.mostRivals - 1) + [lease] }
 
     func yields(to lease: LeaseID) -> Bool { overruled.contains(lease) }
 
@@ -40,7 +44,7 @@ struct Rivalry {
 
     /// - Parameter lease: the lease of another registrar that the key had.
     mutating func corrected(_ lease: LeaseID?) {
-        if let lease, !isFirst { overruled = overruled.suffix(Self.mostRivals - 1) + [lease] }
+        if let lease, !isFirst, !own.contains(lease) { overruled = overruled.suffix(Self.mostRivals - 1) + [lease] }
         isFirst = false
     }
 }
@@ -270,6 +274,7 @@ final class OwnedKey: Sendable {
         if let id = state.withLock({ $0.current?.id }) { return id }
         try await revokeRetired(keeping: Self.mostRetired)
         let lease = try await etcd.grantLease(duration, id: mark.newLease { etcd.engine.surroundings.jitter($0) })
+        state.withLock { $0.rivalry.granted(lease.id) }
         keep(lease.id, lasting: lease.duration)
         return lease.id
     }
