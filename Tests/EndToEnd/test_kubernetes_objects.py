@@ -165,7 +165,8 @@ def test_a_secret_that_cannot_be_read_is_masked_all_the_same(member):
         text.replace(b',"metadata":{}', b""), text[:-1] + b',"kind":"Other"}', text.replace(b"{}", b"[" * 99 + b"]" * 99),
         text.replace(b"{}", b'{"annotations":"hunter2"}'), b"apiVersion: v1\ndata:\n  p: hunter2\nkind: Secret\nmetadata: {}\n",
         b"kind: Secret\ndata:\n  p: hunter2", b"apiVersion: v1\r\nkind: Secret\r\ndata:\r\n  p: hunter2\r\n",
-        b"items:\n- kind: Secret\n  data:\n    p: hunter2\n", b'{"apiVersion":"v1","kind":"List","metadata":{},"items":[%s]}' % text,
+        b"items:\n- kind: Secret\n  data:\n    p: hunter2\n",
+        b'{"apiVersion":"v1","kind":"List","metadata":{},"items":[%s]}' % text,
         b"\xd9\xd9\xf7\xa2\x44data\xa1\x41p\x47hunter2\x44kind\x46Secret"]
     for number, value in enumerate(values):
         put(member, str(number), value)

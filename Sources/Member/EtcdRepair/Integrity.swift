@@ -197,7 +197,8 @@ package struct Integrity {
     package mutating func offerStore(
         for request: StoreRequest, leaderURLs: [String], _ facts: Facts
     ) -> (StoreOffer, [Action]) {
-        if request.isDecided { comparisons.dispute.drop([request.member], &out) }
+        // The decision is for the leader's store, and says nothing about another member's.
+        if request.isDecided, facts.isLeader { comparisons.dispute.drop([request.member], &out) }
         // etcd's hash would confirm this store, and the member that knows better may be the one that asks.
         if facts.isLeader, comparisons.dispute.isBeyondKeys, !request.isDecided,
             facts.otherMembers.contains(request.member)

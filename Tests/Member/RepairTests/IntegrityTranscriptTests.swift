@@ -275,8 +275,11 @@ private struct Scene {
         #expect(scene.pass(seconds: 10) == ["2: dispute [3, 4]", "7: refuse clients"])
     }
 
-    @Test func aDisputeEndsWhenTheOpponentGivesWayOrIsRemoved() {
-        var (decided, removed) = (Scene(.down, .down, opponents: [2]), Scene(.down, .down, opponents: [2]))
+    @Test func aDisputeEndsWhenTheOpponentGivesWayToThisLeaderOrIsRemoved() {
+        var follower = Scene(.down, .down, leader: 3, opponents: [2])
+        _ = follower.offer(to: Lineage(".a"), isDecided: true)
+        #expect(follower.pass(seconds: 5) == ["0: refuse clients"])
+        var (decided, removed) = (Scene(.down, .down, leader: 1, opponents: [2]), Scene(.down, .down, opponents: [2]))
         _ = decided.offer(to: Lineage(".a"), isDecided: true)
         #expect(decided.pass(seconds: 5) == ["0: refuse clients", "0: dispute []", "0: serve clients"])
         removed.facts.removed = [2]

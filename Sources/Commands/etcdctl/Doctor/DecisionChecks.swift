@@ -68,7 +68,7 @@ extension Examination {
     }
 
     /// A leader that runs etcd gives no store.
-    private func handover(to donors: [MemberView]) -> [String] {
+    func handover(to donors: [MemberView]) -> [String] {
         guard let leader = view.leader, leader.standing == nil, let url = leader.endpoint?.url,
             let heir = donors.first(where: { $0.standing != nil && $0.takesPart })
         else { return [] }
@@ -110,12 +110,11 @@ extension Examination {
                 member,
                 "If the cluster's data is the right one, stop \(name), move its data directory aside, and replace it.",
                 replacement(of: member))
-        } else if let leader = view.leader, leader.awaitsDecision {
-            // The store comes from the leader, whoever serves.
+        } else if let donor = disputedDonor(for: member) {
             offer(
                 member,
-                "If the data of \(described([leader])), which is in dispute, is the right one, let \(name) take it; it keeps its file.",
-                deciding("--give-way", member, standing))
+                "If the data of \(described([donor])), which is in dispute, is the right one, let \(name) take it; it keeps its file.",
+                deciding("--give-way", member, standing) + handover(to: [donor]))
             offer(
                 member, "If the data of \(other.label) is the right one, save it. \(Self.forcing(other.label))",
                 saving(other))
@@ -129,6 +128,13 @@ extension Examination {
                 member,
                 "If the data of \(name) is the right one, save the cluster's. \(Self.forcing(name))", saving(other))
         }
+    }
+
+    /// The store comes from a leader of this release, whoever serves. Nil unless that would be one which is in a dispute.
+    private func disputedDonor(for member: MemberView) -> MemberView? {
+        if let leader = view.leader, leader.standing != nil { return leader.awaitsDecision ? leader : nil }
+        let ours = view.voters.filter { $0.id != member.id && $0.standing != nil }
+        return ours.contains(where: \.isServing) ? nil : ours.first { $0.standing?.isDisputed == true }
     }
 
     private static func forcing(_ name: String) -> String {

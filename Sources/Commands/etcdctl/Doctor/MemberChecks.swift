@@ -82,7 +82,8 @@ extension Examination {
             return add(
                 .warning, member,
                 "\(name) is under repair; its log says what it found. It serves again by itself if swift-etcd "
-                    + "leads a healthy majority; otherwise its log says why it waits.")
+                    + "leads a healthy majority; otherwise its log says why it waits.",
+                handover(to: view.voters.filter(\.isServing)))
         }
         guard !member.listed.name.isEmpty else {
             let urls = member.listed.peerURLs.joined(separator: ",")
