@@ -199,11 +199,9 @@ package struct Integrity {
     ) -> (StoreOffer, [Action]) {
         // The decision is for the leader's store, and says nothing about another member's.
         if request.isDecided, facts.isLeader { comparisons.dispute.drop([request.member], &out) }
-        // etcd's hash would confirm this store, and the member that knows better may be the one that asks.
-        if facts.isLeader, comparisons.dispute.isBeyondKeys, !request.isDecided,
-            facts.otherMembers.contains(request.member)
-        {
-            return (.otherHistory(.unknown), out.take())
+        // etcd's hash would confirm this store, and the member that knows better may be silent, or the one that asks.
+        if facts.isLeader, comparisons.dispute.isBeyondKeys, facts.otherMembers.contains(request.member) {
+            return (request.isDecided ? .noMajority : .otherHistory(.unknown), out.take())
         }
         let offer = donations.offer(for: request, leaderURLs: leaderURLs, facts, &out)
         return (offer, out.take())

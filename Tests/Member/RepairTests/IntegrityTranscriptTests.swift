@@ -219,6 +219,9 @@ private struct Scene {
         #expect(scene.offer(to: Lineage(".a")) == .otherHistory(.unknown))
         #expect(scene.pass(seconds: 10) == ["0: refuse clients"])
         #expect(scene.offer(to: Lineage(".a"), isDecided: true) == .comparing)
+        var contested = Scene(
+            .down, .down, .etcd(hash: 7), .etcd(hash: 7), leader: 1, opponents: [2, 3], beyondKeys: true)
+        #expect(contested.offer(to: Lineage(".a"), isDecided: true) == .noMajority)
     }
 
     @Test func aDisputeThatEtcdHasDecidedStaysDecided() {

@@ -36,6 +36,14 @@ extension Examination {
         guard view.isListed else {
             return offer(member, "\(lead) Which choices can work depends on the list of the members.", [])
         }
+        if !opponents.isEmpty, opponents.allSatisfy(\.isUnderRepair), case let move = handover(to: [member]),
+            !move.isEmpty
+        {
+            return offer(
+                member,
+                "\(lead) The leader runs etcd, and gives no store for the repair. If the data of \(name) is the right one, let it lead.",
+                move)
+        }
         // A store is given only by a quorum that runs and agrees, and those who share this member's will not.
         let donors = view.voters.filter {
             $0.standing?.opponentIDs.contains(where: standing.opponentIDs.contains) != true
