@@ -110,7 +110,12 @@ final class KubernetesLoad: Sendable {
                 let now = self.now
                 for resource in plan.mix.resources {
                     while let stamp = startWrite(of: resource.kind, at: now, planned: planned) {
-                        group.addTask { try await self.write(stamp, of: resource) }
+                        let delay = now - max(stamp.due, planned)
+                        group.addTask {
+                            try await self.write(stamp, of: resource)
+                            // Its latency may count in a later period, which must not hold the delay against the cluster.
+                            self.state.withLock { $0.period.clientDelays.add(delay) }
+                        }
                     }
                 }
                 let (next, end) = state.withLock {
