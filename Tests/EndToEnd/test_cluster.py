@@ -2,13 +2,13 @@
 
 import os
 import random
-from pathlib import Path
 
 import pytest
 from harness.api import Failure
 from harness.cluster import GO, OURS, Cluster
 from harness.etcdctl import Session
 from harness.load import Load
+from harness.waiting import thread_files
 from test_mixed_clusters import SNAPSHOTS, snapshots, write_much
 
 SEED = int(os.environ.get("ETCD_CLUSTER_SEED", "20261121"))
@@ -44,7 +44,7 @@ def test_the_member_list_is_genuine_etcds(directory):
 @pytest.mark.ours_only
 def test_members_have_the_event_loops_that_they_are_given(cluster_with):
     for member in cluster_with(*THREE).members:
-        names = [(task / "comm").read_text() for task in Path(f"/proc/{member.process.pid}/task").iterdir()]
+        names = thread_files(member.process.pid, "comm")
         assert len({name for name in names if name.startswith("NIO-ELT")}) == member.event_loops + 1, f"one is for the peers: {names}"
 
 

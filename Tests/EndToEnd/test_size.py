@@ -8,7 +8,7 @@ import pytest
 
 from harness import slow_reads
 from harness.cluster import GO, OURS
-from harness.waiting import wait_until
+from harness.waiting import thread_files, wait_until
 from test_repair import database, reconnect
 
 pytestmark = pytest.mark.ours_only
@@ -36,8 +36,7 @@ def mapped(member) -> int:
 
 
 def major_faults(member, thread: str) -> int:
-    stats = [(task / "stat").read_text() for task in Path(f"/proc/{member.process.pid}/task").iterdir()]
-    (stat,) = [stat for stat in stats if f"({thread})" in stat]
+    (stat,) = [stat for stat in thread_files(member.process.pid, "stat") if f"({thread})" in stat]
     return int(stat.rsplit(")", 1)[1].split()[9])
 
 

@@ -1,20 +1,20 @@
 """Which threads a write wakes. At the rates of most clusters that costs more than the work, and unlike time it can be counted."""
 
 import re
-from pathlib import Path
 
 import pytest
 
 from harness.api import Client
+from harness.waiting import thread_files
 
 WRITES = 200
 
 
 def sleeps(member, thread):
     """How often the thread has gone to sleep, which is how often it was woken."""
-    for task in Path(f"/proc/{member.process.pid}/task").iterdir():
-        if (task / "comm").read_text().strip() == thread:
-            return int(re.search(r"^voluntary_ctxt_switches:\s+(\d+)", (task / "status").read_text(), re.M)[1])
+    for status in thread_files(member.process.pid, "status"):
+        if status.startswith(f"Name:\t{thread}\n"):
+            return int(re.search(r"^voluntary_ctxt_switches:\s+(\d+)", status, re.M)[1])
     raise AssertionError(f"there is no thread {thread}")
 
 

@@ -1,5 +1,6 @@
 """Waiting for a condition instead of for a time."""
 
+import contextlib
 import os
 import signal
 import time
@@ -22,6 +23,15 @@ def wait_until(probe: Callable[[], Value], what: str, timeout: float = 60.0, int
         if time.monotonic() > deadline:
             raise TimeoutError(f"after {timeout:.0f} s still waiting for {what}")
         time.sleep(interval)
+
+
+def thread_files(pid: int, name: str) -> list[str]:
+    """The file `name` of each thread in /proc, without the threads that end meanwhile."""
+    texts = []
+    for task in Path(f"/proc/{pid}/task").iterdir():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            texts.append((task / name).read_text())
+    return texts
 
 
 def halt(pid: int) -> None:
