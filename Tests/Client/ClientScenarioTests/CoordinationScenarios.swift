@@ -45,7 +45,8 @@ import Testing
         // Closed without a farewell, as a killed program's connections are.
         let outside = try Etcd(Scenario.configuration())
         let dead = try Etcd(Scenario.configuration())
-        _ = try await dead.session(.seconds(2)).lock(name)
+        // No shorter than a call may take, or it can expire before the lock is taken.
+        _ = try await dead.session(.seconds(5)).lock(name)
         await dead.close()
         try await outside.withLock(name, timeout: .seconds(30), session: .seconds(5)) { _ in }
     }

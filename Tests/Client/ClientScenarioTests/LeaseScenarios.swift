@@ -19,20 +19,20 @@ import Testing
     }
 
     @Test func aLeaseIsKeptAliveRenewedAndRevoked() async throws {
-        let lease = try await etcd.grantLease(.seconds(4))
+        let lease = try await etcd.grantLease(.seconds(5))
         try await etcd.put("key", "value", lease: lease.id)
         var renewals = 0
         for try await left in etcd.keepAlive(lease) {
-            #expect(left == .seconds(4))
+            #expect(left == .seconds(5))
             renewals += 1
             // More renewals than fit into the lease's own time.
             if renewals == 5 { break }
         }
         #expect(try await etcd.get("key") != nil)
-        #expect(try await etcd.renewLease(lease.id) == .seconds(4))
+        #expect(try await etcd.renewLease(lease.id) == .seconds(5))
         #expect(try await etcd.leases().contains(lease.id))
         let status = try await etcd.leaseStatus(lease.id, keys: true)
-        #expect(status.keys == ["key"] && status.granted == .seconds(4))
+        #expect(status.keys == ["key"] && status.granted == .seconds(5))
         try await etcd.revokeLease(lease.id)
         #expect(try await etcd.get("key") == nil)
         await #expect(throws: EtcdError.leaseNotFound) { try await etcd.put("key", "value", lease: lease.id) }

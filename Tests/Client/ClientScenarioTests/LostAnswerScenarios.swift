@@ -70,7 +70,7 @@ import Testing
 
     @Test func aSessionThatCannotBeRenewedTellsItsWaiters() async throws {
         let holder = try await direct.session().lock("lock")
-        let session = try await cluster.relayed.session(.seconds(3))
+        let session = try await cluster.relayed.session(.seconds(5))
         let waiter = Task { try await session.lock("lock") }
         try await direct.waitForKeys(2, below: "lock/")
         relay.set(.down)
