@@ -2,6 +2,12 @@
 package protocol ByteSource: AnyObject {
     /// The next chunk, which is not empty and has at most 1 MiB; nil at the end. Only the end proves that nothing was cut off.
     func read() throws -> [UInt8]?
+    /// Whether ``read()`` may be called again after it has failed, and then goes on where it was.
+    var canResume: Bool { get }
+}
+
+extension ByteSource {
+    package var canResume: Bool { false }
 }
 
 /// Transforms a stream, such as by compressing it. The caller passes on what each call returns.

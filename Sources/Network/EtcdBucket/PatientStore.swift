@@ -84,7 +84,7 @@ package final class PatientStore: ObjectStore {
         cancellation.cancel()
     }
 
-    /// Opens its object again after a failure, and passes over what it has delivered. Objects never change.
+    /// Unless its source can resume, opens the object again after a failure, and passes over what it has delivered. Objects never change.
     private final class Source: ByteSource {
         private let owner: PatientStore
         private let name: String
@@ -102,6 +102,7 @@ package final class PatientStore: ObjectStore {
             guard let open = try source.take() ?? owner.store.open(name) else {
                 throw ObjectStoreError(.permanent, "\(name) was removed while it was read")
             }
+            defer { if open.canResume { source = open } }
             while let chunk = try open.read() {
                 position += chunk.count
                 guard position > delivered else { continue }

@@ -158,6 +158,16 @@ struct S3FailureTests {
         }
     }
 
+    @Test func aDownloadResumesAfterAnOutageToo() async throws {
+        let first = Step.cut(200, "abc", ["content-length": "6", "etag": "e"])
+        let outage = [Step](repeating: error(503, "SlowDown"), count: S3Request.attemptsMidway)
+        let rest = Step.respond(206, "def", ["content-range": "bytes 3-5/6", "etag": "e"])
+        let requests = try await play([first] + outage + [rest]) { store, _ throws in
+            #expect(try PatientStore(store, pause: .zero) { _ in }.contents("a") == Array("abcdef".utf8))
+        }
+        #expect(requests.last?["range"] == "bytes=3-")
+    }
+
     @Test func emptyPagesAreFollowedAndLoopsRefused() async throws {
         let pages = [listBody([], next: "1"), listBody(["p/.hidden", "p/folder/"], next: "2"), listBody(["p/x"])]
         let requests = try await play(pages.map { .respond(200, $0) }) { store, _ throws in

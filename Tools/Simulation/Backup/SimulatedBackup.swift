@@ -279,6 +279,7 @@ final class SimulatedBackup {
             if world.ledger == nil {
                 // Expiry may take away what a restore has chosen; merging must not.
                 checking(amongOthers: retention == 0) { try $0.restoreAnyMoment() }
+                if retention > 0 { checking(amongOthers: true) { try $0.verifyAll() } }
                 checking { try $0.requireNoChoiceBetweenHistories() }
                 if random.one(in: 4), case let name = "\(kept.count)" {
                     checking { kept[name] = try $0.keep(as: name) }
@@ -300,6 +301,7 @@ final class SimulatedBackup {
         try standbyDisk.synchronizeDirectory(".")
         let standby = try standby ?? Standby(archive, line: nil, directory: "standby", on: standbyDisk)
         self.standby = standby
+        if random.one(in: 4) { try interrupt(standby) }
         do {
             do {
                 try standby.catchUp(surveys: random.one(in: 2))
@@ -320,6 +322,23 @@ final class SimulatedBackup {
             world.recorder.check(before.isSubset(of: standbyKeys), "the standby has given up keys")
         }
         world.recorder.note(.standbyCompared, 0, replay.moment.index)
+    }
+
+    /// Wherever the store fails, a takeover must learn of the later changes that the standby has seen.
+    private func interrupt(_ standby: Standby) throws {
+        store.failsOneIn = 20
+        defer { store.failsOneIn = 0 }
+        do {
+            try standby.catchUp(surveys: true)
+        } catch is ObjectStoreError {
+            let findings = standby.findings
+            guard let moment = standby.replay?.moment, stranger == nil, world.ledger == nil else { return }
+            world.recorder.check(
+                findings.highestRevision <= moment.revision || findings.isBehind || findings.hasRival,
+                "the backup fails: the standby at \(moment) has forgotten revision \(findings.highestRevision)")
+        } catch is BackupError {
+            // The next attempt meets it too, and judges it.
+        }
     }
 
     /// No line has mixed two of an operator's histories.

@@ -32,6 +32,7 @@ enum VerifyBackup {
                     }
                 }
                 progress.finish()
+                if result.hasExpired { continue }
                 let verdict = Verdict(result, part, oldest: part.name == nil ? limit : nil)
                 if !isJSON { StandardOutput.write(verdict.text) }
                 verdicts.append(verdict)

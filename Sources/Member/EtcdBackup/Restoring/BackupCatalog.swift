@@ -88,7 +88,8 @@ package struct BackupCatalog {
         lines = try archive.lineNumbers().compactMap { try Self.contents(of: $0, archive) }
     }
 
-    private static func contents(of number: Int, _ archive: BackupArchive) throws -> LineContents? {
+    /// Nil if the line has expired.
+    static func contents(of number: Int, _ archive: BackupArchive) throws -> LineContents? {
         let (files, suffix) = try archive.list(number)
         // Another program's folder may be named like a line.
         guard !files.sizes.isEmpty, !files.hasExpired else { return nil }

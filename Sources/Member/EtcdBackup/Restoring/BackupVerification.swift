@@ -1,22 +1,54 @@
 import EtcdDisk
+import EtcdObjectStore
 
 /// Replays a whole line from its oldest base. Each write is compared with the checksum that the cluster recorded for it, and the
 /// state at each later base with that base.
 package struct BackupVerification {
-    package private(set) var problems: [BackupError]
+    /// The line's expiry has passed the entry at which the replay was.
+    private struct Overtaken: Error {}
+
+    package private(set) var problems: [BackupError] = []
     package private(set) var bases = 0
     package private(set) var entries = 0
     package private(set) var comparedWrites = 0
     /// Where the replay ended.
     package private(set) var end: Moment?
+    /// Whether the whole line has expired meanwhile, so that there is nothing to say about it.
+    package private(set) var hasExpired = false
+
+    private init() {}
 
     /// Verifies `contents` with two database files in `directory`. `progress` gets the entries replayed so far, and may throw.
     package init(
         _ contents: LineContents, in archive: BackupArchive, directory: String, on disk: any Disk,
         progress: (Int) throws -> Void = { _ in }
     ) throws {
+        var remaining: LineContents? = contents
+        // The replay begins with the files that expire next. Each attempt begins at a later base than the last.
+        while let contents = remaining {
+            var attempt = Self()
+            do {
+                try attempt.replay(contents, in: archive, directory: directory, on: disk, progress: progress)
+                self = attempt
+                return
+            } catch is Overtaken {
+                remaining = try BackupCatalog.contents(of: contents.line.number, archive)
+            }
+        }
+        hasExpired = true
+    }
+
+    private mutating func replay(
+        _ contents: LineContents, in archive: BackupArchive, directory: String, on disk: any Disk,
+        progress: (Int) throws -> Void
+    ) throws {
         problems = contents.problems
         let line = contents.line
+        func checkNotExpired(_ index: UInt64) throws {
+            let files = try archive.files(of: line)
+            let start = files.starts.last ?? 0
+            if files.hasExpired || start > index && start != contents.files.starts.last { throw Overtaken() }
+        }
         // No replay needs these, but a member that continues or merges them does.
         for span in contents.files.merged + contents.files.logs where span.last <= contents.bases.first?.end.index ?? 0
         {
@@ -29,7 +61,8 @@ package struct BackupVerification {
         var current: (replay: Replay, walk: LogWalk, path: String)?
         for base in contents.bases.map(Optional.some) + [nil] {
             if var running = current.take() {
-                let isWhole = try noting { verification in
+                let from = running.walk.index
+                let isWhole = try noting(unless: { try checkNotExpired(from) }) { verification in
                     let last = base?.end.index ?? .max
                     _ = try running.walk.run(archive.files(of: line), through: last) { record in
                         try running.replay.apply(record)
@@ -45,7 +78,7 @@ package struct BackupVerification {
             }
             guard let base else { break }
             let path = directory + (current?.path.hasSuffix("1") == true ? "/db2" : "/db1")
-            _ = try noting { verification in
+            _ = try noting(unless: { try checkNotExpired(base.end.index) }) { verification in
                 try Replay.download(base, of: line, from: archive, to: path, on: disk) { _ in
                     try progress(verification.entries)
                 }
@@ -65,14 +98,19 @@ package struct BackupVerification {
         }
     }
 
-    /// Returns whether `body` met no problem.
-    private mutating func noting(_ body: (inout Self) throws -> Void) throws -> Bool {
+    /// Returns whether `body` met no problem. `excuse` is called at a failure, and throws if it knows a harmless cause.
+    private mutating func noting(unless excuse: () throws -> Void, _ body: (inout Self) throws -> Void) throws -> Bool {
         do {
             try body(&self)
             return true
         } catch let error as BackupError {
+            try excuse()
             if !problems.contains(error) { problems.append(error) }
             return false
+        } catch let error as ObjectStoreError where error.kind == .permanent {
+            // A file was removed while it was read.
+            try excuse()
+            throw error
         }
     }
 }

@@ -101,10 +101,13 @@ package final class Standby {
         let catalog = try BackupCatalog(archive)
         try note { $0.highestRevision = max($0.highestRevision, catalog.highestRevision) }
         missesItsLine = !catalog.lines.contains { isOwn($0) && !$0.isUnreadable }
+        // What it has seen is noted before the work, which the store's failure or a kill may end anywhere.
+        try noteHistory(in: catalog)
         // Its own line comes first, whatever else has appeared at the URL.
         var failure: BackupError?
         if let own = catalog.lines.first(where: isOwn), let index = replay?.moment.index {
             following = following ?? (own.line, LogWalk(archive, own.line, after: index))
+            if own.end.end.index > index { try note { $0.isBehind = true } }
             do { try take(own.files) } catch let error as BackupError { failure = error }
             if var header = origin, own.end.end.index >= header.end.index {
                 header.history = own.end.last.history?.at(header.end.index)
@@ -112,20 +115,13 @@ package final class Standby {
             }
         }
         defer { surveyedAt = replay?.moment.index }
-        try noteHistory(in: catalog)
         let succession = try Succession(
             catalog, own: lineNumber, origin: origin, wanted: number.map { hasChosenHistory ? lineNumber : $0 })
-        do {
-            try move(as: succession, in: catalog, after: failure)
-        } catch {
-            if succession.keepsHistory, succession.line != lineNumber || failure != nil {
-                try note { $0.isBehind = true }
-            }
-            throw error
-        }
+        if succession.keepsHistory, succession.line != lineNumber || failure != nil { try note { $0.isBehind = true } }
+        try move(as: succession, in: catalog, after: failure)
         if !isOnTrial {
             try noteHistory(in: catalog)
-            if succession.line == lineNumber { try note { $0.isBehind = false } }
+            try note { $0.isBehind = false }
         }
         if let doubt = succession.doubt { throw doubt }
     }
@@ -221,7 +217,13 @@ package final class Standby {
         while let (line, walk) = following {
             let files = try archive.list(line.number, part: "log/", after: line.name(of: .log(first: walk.index))).files
             guard !files.sizes.isEmpty else { return }
-            try take(files)
+            do {
+                try take(files)
+            } catch {
+                // Not beforehand, which would double the syncs of every poll.
+                try note { $0.isBehind = true }
+                throw error
+            }
             if following?.walk.index == walk.index { return }
         }
     }

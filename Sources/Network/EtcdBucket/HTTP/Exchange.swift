@@ -20,6 +20,9 @@ final class Exchange: ChannelDuplexHandler {
 
     /// A body is written, and read ahead, by so many bytes.
     private static let chunkSize = 256 << 10
+    /// The bytes a second at which a body is waited for that has left this machine. A proxy may hold all of it, and nothing shows
+    /// how far it has got.
+    private static let slowestRate = 32 << 10
 
     private let timeout: Duration
     private var context: ChannelHandlerContext?
@@ -28,6 +31,8 @@ final class Exchange: ChannelDuplexHandler {
     private var waiter: EventLoopPromise<Arrival>?
     private var timer: Scheduled<Void>?
     private var unsent: ArraySlice<UInt8>?
+    /// Bytes of the body that were written, until the response shows that they have arrived.
+    private var unconfirmed = 0
     private var isExpectingResponse = false
     private var keepsAlive = false
     private var isReadHeld = false
@@ -44,14 +49,16 @@ final class Exchange: ChannelDuplexHandler {
         guard let context, failure == nil else { return }
         invariant(!isExpectingResponse, "a request is sent before the last response has ended")
         (arrival, isExpectingResponse, unsent) = (Arrival(), true, body[...])
+        unconfirmed = 0
         context.write(NIOAny(HTTPClientRequestPart.head(head))).assumeIsolated().whenSuccess { self.hasSent = true }
         writeNext()
     }
 
     private func writeNext() {
         guard let context, let rest = unsent else { return }
-        restartTimer()
         let chunk = context.channel.allocator.buffer(bytes: rest.prefix(Self.chunkSize))
+        unconfirmed += chunk.readableBytes
+        restartTimer()
         unsent = rest.count > Self.chunkSize ? rest.dropFirst(Self.chunkSize) : nil
         let written = context.write(NIOAny(HTTPClientRequestPart.body(.byteBuffer(chunk))))
         if unsent == nil {
@@ -89,8 +96,9 @@ final class Exchange: ChannelDuplexHandler {
     private func restartTimer() {
         timer?.cancel()
         guard waiter != nil else { return }
+        let timeout = timeout + .seconds(unconfirmed / Self.slowestRate)
         timer = context?.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(timeout)) {
-            self.fail(Broken(description: "timeout: no progress for \(self.timeout)"))
+            self.fail(Broken(description: "timeout: no progress for \(timeout)"))
         }
     }
 
@@ -115,7 +123,7 @@ final class Exchange: ChannelDuplexHandler {
         }
         switch unwrapInboundIn(data) {
         case .head(let head):
-            arrival.head = head
+            (arrival.head, unconfirmed) = (head, 0)
             // A server may refuse a request before it has read the body.
             keepsAlive = head.isKeepAlive && unsent == nil
             unsent = nil

@@ -9,6 +9,7 @@ final class S3Download: ByteSource {
     private let size: Int?
     private let tag: String?
     private var offset = 0
+    private(set) var canResume = true
 
     /// Nil if there is no such object.
     static func open(_ key: String, _ client: S3Client) throws(ObjectStoreError) -> S3Download? {
@@ -59,8 +60,11 @@ final class S3Download: ByteSource {
     }
 
     private func resume() throws(ObjectStoreError) -> HTTPResponse {
-        let lost = ObjectStoreError(
-            .transient, "the download of \(client.url(request.key)) broke off, and cannot be resumed")
+        var lost: ObjectStoreError {
+            canResume = false
+            return ObjectStoreError(
+                .transient, "the download of \(client.url(request.key)) broke off, and cannot be resumed")
+        }
         guard let tag, let size, offset < size else { throw lost }
         request.headers = ["range": "bytes=\(offset)-", "if-match": tag]
         request.attempts = S3Request.attemptsMidway
