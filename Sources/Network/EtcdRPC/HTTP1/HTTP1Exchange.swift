@@ -18,7 +18,7 @@ final class HTTP1Exchange: HTTPExchange {
     /// The error response to send once the whole request has arrived.
     private var refusal: HTTPResponse?
     private var isStreaming = false
-    private var hasBegun = false
+    private(set) var hasBegun = false
     private var isWhole = false
     private var eventLoop: (any EventLoop)?
 
@@ -177,7 +177,8 @@ final class HTTP1Exchange: HTTPExchange {
 
     /// HTTP/1.0 has no chunks, so there a body without a length ends with the connection.
     private func keepsAlive(_ answer: HTTPResponseHead) -> Bool {
-        head.isKeepAlive && !isLast && (answer.version != .http1_0 || answer.headers.contains(name: "content-length"))
+        head.isKeepAlive && !isLast && connection?.isDraining != true
+            && (answer.version != .http1_0 || answer.headers.contains(name: "content-length"))
     }
 
     func write(_ bytes: [UInt8]) {

@@ -56,6 +56,8 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     private var offersUpgrade = false
     /// Whether the client has closed its sending side.
     private var isInputClosed = false
+    /// Whether the server shuts down, so that the present response is the last.
+    private(set) var isDraining = false
     private var droppedBytes = 0
     private var idleTimer: Scheduled<Void>?
     private var stallTimer: Scheduled<Void>?
@@ -150,11 +152,18 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         context.fireUserInboundEventTriggered(event)
     }
 
-    /// Closes the connection of a client that sends no more, once it has its response.
+    func drain() {
+        isDraining = true
+        endWithInput()
+    }
+
+    var owesResponse: Bool { exchange.map { !$0.hasBegun } ?? owesAnswers }
+
+    /// Closes a connection that takes no further request, once its client has the response.
     private func endWithInput() {
-        guard isInputClosed, let context else { return }
+        guard isInputClosed || isDraining, let context else { return }
         if let exchange {
-            if !exchange.outlivesInput { context.close(promise: nil) }
+            if isInputClosed, !exchange.outlivesInput { context.close(promise: nil) }
         } else if !owesAnswers {
             context.close(promise: nil)
         }

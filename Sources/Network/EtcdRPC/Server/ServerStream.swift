@@ -61,6 +61,9 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     private var traffic = CallSummary.Traffic()
     let started: NIODeadline
 
+    /// Whether a single response is yet to come, which ends the call.
+    var owesResponse: Bool { kind == .unary || kind == .http && !hasSentHead }
+
     private var configuration: Server.Configuration { connection.server.configuration }
 
     init(connection: ServerConnection) {
