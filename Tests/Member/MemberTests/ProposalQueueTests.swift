@@ -35,6 +35,19 @@ import Testing
         return writer.bytes
     }
 
+    @Test(arguments: [("a", false), ("b1", true), ("m", false), ("y1", true)])
+    func waitingDeletesHoldUpOnlyTheirOwnRanges(key: String, waits: Bool) {
+        func writes(_ kind: RaftRequestView.Kind, _ request: [UInt8]) -> WriteSet {
+            WriteSet(entry: request.withUnsafeBytes { LogEntry.encode(kind, request: $0, id: 1) })
+        }
+        var waiting = WaitingWrites()
+        for (start, end) in [("b", "c"), ("y", "z")] {
+            waiting.add(writes(.deleteRange, Self.deletion(start, to: end)))
+        }
+        #expect(waiting.precede(writes(.put, Requests.put(key, "1"))) == waits)
+        #expect(waiting.precede(writes(.deleteRange, Self.deletion(key, to: key + "~"))) == waits)
+    }
+
     /// A large put of the key "k" waits for room when the request comes.
     @Test(
         arguments: [

@@ -4,7 +4,7 @@ import EtcdAPI
 /// corrects it must not get the first value back.
 struct WriteSet {
     /// From `start` up to `end`; nil for no end.
-    fileprivate struct Span {
+    fileprivate struct Span: Hashable {
         var start: [UInt8]
         var end: [UInt8]?
 
@@ -68,12 +68,15 @@ struct WriteSet {
 
 /// The ``WriteSet``s of entries that wait. Nothing here takes longer when there are more of them.
 ///
-/// Ranges are compared by the bounds of all that waits. So an entry may be taken to meet one that it does not, and then merely keeps
-/// its place in the order of arrival.
+/// So a range is compared with the bounds of all keys that wait, and many ranges count as their bounds. An entry may then be taken to
+/// meet one that it does not, and merely keeps its place in the order of arrival.
 struct WaitingWrites {
+    /// Up to so many different ranges are compared one by one.
+    private static let maximumExactSpans = 64
+
     /// With how many entries write each.
     private var keys: [[UInt8]: Int] = [:]
-    private var spanCount = 0
+    private var spans: [WriteSet.Span: Int] = [:]
     /// Each only grows, until none of its kind waits.
     private var bounds: (keys: WriteSet.Span?, spans: WriteSet.Span?) = (nil, nil)
 
@@ -84,22 +87,29 @@ struct WaitingWrites {
                 bounds.keys = WriteSet.Span(start: key, end: key + [0]).joined(with: bounds.keys)
             }
         }
-        for span in writes.spans { bounds.spans = span.joined(with: bounds.spans) }
-        spanCount += writes.spans.count
+        for span in writes.spans {
+            spans[span, default: 0] += 1
+            bounds.spans = span.joined(with: bounds.spans)
+        }
     }
 
     /// Takes out what ``add(_:)`` has added.
     mutating func remove(_ writes: WriteSet) {
         for key in writes.keys { keys[key] = keys[key].flatMap { $0 > 1 ? $0 - 1 : nil } }
-        spanCount -= writes.spans.count
+        for span in writes.spans { spans[span] = spans[span].flatMap { $0 > 1 ? $0 - 1 : nil } }
         if keys.isEmpty { bounds.keys = nil }
-        if spanCount == 0 { bounds.spans = nil }
+        if spans.isEmpty { bounds.spans = nil }
     }
 
     /// Whether an entry that `writes` must stay behind one of these.
     func precede(_ writes: WriteSet) -> Bool {
-        if writes.followsAll { return !keys.isEmpty || spanCount > 0 }
-        return writes.keys.contains { keys[$0] != nil || bounds.spans?.contains($0) == true }
-            || writes.spans.contains { bounds.keys?.meets($0) == true || bounds.spans?.meets($0) == true }
+        if writes.followsAll { return !keys.isEmpty || !spans.isEmpty }
+        return writes.keys.contains { key in keys[key] != nil || hasSpan { $0.contains(key) } }
+            || writes.spans.contains { bounds.keys?.meets($0) == true || hasSpan(where: $0.meets) }
+    }
+
+    private func hasSpan(where matches: (WriteSet.Span) -> Bool) -> Bool {
+        bounds.spans.map(matches) == true
+            && (spans.count > Self.maximumExactSpans || spans.keys.contains(where: matches))
     }
 }
