@@ -34,6 +34,10 @@ struct DiskWatchdog {
     /// Elections and quorum checks wait for the disks of others for at most this many election timeouts; slower ones serve no request anyway.
     static let maximumElectionDelay = 5
 
+    /// For so many election timeouts after a transfer, a stall must last twice as long, by when etcd too has lost its leader.
+    /// Otherwise short stalls of all disks would pass leadership around, and each new leader begins the leases anew.
+    private static let settlingTime = 60
+
     private let electionTicks: Int
     private(set) var ticks = 0
     private var outstanding: [Write] = []
@@ -45,6 +49,7 @@ struct DiskWatchdog {
     private var election = (term: UInt64(0), step: 0, until: 0)
     /// Until which tick the target of a leadership transfer may be writing its vote.
     private var transferUntil = -1
+    private var settlesUntil = -1
     private(set) var hasFailed = false
     /// Whether the disk is stalled, and has for as long not written what a quorum that is far quicker has committed.
     private(set) var isOutpaced = false
@@ -115,6 +120,9 @@ struct DiskWatchdog {
     /// would cost both the election.
     mutating func awaitTransferee() { transferUntil = ticks + writeTicks }
 
+    /// This member has become the leader by a transfer.
+    mutating func tookOver() { settlesUntil = ticks + Self.settlingTime * electionTicks }
+
     var awaitsTransferee: Bool { ticks <= transferUntil }
 
     /// A heartbeat interval has passed. Returns whether it went into waiting for a disk, and so does not count toward an election:
@@ -135,7 +143,8 @@ struct DiskWatchdog {
             }
         }
         let quorumTicks = max(lastCommit, nextCommit) + 1
-        isOutpaced = min(lead, silence) >= max(electionTicks, Self.outpacedFactor * quorumTicks)
+        let stallTicks = ticks <= settlesUntil ? 2 * electionTicks : electionTicks
+        isOutpaced = min(lead, silence) >= max(stallTicks, Self.outpacedFactor * quorumTicks)
         return hasFailed || !outstanding.isEmpty || ticks <= election.until
     }
 }

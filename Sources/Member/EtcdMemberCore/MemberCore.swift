@@ -514,6 +514,7 @@ package final class MemberCore {
         followed = current
         followedSince = now
         hasNewLeader = true
+        if isLeader, isTransferTerm { watchdog.tookOver() }
         peerWrites = PeerWrites(start: watchdog.ticks)
         if isLeader { electedAt = now }
         membershipChanges.noteLeaderLost()
