@@ -31,8 +31,8 @@ def keep_alive(member, *leases: int) -> list[int]:
     answers = [stream.next() for _ in leases]
     stream.close()
     assert {answer.header.member_id for answer in answers} == {member.id}, answers
-    found = {answer.ID: answer.TTL for answer in answers}
-    return [found[lease] for lease in leases]
+    assert tuple(answer.ID for answer in answers) == leases
+    return [answer.TTL for answer in answers]
 
 
 @KINDS_OF_CLUSTERS
@@ -41,7 +41,7 @@ def test_every_member_renews_leases(cluster_with, kinds):
     for number, member in enumerate(cluster.members):
         member.ask("Lease.LeaseGrant", ID=number + 1, TTL=TTL)
     for member in cluster.members:
-        assert keep_alive(member, 1, 2, 3, 99) == [TTL, TTL, TTL, 0], member
+        assert keep_alive(member, 1, 99, 2, 3) == [TTL, 0, TTL, TTL], member
 
 
 @KINDS_OF_CLUSTERS

@@ -120,6 +120,22 @@ public final class RawNode {
     /// Whether this leader has yet to find out where the log of `member` agrees with its own.
     package func isProbing(_ member: UInt64) -> Bool { replica.tracker[member]?.state == .probe }
 
+    /// Makes a leader's next heartbeats a round, as if a read waited, and returns its number. Numbers rise within a term.
+    package func numberNextHeartbeats() -> UInt64 {
+        replica.leadership.reads.wantsRound = true
+        return replica.leadership.reads.round + 1
+    }
+
+    /// The last round of heartbeats that a quorum has answered in this term, or 0.
+    package var confirmedRound: UInt64 {
+        replica.leadership.reads.confirmedRound(own: replica.id, voters: replica.tracker.configuration.voters)
+    }
+
+    /// The committed entries after `index`, whether or not they are on this member's disk; nil if they have left the log.
+    package func committedEntries(after index: UInt64) -> [Entry]? {
+        index >= committedIndex ? [] : try? replica.log.slice(index + 1..<committedIndex + 1, maximumSize: .max)
+    }
+
     private func stepLocal(_ message: Message) {
         do throws(StepError) {
             try replica.step(message)

@@ -37,7 +37,9 @@ struct PendingReads {
     private var waiting: [Waiting] = []
     /// Reads before the leader's first commit, when it does not know yet what is committed (Raft paper, section 8).
     private var beforeFirstCommit: [ReadRequest] = []
-    private var round: UInt64 = 0
+    private(set) var round: UInt64 = 0
+    /// Whether the next heartbeats are a round even if no read waits.
+    var wantsRound = false
     private var acknowledged: [UInt64: UInt64] = [:]
 
     /// Whether reads wait for the responses to a round that has begun. Those that arrive meanwhile share the next one.
@@ -60,9 +62,9 @@ struct PendingReads {
         waiting.append(Waiting(request: request, index: index, round: round + 1))
     }
 
-    /// The context for a new round of heartbeats; empty if no read waits.
+    /// The context for a new round of heartbeats; empty if nothing waits for one.
     mutating func beginRound() -> [UInt8] {
-        guard !waiting.isEmpty else { return [] }
+        guard exchange(&wantsRound, with: false) || !waiting.isEmpty else { return [] }
         round += 1
         return withUnsafeBytes(of: round.bigEndian) { Array($0) }
     }
@@ -75,9 +77,14 @@ struct PendingReads {
         acknowledged[member] = max(acknowledged[member] ?? 0, answered)
     }
 
-    /// The reads that `voters` have confirmed, with their indexes. This leader, `own`, need not be a voter.
+    /// The last round that a quorum of `voters` has answered. This leader, `own`, need not be a voter.
+    func confirmedRound(own: UInt64, voters: JointQuorum) -> UInt64 {
+        voters.committedIndex { $0 == own ? round : acknowledged[$0] ?? 0 }
+    }
+
+    /// The reads that `voters` have confirmed, with their indexes.
     mutating func takeConfirmed(own: UInt64, voters: JointQuorum) -> [(request: ReadRequest, index: UInt64)] {
-        let confirmed = voters.committedIndex { $0 == own ? round : acknowledged[$0] ?? 0 }
+        let confirmed = confirmedRound(own: own, voters: voters)
         let number = waiting.prefix { $0.round <= confirmed }.count
         defer { waiting.removeFirst(number) }
         return waiting.prefix(number).map { ($0.request, $0.index) }

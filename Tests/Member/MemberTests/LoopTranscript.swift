@@ -14,7 +14,7 @@ import Testing
 ///
 /// | command | what happens |
 /// | --- | --- |
-/// | `put a 1`, `grant 7 300`, `compact 5` | a client's request for the log; leases have an id and seconds |
+/// | `put a 1`, `grant 7 300`, `revoke 7`, `compact 5` | a client's request for the log; leases have an id and seconds |
 /// | `read x`, `renew 7` | a linearizable read, called x; a renewal of a lease |
 /// | `log` | the log has everything on disk that was ordered so far |
 /// | `backend` | the backend's thread has carried out everything that was ordered so far |
@@ -117,6 +117,7 @@ final class LoopTranscript {
         switch words[0] {
         case "put": propose(.put, Requests.put(words[1], words[2]), name, cost: words[2].utf8.count)
         case "grant": propose(.leaseGrant, Requests.grant(try number(1), ttl: try number(2)), name)
+        case "revoke": propose(.leaseRevoke, Requests.revoke(try number(1)), name)
         case "compact": propose(.compaction, Requests.compaction(try number(1), physical: true), name)
         case "read":
             events.append(.reads(MemberLoop.Reads(origin: 0, ticket: ticket(name), count: 1, arrival: 0)))

@@ -208,6 +208,19 @@ import Testing
             """)
     }
 
+    /// A successor gives each lease an election timeout more, so answered heartbeats are good for that long.
+    @Test(
+        arguments: [
+            ([], true), (["put a 1", "b"], true), (["wait 800"], true), (["wait 1000"], false), (["pause 1000"], false),
+            (["revoke 7"], true), (["revoke 7", "b", "c"], false), (["revoke 8", "b", "c"], true),
+        ] as [([String], Bool)])
+    func aRenewalWaitsOnlyIfItsAnswerMayBeWrong(steps: [String], isAnsweredAtOnce: Bool) throws {
+        let transcript = try LoopTranscript()
+        try transcript.play(["grant 7 300", "grant 8 300", "pass 500"])
+        for step in steps { try transcript.play([step]) }
+        #expect(try transcript.play(["renew 7"]) == (isAnsweredAtOnce ? ["answer renew 7 (renewed(ttl: 300))"] : []))
+    }
+
     /// A leader that was replaced without knowing it would promise time that its successor does not give. The same goes for
     /// a recorded checkpoint, which says that less is left of the lease: it is cleared on a quorum first.
     @Test func aRenewalIsAnsweredWhenNoOtherLeaderWouldEndTheLeaseEarlier() throws {
@@ -228,17 +241,14 @@ import Testing
             renew 8
             ----
             advance: heartbeat to b, heartbeat to c
+            settle: answer renew 7 (renewed(ttl: 300))
 
             b
             ----
-            settle: answer renew 7 (renewed(ttl: 300)), answer renew 8 (gone)
+            settle: answer renew 8 (gone)
 
             pass 70000
             renew 7
-            ----
-            advance: heartbeat to b, heartbeat to c
-
-            b
             ----
             advance: leaseCheckpoint to b, leaseCheckpoint to c, leaseCheckpoint to the log
 

@@ -22,14 +22,11 @@ struct LeaseClock {
         lastTurn = now
     }
 
-    private var heard: Int64 { lastTurn < pause.heardUntil ? pause.start : lastTurn }
+    /// The time that counts as the arrival of renewals in this turn.
+    var heard: Int64 { lastTurn < pause.heardUntil ? pause.start : lastTurn }
 
-    /// Renewals begin to wait. Returns the time that counts as their arrival.
-    mutating func beginRenewals() -> Int64 {
-        let arrival = heard
-        unconfirmed[arrival, default: 0] += 1
-        return arrival
-    }
+    /// Renewals of this turn begin to wait.
+    mutating func beginRenewals() { unconfirmed[heard, default: 0] += 1 }
 
     mutating func endRenewals(arrival: Int64) {
         unconfirmed[arrival] = unconfirmed[arrival].flatMap { $0 > 1 ? $0 - 1 : nil }

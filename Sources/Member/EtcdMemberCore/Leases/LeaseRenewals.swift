@@ -53,8 +53,10 @@ package struct RenewalAnswer: Sendable {
 
 /// The leader's side of leases: it renews them, and says how long they last.
 ///
-/// A deposed leader that does not know it yet would promise a TTL that its successor does not honour, so it first confirms that it
-/// still leads, once for all renewals of a turn.
+/// A deposed leader that does not know it yet would promise a TTL that its successor does not honour. A successor adds an election
+/// timeout to each lease, so heartbeats that a quorum has answered are good for that long. That matters to clients, and to followers
+/// of etcd, that send a renewal only when the last is answered. Without such heartbeats, and before any answer but a TTL, the leader
+/// makes a linearizable read, once for all renewals of a turn.
 struct LeaseRenewals {
     enum Input {
         /// Of clients whose permissions were checked before. They are answered in their order, and none is forwarded.
@@ -78,10 +80,12 @@ struct LeaseRenewals {
     }
 
     var clock: LeaseClock
+    var rounds = HeartbeatRounds()
     /// By the id of the request that clears the checkpoints.
     private var batches: [UInt64: Batch] = [:]
     private var calls: [UInt64: Call] = [:]
     private var lastCall: UInt64 = 0
+    private var revocations = PendingRevocations()
 
     init(_ clock: LeaseClock) { self.clock = clock }
 
@@ -149,15 +153,27 @@ struct LeaseRenewals {
 
     // MARK: Renewals
 
-    mutating func renew(_ renewals: consuming [Renewal], _ context: inout LoopContext) {
+    mutating func renew(_ renewals: [Renewal], _ context: inout LoopContext) {
         guard context.core.isLeader else {
             let permitted = permitted(renewals, &context)
             return context.add(.leases(.forward(permitted)))
         }
         guard !renewals.isEmpty else { return }
-        let arrival = clock.beginRenewals()
-        for index in renewals.indices { renewals[index].arrival = arrival }
-        context.add(.confirm(renewals, deadline: context.requestDeadline))
+        let (core, now, arrival) = (context.core, context.now, clock.heard)
+        let isConfirmed = rounds.confirm(core, now: now) && revocations.update(core)
+        var doubtful: [Renewal] = []
+        var certain: [Renewal] = []
+        for var renewal in renewals {
+            renewal.arrival = arrival
+            let succeeds =
+                isConfirmed && !revocations.contains(renewal.lease) && Self.refusal(of: renewal, core) == nil
+                && (try? core.applier.lessor.renew(id: renewal.lease, arrival: arrival, now: now)) != nil
+            if succeeds { certain.append(renewal) } else { doubtful.append(renewal) }
+        }
+        grant(certain, &context)
+        guard !doubtful.isEmpty else { return }
+        clock.beginRenewals()
+        context.add(.confirm(doubtful, deadline: context.requestDeadline))
     }
 
     /// Completes renewals that arrived together, once it is known whether this member still leads.
@@ -177,10 +193,15 @@ struct LeaseRenewals {
             }
             return
         }
+        grant(renewals, &context)
+    }
+
+    private mutating func grant(_ renewals: [Renewal], _ context: inout LoopContext) {
+        let (core, now) = (context.core, context.now)
         var recorded: [(renewal: Renewal, result: LeaseRenewal)] = []
         for renewal in renewals {
             do throws(LeaseError) {
-                let result = try core.applier.lessor.renew(id: renewal.lease, arrival: arrival, now: now)
+                let result = try core.applier.lessor.renew(id: renewal.lease, arrival: renewal.arrival, now: now)
                 if result.clearsCheckpoint {
                     recorded.append((renewal, result))
                 } else {
@@ -244,14 +265,15 @@ struct LeaseRenewals {
 
     /// The renewals whose clients may write all keys of their leases; the others are refused.
     private mutating func permitted(_ renewals: [Renewal], _ context: inout LoopContext) -> [Renewal] {
-        guard context.core.applier.auth.state.isEnabled else { return renewals }
-        let permissions = LeasePermissions(context.core)
-        return renewals.filter { renewal in
-            guard case .client = renewal.reply,
-                let refusal = permissions.refusal(of: renewal.caller ?? .nobody, renewing: renewal.lease)
-            else { return true }
+        renewals.filter { renewal in
+            guard let refusal = Self.refusal(of: renewal, context.core) else { return true }
             answer(renewal, .refused(refusal), &context)
             return false
         }
+    }
+
+    private static func refusal(of renewal: Renewal, _ core: MemberCore) -> EtcdError? {
+        guard core.applier.auth.state.isEnabled, case .client = renewal.reply else { return nil }
+        return LeasePermissions(core).refusal(of: renewal.caller ?? .nobody, renewing: renewal.lease)
     }
 }

@@ -416,6 +416,7 @@ package final class MemberLoop {
     /// The part of a tick that a stand-in does too.
     func tickRaft() {
         core.commitWatchdog.delaysWrites = requests.isBackendFull
+        renewals.rounds.begin(core, now: now)
         core.tick()
         requests.askForReceiptAgain(core)
         let forwarded = requests.expireQueued(now: now)

@@ -112,7 +112,10 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
     private let batcher: RequestBatcher
     private let authority: Authority
     private var isOver = false
-    private var waiting = 0
+    /// One for each renewal that is not answered yet. Responses keep the order of the requests, as etcd's do.
+    private var replies = CircularBuffer<Result<[UInt8], EtcdError>?>()
+    private var answered = 0
+    private var waiting: Int { replies.count }
     private var isHalfClosed = false
 
     init(call: StreamCall, batcher: RequestBatcher, authority: Authority) {
@@ -133,8 +136,8 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
         } catch {
             return finish(Status(error))
         }
-        waiting += 1
-        batcher.renew(lease, for: caller, on: self)
+        batcher.renew(lease, for: caller, on: self, position: answered + waiting)
+        replies.append(nil)
         if !call.isWritable || waiting >= Self.waitingLimit { call.pauseReading() }
     }
 
@@ -158,17 +161,21 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
         if waiting < Self.waitingLimit { call.resumeReading() }
     }
 
-    /// Sends the response to one renewal. On the stream's event loop.
-    func deliver(_ reply: Result<[UInt8], EtcdError>) {
+    /// Takes the response to the renewal at `position` among all of this stream. On the stream's event loop.
+    func deliver(_ reply: Result<[UInt8], EtcdError>, position: Int) {
         guard !isOver else { return }
-        waiting -= 1
-        switch reply {
-        case .success(let message):
-            call.send(message)
-            if waiting == Self.waitingLimit - 1 && call.isWritable { call.resumeReading() }
-            finishIfDone()
-        case .failure(let error): finish(Status(error))
+        replies[offset: position - answered] = reply
+        while !isOver, case let next?? = replies.first {
+            replies.removeFirst()
+            answered += 1
+            switch next {
+            case .success(let message):
+                call.send(message)
+                if waiting == Self.waitingLimit - 1 && call.isWritable { call.resumeReading() }
+            case .failure(let error): finish(Status(error))
+            }
         }
+        finishIfDone()
     }
 
     private func finishIfDone() {

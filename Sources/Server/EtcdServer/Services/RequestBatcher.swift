@@ -35,7 +35,7 @@ final class RequestBatcher: @unchecked Sendable {
     private let needs: RequestBatchers.Needs
     private var calls = Tickets<WaitingCall>()
     private var readers = Tickets<[Read]>()
-    private var renewing = Tickets<LeaseKeepAliveStream>()
+    private var renewing = Tickets<(stream: LeaseKeepAliveStream, position: Int)>()
     /// The proposals of this turn so far.
     private var proposals: [MemberLoop.Proposal] = []
     private var proposalsArrival: Int64 = 0
@@ -97,9 +97,9 @@ final class RequestBatcher: @unchecked Sendable {
     }
 
     /// Renews `lease` for `caller`, who is nil while permissions are not checked.
-    func renew(_ lease: Int64, for caller: Caller?, on stream: LeaseKeepAliveStream) {
-        renewals.append(
-            Renewal(lease: lease, caller: caller, reply: .client(origin: origin, ticket: renewing.add(stream))))
+    func renew(_ lease: Int64, for caller: Caller?, on stream: LeaseKeepAliveStream, position: Int) {
+        let ticket = renewing.add((stream, position))
+        renewals.append(Renewal(lease: lease, caller: caller, reply: .client(origin: origin, ticket: ticket)))
     }
 
     /// Hands over this turn's requests. The member's turn may run within this call and add more.
@@ -181,7 +181,8 @@ final class RequestBatcher: @unchecked Sendable {
                         .success(LeaseService.keepAliveResponse(header, lease: answer.lease, ttl: 0))
                     case .refused(let error), .failed(let error): .failure(error)
                     }
-                renewing.take(answer.ticket).deliver(reply)
+                let (stream, position) = renewing.take(answer.ticket)
+                stream.deliver(reply, position: position)
             }
         }
     }

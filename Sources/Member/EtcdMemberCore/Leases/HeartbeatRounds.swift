@@ -1,0 +1,26 @@
+import EtcdRaft
+
+/// When a leader began its recent rounds of heartbeats. If a quorum has answered one, no successor was elected before it began.
+struct HeartbeatRounds {
+    /// Oldest first: one for each tick of the last election timeout.
+    private var rounds: [(term: UInt64, number: UInt64, time: Int64)] = []
+
+    /// To be called before each tick of `core`.
+    mutating func begin(_ core: MemberCore, now: Int64) {
+        rounds.removeAll { !Self.isRecent($0.time, core, now: now) }
+        if core.isLeader { rounds.append((core.term, core.raft.numberNextHeartbeats(), now)) }
+    }
+
+    /// Whether `core` leads, and any successor begins less than an election timeout before `now`, or later.
+    func confirm(_ core: MemberCore, now: Int64) -> Bool {
+        guard core.isLeader, core.takesProposals else { return false }
+        let confirmed = core.raft.confirmedRound
+        return rounds.contains {
+            $0.term == core.term && $0.number <= confirmed && Self.isRecent($0.time, core, now: now)
+        }
+    }
+
+    private static func isRecent(_ time: Int64, _ core: MemberCore, now: Int64) -> Bool {
+        now - time < core.settings.electionMilliseconds
+    }
+}
