@@ -438,6 +438,29 @@ def test_a_standby_is_not_replaced_by_the_backup_of_another_cluster(with_standby
     assert "at revision 2 " in succeeds(*restore, url)
 
 
+@pytest.mark.parametrize("writes", [1, 4])
+def test_a_standby_refuses_a_timeline_that_was_reverted_with_its_member(with_standby, url, directory, writes):
+    with_standby.stop()
+    folders = (with_standby.data_dir, directory / "backup")
+    for folder in folders:
+        shutil.copytree(folder, f"{folder}.earlier")
+    with following(url, directory / "standby") as says:
+        with_standby.start()
+        for _ in range(2):
+            ask(with_standby, "KV.Put", key=b"abandoned", value=b"1")
+        says("at revision 4 ")
+    with_standby.stop()
+    for folder in folders:
+        shutil.rmtree(folder)
+        shutil.move(f"{folder}.earlier", folder)
+    with_standby.start()
+    for _ in range(writes):
+        ask(with_standby, "KV.Put", key=b"b", value=b"1")
+    backed_up(with_standby)
+    done = utl("backup", "restore", url, "--data-dir", directory / "standby")
+    assert done.returncode == 1 and "now has another history" in done.stderr, done
+
+
 def test_a_drill_with_the_same_url_does_not_pass_for_production(with_standby, member_with, url, directory):
     with_standby.stop()
     drill = member_with(None, "--backup-url", url)

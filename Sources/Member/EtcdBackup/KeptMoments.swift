@@ -32,6 +32,12 @@ extension BackupArchive {
 
     package func keptNames() throws -> [String] { try keptMoments(expecting: []).present }
 
+    /// Whether an operator has deleted this moment.
+    package func isDeleted(kept name: String) throws -> Bool {
+        let (present, lost) = try keptMoments(expecting: [name])
+        return !present.contains(name) && lost.isEmpty
+    }
+
     /// The names that are there, and those of `expected` that are gone although no operator has deleted them.
     package func keptMoments(expecting expected: [String]) throws -> (present: [String], lost: [String]) {
         var (names, lost): ([String], Set<String>) = ([], Set(expected.filter(Self.isName)))

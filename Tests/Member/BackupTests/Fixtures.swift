@@ -9,6 +9,7 @@ final class MemoryStore: ObjectStore, @unchecked Sendable {
     var isAway = false
     var losesResponses = false
     var creations = 0
+    var afterCreation: () -> Void = {}
     var refused: [String: ObjectStoreError.Kind] = [:]
 
     private func call() throws(ObjectStoreError) { if isAway { throw ObjectStoreError(.transient, "away") } }
@@ -18,6 +19,7 @@ final class MemoryStore: ObjectStore, @unchecked Sendable {
         creations += 1
         guard objects[name] == nil else { return .exists }
         objects[name] = bytes
+        afterCreation()
         return losesResponses ? .unknown(ObjectStoreError(.transient, "lost")) : .created
     }
 

@@ -39,6 +39,14 @@ import Testing
         #expect(follower.shipper.position?.isOnDuty == false)
     }
 
+    @Test func noLineIsBegunWhereOneWasRemovedSinceTheSurvey() throws {
+        let member = site.member(leads: true)
+        site.apply("a", on: member)
+        site.store.afterCreation = { [store = site.store] in store.objects["000001/expired"] = [] }
+        site.run(3, member)
+        #expect(member.shipper.position?.line.number == 2)
+    }
+
     @Test func lostResponsesLeaveNeitherGapNorOverlap() throws {
         let (leader, _) = pair()
         site.store.losesResponses = true

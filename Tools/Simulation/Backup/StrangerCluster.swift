@@ -18,7 +18,7 @@ final class StrangerCluster {
     private var upkeep: Upkeep
     private var history = Lineage(origin: Lineage.empty)
     private var (index, now) = (UInt64(0), Int64(0))
-    private var lines: Set<Int> = []
+    private var lines: [BackupLine] = []
     private let clock = Time()
 
     private final class Time: @unchecked Sendable {
@@ -42,7 +42,9 @@ final class StrangerCluster {
 
     deinit { applier.backend.close() }
 
-    func wrote(_ line: BackupLine) -> Bool { lines.contains(line.number) }
+    func wrote(_ line: BackupLine) -> Bool {
+        lines.contains { ($0.number, $0.opening.lineID) == (line.number, line.opening.lineID) }
+    }
 
     /// Puts a key so many times, and then works on its backup for ten seconds.
     func run(writes: Int, timeOfDay: Int64) throws {
@@ -77,7 +79,7 @@ final class StrangerCluster {
         case .store(let request): shipper.finish(archive.perform(request), now: now)
         case nil: break
         }
-        if let line = shipper.position?.line { lines.insert(line.number) }
+        if let line = shipper.position?.line, !wrote(line) { lines.append(line) }
         switch upkeep.next(shipper.position, now: now, timeOfDay: clock.ofDay) {
         case .store(let request): upkeep.finish(archive.perform(request), now: now)
         case .saveBase(let line):

@@ -167,7 +167,8 @@ extension RestoreBackup {
             let isMistake = standby.missesItsLine || hasRival || !isFinal
             if error is SilentStore, isMistake {
                 complain(
-                    "when the standby last saw the backup, it had \(hasRival ? "another history" : "later changes")")
+                    "when the standby last saw the backup, it had \(hasRival ? "another history" : "another newest state")"
+                )
             }
             if isMistake, target == .newest, let moment = standby.replay?.moment {
                 throw CommandFailure(

@@ -33,6 +33,7 @@ enum VerifyBackup {
                 }
                 progress.finish()
                 if result.hasExpired { continue }
+                if let name = part.name, !result.problems.isEmpty, try archive.isDeleted(kept: name) { continue }
                 let verdict = Verdict(result, part, oldest: part.name == nil ? limit : nil)
                 if !isJSON { StandardOutput.write(verdict.text) }
                 verdicts.append(verdict)

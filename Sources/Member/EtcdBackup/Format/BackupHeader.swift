@@ -63,6 +63,8 @@ package struct BackupHeader: Equatable, Sendable {
     /// Of a base: the moments that were kept when it was published, and those that were missed. What removes old objects takes all
     /// of a kept moment at once.
     package var keptNames: [String] = []
+    /// Of a standby's origin: the line's running checksum at `end`, once a file has told it.
+    package var followedChecksum: UInt32?
 
     package init() {}
 
@@ -130,6 +132,7 @@ package struct BackupHeader: Equatable, Sendable {
         }
         writer.bool(30, isLate)
         for name in keptNames { writer.string(31, name) }
+        if let followedChecksum { writer.alwaysVarint(32, UInt64(followedChecksum)) }
         return writer.bytes
     }
 
@@ -172,6 +175,7 @@ package struct BackupHeader: Equatable, Sendable {
                 previousBase?.milliseconds = milliseconds
             case 30: isLate = try reader.bool(tag)
             case 31: keptNames.append(String(decoding: try reader.bytes(tag), as: UTF8.self))
+            case 32: followedChecksum = UInt32(truncatingIfNeeded: try reader.varint(tag))
             default: try reader.skip(tag)
             }
         }

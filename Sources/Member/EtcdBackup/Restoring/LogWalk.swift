@@ -1,3 +1,5 @@
+import EtcdDataDirectory
+
 /// Reads the entries of a line in order, from whichever files have them, while a member may merge those.
 package struct LogWalk {
     /// Listings that must show the same hole. One is not a snapshot of the store, so it can miss both a file and its replacement.
@@ -10,10 +12,26 @@ package struct LogWalk {
     private let archive: BackupArchive
     private let line: BackupLine
     /// The line's running checksum at `index`, once a file has told it.
-    private var checksum: UInt32?
+    private(set) var checksum: UInt32?
+    /// The history that leads to `index`, as the files that were read tell it.
+    private(set) var history: Lineage?
 
     package init(_ archive: BackupArchive, _ line: BackupLine, after index: UInt64) {
         (self.archive, self.line, self.index) = (archive, line, index)
+    }
+
+    /// Goes on from a standby's state at `index`. Its `origin` lags if it has crashed after a commit.
+    init(_ archive: BackupArchive, _ line: BackupLine, after index: UInt64, origin: BackupHeader?) {
+        self.init(archive, line, after: index)
+        history = origin?.history
+        if origin?.end.index == index { checksum = origin?.followedChecksum }
+    }
+
+    /// A line's ID does not vouch for its entries: a store may go back to an earlier state together with its cluster.
+    func checkHistory(of header: BackupHeader) throws(BackupError) {
+        guard let history, let other = header.history, history.contradicts(other) else { return }
+        throw .refused(
+            "timeline \(line.number) now has another history than was read from it; restore it to another directory")
     }
 
     /// Passes on the entries in `files` until `take` refuses one by returning false, or through `last`. Returns whether it got to
@@ -74,6 +92,8 @@ package struct LogWalk {
     {
         let reader = try archive.open(file, of: line)
         guard reader.header.end.index > index else { return true }
+        try checkHistory(of: reader.header)
+        defer { history = reader.header.history?.at(index) ?? history }
         var running = reader.header.checksumBefore
         if reader.header.first == index + 1, checksum ?? running == running, skips(reader.header) {
             (index, checksum) = (reader.header.end.index, reader.header.checksum)

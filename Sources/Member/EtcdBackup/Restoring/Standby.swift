@@ -102,17 +102,15 @@ package final class Standby {
         try note { $0.highestRevision = max($0.highestRevision, catalog.highestRevision) }
         missesItsLine = !catalog.lines.contains { isOwn($0) && !$0.isUnreadable }
         // What it has seen is noted before the work, which the store's failure or a kill may end anywhere.
+        if missesItsLine, origin != nil { try note { $0.isBehind = true } }
         try noteHistory(in: catalog)
         // Its own line comes first, whatever else has appeared at the URL.
         var failure: BackupError?
         if let own = catalog.lines.first(where: isOwn), let index = replay?.moment.index {
-            following = following ?? (own.line, LogWalk(archive, own.line, after: index))
-            if own.end.end.index > index { try note { $0.isBehind = true } }
+            following = following ?? (own.line, LogWalk(archive, own.line, after: index, origin: origin))
+            if own.end.end != replay?.moment { try note { $0.isBehind = true } }
+            try following?.walk.checkHistory(of: own.end.last)
             do { try take(own.files) } catch let error as BackupError { failure = error }
-            if var header = origin, own.end.end.index >= header.end.index {
-                header.history = own.end.last.history?.at(header.end.index)
-                if header != origin { try save(header) }
-            }
         }
         defer { surveyedAt = replay?.moment.index }
         let succession = try Succession(
@@ -187,7 +185,7 @@ package final class Standby {
             header = base
             header.keptNames = []
             (header.end, header.first) = (replay.moment, replay.moment.index + 1)
-            header.history = restoration.contents.end.last.history
+            header.history = restoration.contents.end.last.history?.at(replay.moment.index)
         }
         if takeover != nil, origin != nil, !isOwn(restoration.contents) {
             try discardTrial()
@@ -210,7 +208,7 @@ package final class Standby {
         }
         try open()
         let line = restoration.contents.line
-        following = (line, LogWalk(archive, line, after: header.end.index))
+        following = (line, LogWalk(archive, line, after: header.end.index, origin: header))
     }
 
     private func takeNextFiles() throws {
@@ -236,7 +234,7 @@ package final class Standby {
             // The entry is applied but not committed: back to the last commit, and forward to the entry before it.
             divergence = (index, reason)
             try open()
-            following = replay.map { (line, LogWalk(archive, line, after: $0.moment.index)) }
+            following = replay.map { (line, LogWalk(archive, line, after: $0.moment.index, origin: origin)) }
             try apply(files)
         }
         if let divergence { throw BackupError.diverged(index: divergence.index, reason: divergence.reason) }
@@ -262,7 +260,8 @@ package final class Standby {
         }
         if var header = origin, header.end != replay.moment {
             try replay.commit()
-            header.end = replay.moment
+            (header.end, header.followedChecksum) = (replay.moment, walk.checksum)
+            header.history = walk.history
             try save(header)
         }
         _ = try outcome.get()

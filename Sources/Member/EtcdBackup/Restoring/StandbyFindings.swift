@@ -9,7 +9,7 @@ package struct StandbyFindings: Equatable {
     package var highestRevision: Int64 = 0
     /// Whether another history may be meant instead, as after a restore.
     package var hasRival = false
-    /// Whether its own history has changes that it could not reach.
+    /// Whether it has not reached the newest state that it saw of its own line or history, or did not find its line.
     package var isBehind = false
     /// The numbers of lines that lead to the standby's state. They name its history also after they have expired.
     var lines: [Int] = []

@@ -20,8 +20,8 @@ final class Exchange: ChannelDuplexHandler {
 
     /// A body is written, and read ahead, by so many bytes.
     private static let chunkSize = 256 << 10
-    /// The bytes a second at which a body is waited for that has left this machine. A proxy may hold all of it, and nothing shows
-    /// how far it has got.
+    /// The bytes a second at which a repeated request's body is waited for. A proxy may hold all of it, and nothing shows how far it
+    /// has got. A first attempt gets no such time, so that a dead connection is soon given up.
     private static let slowestRate = 32 << 10
 
     private let timeout: Duration
@@ -31,8 +31,8 @@ final class Exchange: ChannelDuplexHandler {
     private var waiter: EventLoopPromise<Arrival>?
     private var timer: Scheduled<Void>?
     private var unsent: ArraySlice<UInt8>?
-    /// Bytes of the body that were written, until the response shows that they have arrived.
-    private var unconfirmed = 0
+    /// What the body may take beyond the timeout, until the response shows that it has arrived.
+    private var transitTime = Duration.zero
     private var isExpectingResponse = false
     private var keepsAlive = false
     private var isReadHeld = false
@@ -44,21 +44,20 @@ final class Exchange: ChannelDuplexHandler {
 
     var isReusable: Bool { failure == nil && !isExpectingResponse && keepsAlive }
 
-    func send(_ head: HTTPRequestHead, body: [UInt8]) {
+    func send(_ head: HTTPRequestHead, body: [UInt8], isRepeated: Bool) {
         hasSent = false
         guard let context, failure == nil else { return }
         invariant(!isExpectingResponse, "a request is sent before the last response has ended")
         (arrival, isExpectingResponse, unsent) = (Arrival(), true, body[...])
-        unconfirmed = 0
+        transitTime = .seconds(isRepeated ? body.count / Self.slowestRate : 0)
         context.write(NIOAny(HTTPClientRequestPart.head(head))).assumeIsolated().whenSuccess { self.hasSent = true }
         writeNext()
     }
 
     private func writeNext() {
         guard let context, let rest = unsent else { return }
-        let chunk = context.channel.allocator.buffer(bytes: rest.prefix(Self.chunkSize))
-        unconfirmed += chunk.readableBytes
         restartTimer()
+        let chunk = context.channel.allocator.buffer(bytes: rest.prefix(Self.chunkSize))
         unsent = rest.count > Self.chunkSize ? rest.dropFirst(Self.chunkSize) : nil
         let written = context.write(NIOAny(HTTPClientRequestPart.body(.byteBuffer(chunk))))
         if unsent == nil {
@@ -96,7 +95,7 @@ final class Exchange: ChannelDuplexHandler {
     private func restartTimer() {
         timer?.cancel()
         guard waiter != nil else { return }
-        let timeout = timeout + .seconds(unconfirmed / Self.slowestRate)
+        let timeout = timeout + transitTime
         timer = context?.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(timeout)) {
             self.fail(Broken(description: "timeout: no progress for \(timeout)"))
         }
@@ -123,7 +122,7 @@ final class Exchange: ChannelDuplexHandler {
         }
         switch unwrapInboundIn(data) {
         case .head(let head):
-            (arrival.head, unconfirmed) = (head, 0)
+            (arrival.head, transitTime) = (head, .zero)
             // A server may refuse a request before it has read the body.
             keepsAlive = head.isKeepAlive && unsent == nil
             unsent = nil

@@ -73,7 +73,8 @@ final class HTTPConnections: Sendable {
 
     /// Returns when the head of the response is there.
     func send(
-        _ head: HTTPRequestHead, body: [UInt8], to endpoint: Endpoint, cancellation: Cancellation
+        _ head: HTTPRequestHead, body: [UInt8], to endpoint: Endpoint, isRepeated: Bool = false,
+        cancellation: Cancellation
     ) throws(HTTPFailure) -> HTTPResponse {
         let connection: Connection
         var head = head
@@ -89,7 +90,7 @@ final class HTTPConnections: Sendable {
             throw HTTPFailure(error, from: endpoint, mayHaveArrived: false)
         }
         let exchange = connection.exchange
-        exchange.eventLoop.execute { [head] in exchange.value.send(head, body: body) }
+        exchange.eventLoop.execute { [head] in exchange.value.send(head, body: body, isRepeated: isRepeated) }
         let first = try connection.fetch(cancellation)
         return HTTPResponse(first, connection, pool: self, cancellation: cancellation)
     }

@@ -92,7 +92,9 @@ final class S3Client: Sendable {
             let (region, clockOffset) = learnt.withLock { $0 }
             var failure: S3Failure
             do {
-                return try send(request, bodyHash: bodyHash, region: region, time: Self.now + clockOffset, cancellation)
+                return try send(
+                    request, bodyHash: bodyHash, region: region, time: Self.now + clockOffset, isRepeated: attempt > 1,
+                    cancellation)
             } catch {
                 failure = error
             }
@@ -117,7 +119,8 @@ final class S3Client: Sendable {
     }
 
     private func send(
-        _ request: S3Request, bodyHash: String, region: String, time: Int64, _ cancellation: Cancellation
+        _ request: S3Request, bodyHash: String, region: String, time: Int64, isRepeated: Bool,
+        _ cancellation: Cancellation
     ) throws(S3Failure) -> S3Reply {
         let keys: Credentials
         do { keys = try credentials.current(http, cancellation) } catch { throw S3Failure(error: error) }
@@ -136,7 +139,8 @@ final class S3Client: Sendable {
         let subject = "\(request.method.rawValue) \(url(request.key))"
         let (response, body): (HTTPResponse, [UInt8])
         do {
-            response = try http.send(head, body: request.body, to: endpoint, cancellation: cancellation)
+            response = try http.send(
+                head, body: request.body, to: endpoint, isRepeated: isRepeated, cancellation: cancellation)
             if request.isStreamed, (200..<300).contains(response.status) { return S3Reply(response: response) }
             body = try response.document()
         } catch {

@@ -274,14 +274,6 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         setDirty()
     }
 
-    /// Ends a drain that only waits for streams.
-    func closeUnlessCallsWait() {
-        guard let session = sessionIfOpen else { return }
-        if !session.streams.contains(where: { ($0 as? ServerStream)?.owesResponse == true }) {
-            context?.close(promise: nil)
-        }
-    }
-
     override func receivedPingAcknowledgement(_ payload: UInt64) {
         super.receivedPingAcknowledgement(payload)
         guard payload == Self.drainPayload, isDraining, !hasSentFinalGoAway, let session = sessionIfOpen else { return }

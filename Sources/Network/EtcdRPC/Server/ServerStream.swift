@@ -61,9 +61,6 @@ final class ServerStream: HTTP2Stream, HTTPExchange, @unchecked Sendable {
     private var traffic = CallSummary.Traffic()
     let started: NIODeadline
 
-    /// Whether a single response is yet to come, which ends the call.
-    var owesResponse: Bool { kind == .unary || kind == .http && !hasSentHead }
-
     private var configuration: Server.Configuration { connection.server.configuration }
 
     init(connection: ServerConnection) {
