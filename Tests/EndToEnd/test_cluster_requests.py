@@ -303,24 +303,22 @@ def test_etcdctl_against_all_members_at_once(cluster):
     assert cluster.leader() is target
 
 
-def test_a_member_that_stops_finishes_its_calls_after_its_streams_have_ended(cluster_with):
+def test_a_member_that_stops_finishes_its_calls(cluster_with):
     cluster = cluster_with(OURS, OURS, OURS)
     leader, member = cluster.leader(), cluster.followers()[0]
     for lease in (1, 2, 3):
         leader.ask("Lease.LeaseGrant", ID=lease, TTL=600)
     for name in (b"a", b"b"):
         leader.ask("Lock.Lock", name=name, lease=1)
-    plain, idle, watch = (http.client.HTTPConnection(member.endpoint, timeout=30) for _ in range(3))
-    idle.connect()
-    watch.request("POST", "/v3/watch", json.dumps({"create_request": {"key": "YQ=="}}))
-    events = watch.getresponse()
+    plain, idle = (http.client.HTTPConnection(member.endpoint, timeout=30) for _ in range(2))
+    idle.request("GET", "/version")
+    idle.getresponse().read()
     plain.request("POST", "/v3/lock/lock", json.dumps({"name": "YQ==", "lease": 2}))
     with ThreadPoolExecutor() as pool:
         call = pool.submit(member.call, "Lock.Lock", name=b"b", lease=3)
         wait_until(lambda: leader.ask("KV.Range", key=b"a", range_end=b"c").count == 4, "both to wait for their locks")
         member.process.send_signal(signal.SIGTERM)
-        with pytest.raises(http.client.IncompleteRead):
-            events.read()
+        assert idle.sock.recv(1) == b""
         leader.ask("Lease.LeaseRevoke", ID=1)
         response = plain.getresponse()
         assert (response.status, response.getheader("connection")) == (200, "close")

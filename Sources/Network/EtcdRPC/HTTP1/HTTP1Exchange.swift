@@ -18,7 +18,7 @@ final class HTTP1Exchange: HTTPExchange {
     /// The error response to send once the whole request has arrived.
     private var refusal: HTTPResponse?
     private var isStreaming = false
-    private(set) var hasBegun = false
+    private var hasBegun = false
     private var isWhole = false
     private var eventLoop: (any EventLoop)?
 

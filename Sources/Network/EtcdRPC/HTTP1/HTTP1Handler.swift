@@ -157,8 +157,6 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         endWithInput()
     }
 
-    var owesResponse: Bool { exchange.map { !$0.hasBegun } ?? owesAnswers }
-
     /// Closes a connection that takes no further request, once its client has the response.
     private func endWithInput() {
         guard isInputClosed || isDraining, let context else { return }

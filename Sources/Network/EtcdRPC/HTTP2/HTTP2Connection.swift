@@ -21,6 +21,7 @@ class HTTP2Connection: ChannelInboundHandler, HTTP2SessionDelegate, @unchecked S
     private var isFlushing = false
     private var isDirty = false
     private var closesAfterFlush = false
+    private var hasEndedOutput = false
     private var keepaliveTimer: Scheduled<Void>?
     private let keepalive: Keepalive
     private var isPingOutstanding = false
@@ -63,6 +64,9 @@ class HTTP2Connection: ChannelInboundHandler, HTTP2SessionDelegate, @unchecked S
     func opened() {}
     /// The channel is gone, and all streams have been closed.
     func closed() {}
+    /// Whether the peer is to close first after an orderly end. Its next frame would otherwise reset the socket, and with it
+    /// what the kernel has yet to send.
+    var lingers: Bool { false }
 
     func receivedPingAcknowledgement(_ payload: UInt64) {
         if payload == Self.keepalivePayload { isPingOutstanding = false }
@@ -181,7 +185,7 @@ class HTTP2Connection: ChannelInboundHandler, HTTP2SessionDelegate, @unchecked S
     }
 
     private func flush() {
-        guard !isFlushing, let context, let session = sessionIfOpen else { return }
+        guard !isFlushing, !hasEndedOutput, let context, let session = sessionIfOpen else { return }
         isFlushing = true
         repeat {
             while context.channel.isWritable {
@@ -197,7 +201,14 @@ class HTTP2Connection: ChannelInboundHandler, HTTP2SessionDelegate, @unchecked S
         isFlushing = false
         guard sessionIfOpen != nil else { return }
         flushed(session)
-        if closesAfterFlush || session.failure != nil || session.isFinished { context.close(promise: nil) }
+        guard closesAfterFlush || session.failure != nil || session.isFinished else { return }
+        guard lingers, session.failure == nil else { return context.close(promise: nil) }
+        guard !session.hasMore else { return }
+        hasEndedOutput = true
+        let channel = context.channel
+        // Behind all that is written, which closing would drop.
+        context.writeAndFlush(wrapOutboundOut(ByteBuffer())).flatMap { channel.close(mode: .output) }
+            .whenFailure { _ in channel.close(promise: nil) }
     }
 
     // MARK: Keepalive

@@ -312,11 +312,6 @@ public final class Server: Sendable {
     /// Stops listening, sends clients a GOAWAY, and waits for running calls. Calls that run longer than `limit` are cut
     /// off; a limit of zero cuts off everything.
     public func shutdown(limit: TimeAmount = .zero) async throws {
-        try await shutdown(limit: limit, streamLimit: limit)
-    }
-
-    /// Streams such as watches do not end by themselves, so a connection that has nothing else is closed after `streamLimit`.
-    package func shutdown(limit: TimeAmount, streamLimit: TimeAmount) async throws {
         let loop = group.next()
         let promise = loop.makePromise(of: Void.self)
         let (listeners, sessions, others) = state.withLockedValue { state in
@@ -330,27 +325,17 @@ public final class Server: Sendable {
         }
         for listener in listeners { try? await listener.close() }
         for channel in others {
-            Self.withHTTP1Handler(of: channel) {
-                if let handler = $0 { handler.drain() } else { channel.close(promise: nil) }
+            channel.eventLoop.execute {
+                let handler = try? channel.pipeline.syncOperations.handler(type: HTTP1Handler.self)
+                if let handler { handler.drain() } else { channel.close(promise: nil) }
             }
         }
         for session in sessions { session.loop.eventLoop.execute { session.drain() } }
-        let streamTimer = loop.scheduleTask(in: streamLimit) {
-            for channel in others {
-                Self.withHTTP1Handler(of: channel) { if $0?.owesResponse != true { channel.close(promise: nil) } }
-            }
-            for session in sessions { session.loop.eventLoop.execute { session.closeUnlessCallsWait() } }
-        }
         let timer = loop.scheduleTask(in: limit) { [state] in
             let left = state.withLockedValue { Array($0.connections.values) }
             for channel in left { channel.close(promise: nil) }
         }
         try await promise.futureResult.get()
-        streamTimer.cancel()
         timer.cancel()
-    }
-
-    private static func withHTTP1Handler(of channel: any Channel, _ body: @escaping @Sendable (HTTP1Handler?) -> Void) {
-        channel.eventLoop.execute { body(try? channel.pipeline.syncOperations.handler(type: HTTP1Handler.self)) }
     }
 }

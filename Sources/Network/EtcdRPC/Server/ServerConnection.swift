@@ -282,6 +282,8 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         if session.streams.isEmpty { closeAfterFlush() }
     }
 
+    override var lingers: Bool { isDraining }
+
     override func becameIdle() {
         if hasSentFinalGoAway { closeAfterFlush() }
     }

@@ -26,8 +26,6 @@ import NIOPosix
 /// This folder contains what happens once: finding the cluster (``Bootstrap``), opening ports, reading certificates, and the
 /// lines that a start logs. Begin with ``start(_:logger:group:isKnownToBeNew:run:repairs:events:)``.
 final class RunningMember: @unchecked Sendable {
-    /// How long a member that stops goes on serving streams, such as watches. Calls in flight have the request timeout.
-    private static let streamLimit = TimeAmount.seconds(3)
     /// Threads for reads that would block an event loop: more than there are cores, since they wait for the disk, too.
     private static let readerThreads = min(4 * System.coreCount, 32)
     /// Each has 16 reads under way, behind which all others wait at the disk.
@@ -296,13 +294,12 @@ final class RunningMember: @unchecked Sendable {
     }
 
     private func close(within limit: TimeAmount, isLost: Bool) async {
-        let streamLimit = min(limit, Self.streamLimit)
-        try? await clients.shutdown(limit: limit, streamLimit: streamLimit)
+        try? await clients.shutdown(limit: limit)
         ListeningSocket.removeFiles(of: configuration)
         await backup?.stop(flushes: !isLost)
         certificates.stop()
         // A former leader may still be passing on the followers' writes.
-        await peers.drain(to: parts.status.leader.load(ordering: .relaxed), within: streamLimit)
+        await peers.drain(to: parts.status.leader.load(ordering: .relaxed), within: limit)
         standIn?.cancel()
         await peers.stop()
         hashes.stop()
