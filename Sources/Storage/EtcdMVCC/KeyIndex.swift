@@ -73,10 +73,10 @@ final class KeyIndex {
 
     /// Records that the keys in `start..<end` were deleted, at most `limit` of them; without an end the range goes to
     /// the last key. Returns the key to continue with, or nil when none is left. The first change has the number `sub`.
-    /// `deleted` gets each key with its previous state, in order.
+    /// `deleted` gets each key with its previous state, in order, and returns whether to go on.
     func tombstones(
         from start: UnsafeRawBufferPointer, to end: UnsafeRawBufferPointer?, main: Int64, sub: Int64, limit: Int,
-        deleted: (KeyBytes, KeyState) -> Void
+        deleted: (KeyBytes, KeyState) -> Bool
     ) -> KeyBytes? {
         var sub = sub
         var left = limit
@@ -96,9 +96,8 @@ final class KeyIndex {
                 index += 1
                 if previous.isTombstone { continue }
                 record.pointee.append(KeyState(tombstoneOf: previous, main: main, sub: sub))
-                deleted(key, previous)
+                left = deleted(key, previous) ? left - 1 : 0
                 sub += 1
-                left -= 1
             }
             note(live: Int(before - sub), at: main)
         }

@@ -146,6 +146,11 @@ public final class Store {
     /// Deletes at most `limit` of the keys in `key..<end`, or `key` alone when `end` is nil. Returns how many it has
     /// deleted, and the key to continue with when there are more.
     public func deleteRange(key: [UInt8], end: [UInt8]?, limit: Int) -> (deleted: Int, next: [UInt8]?) {
+        deleteRange(key: key, end: end, limit: limit, reads: .max)
+    }
+
+    /// Also stops after `reads` keys that have a lease, each of which takes a read of the file.
+    package func deleteRange(key: [UInt8], end: [UInt8]?, limit: Int, reads: Int) -> (deleted: Int, next: [UInt8]?) {
         invariant(isWriting, "writes belong to a transaction")
         invariant(limit > 0, "at least one key is deleted at a time")
         let before = changes.count
@@ -159,9 +164,14 @@ public final class Store {
                 if range.isEmpty { return nil }
                 let main = currentRevision + 1
                 var deleted: [(key: KeyBytes, previous: KeyState)] = []
+                var reads = reads
                 let next = index.tombstones(
                     from: start, to: range.bound, main: main, sub: Int64(before), limit: limit
-                ) { key, previous in deleted.append((key, previous)) }
+                ) { key, previous in
+                    deleted.append((key, previous))
+                    if previous.isLeased { reads -= 1 }
+                    return reads > 0
+                }
                 // Only the file has their leases.
                 let leased = deleted.filter(\.previous.isLeased).map {
                     (key: $0.previous.revisionKey, bytes: $0.previous.storedCount)
