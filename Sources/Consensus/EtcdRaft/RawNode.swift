@@ -131,9 +131,12 @@ public final class RawNode {
         replica.leadership.reads.confirmedRound(own: replica.id, voters: replica.tracker.configuration.voters)
     }
 
-    /// The committed entries after `index`, whether or not they are on this member's disk; nil if they have left the log.
-    package func committedEntries(after index: UInt64) -> [Entry]? {
-        index >= committedIndex ? [] : try? replica.log.slice(index + 1..<committedIndex + 1, maximumSize: .max)
+    /// The entries after `index`, which must not be before the applied one, whether or not they are on this member's disk.
+    package func entries(after index: UInt64) -> [Entry] {
+        guard let entries = try? replica.log.entries(from: index + 1, maximumSize: .max) else {
+            invariantFailure("entries that are not applied have left the log")
+        }
+        return entries
     }
 
     private func stepLocal(_ message: Message) {

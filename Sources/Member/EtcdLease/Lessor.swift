@@ -36,6 +36,9 @@ package final class Lessor {
     /// The expiry of a lease that only its revoke ends.
     static let forever = Int64.max
 
+    /// The size of a generation of ended leases: a minute of expiries at the highest rate. Their holders soon learn of it.
+    private static let rememberedEnds = 1 << 16
+
     /// What this lessor was made with.
     package let configuration: LeaseConfiguration
     private let storage: any LeaseStorage
@@ -48,6 +51,8 @@ package final class Lessor {
     var checkpoints = DeadlineHeap()
     /// How many checkpoints of a lease this primary has handed out that are not applied yet, and the least that they leave it.
     var handedOut: [Int64: (count: Int, leastTTL: Int64)] = [:]
+    /// The leases that have ended under this primary, in two generations.
+    var ended: (recent: Set<Int64>, older: Set<Int64>) = ([], [])
     /// Whether this lessor decides about expiry.
     package internal(set) var isPrimary = false
     /// How often this lessor has become the primary.
@@ -81,6 +86,11 @@ package final class Lessor {
 
     /// Whether there is a lease `id`.
     package func contains(_ id: Int64) -> Bool { slots[id] != nil }
+
+    /// Whether this primary has seen the lease `id` end. Any other that it lacks may be one that a successor has granted.
+    package func hasEnded(_ id: Int64) -> Bool {
+        !contains(id) && (ended.recent.contains(id) || ended.older.contains(id))
+    }
 
     /// Replaces all leases by the stored `records`, without keys and without expiry.
     ///
@@ -125,6 +135,10 @@ package final class Lessor {
     /// Ends a lease whose keys are deleted, or will be before anything else happens.
     package func end(id: Int64) {
         guard let slot = slots.removeValue(forKey: id) else { return }
+        if isPrimary {
+            if ended.recent.count == Self.rememberedEnds { ended = ([], ended.recent) }
+            ended.recent.insert(id)
+        }
         toggleInDigest(id)
         rows[Int(slot)].id = 0
         rows[Int(slot)].keys = LeasedKeys()

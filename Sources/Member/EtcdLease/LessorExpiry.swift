@@ -56,6 +56,7 @@ extension Lessor {
     package func demote() {
         isPrimary = false
         planning = nil
+        ended = ([], [])
         expiries.removeAll()
         checkpoints.removeAll()
         handedOut.removeAll()

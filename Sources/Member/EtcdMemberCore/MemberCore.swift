@@ -110,6 +110,7 @@ package final class MemberCore {
     /// Since when a peer has been connected without a break, on the clock of `now`; nil if it is not connected.
     package var peerActiveSince: (UInt64) -> Int64? = { _ in .min }
     var membershipChanges = MembershipChangeQueue()
+    var leaseChanges = PendingLeaseChanges()
     var forwardedChanges = ForwardedChanges()
     var corrections = PatchCorrections()
     /// The index of the last empty entry that was applied.

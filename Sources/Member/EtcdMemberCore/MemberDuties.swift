@@ -26,7 +26,10 @@ extension MemberCore {
         guard isLeader else { return 0 }
         var requests: [[UInt8]] = []
         // Times are rounded down, so a renewal may have come up to a millisecond later than it says.
-        for lease in applier.lessor.expired(now: now - 1, limit: limit) {
+        let expired = applier.lessor.expired(now: now - 1, limit: limit)
+        if !expired.isEmpty { leaseChanges.update(raft, applied: appliedIndex) }
+        // A second revocation would end a lease that is granted under the same id in between.
+        for lease in expired where !leaseChanges.contains(lease) {
             var writer = WireWriter()
             writer.int64(1, lease)
             requests.append(entry(.leaseRevoke, writer.bytes, caller: rootCaller).data)

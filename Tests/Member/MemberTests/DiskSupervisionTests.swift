@@ -55,6 +55,22 @@ import Testing
         #expect(asked == [id(try trio.elect())])
     }
 
+    @Test func aStalledRevocationIsNotRepeatedBehindANewGrant() throws {
+        let trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        leader.propose(.leaseGrant, Requests.grant(7, ttl: 2))
+        try trio.settle()
+        for member in trio.members { member.diskStalls = true }
+        let start = leader.now
+        #expect(leader.core.revokeExpiredLeases(limit: 10, now: start + 3_000) == 1)
+        leader.propose(.leaseGrant, Requests.grant(7, ttl: 60))
+        try trio.settle()
+        #expect(leader.core.revokeExpiredLeases(limit: 10, now: start + 7_000) == 0)
+        for member in trio.members { member.diskStalls = false }
+        try trio.settle()
+        #expect(leader.core.applier.lessor.contains(7))
+    }
+
     /// The others are no better, or too few to elect one of them.
     @Test(arguments: [2, 3])
     func aLeaderStaysWhileNoQuorumDoesBetter(stalledDisks: Int) throws {

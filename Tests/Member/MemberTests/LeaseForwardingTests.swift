@@ -164,11 +164,21 @@ import Testing
         #expect(leases(script) == [7])
     }
 
+    @Test func neitherASecondPauseNorAStopEndsLeases() {
+        var clock = LeaseClock(heartbeat: 100, election: 1_000, now: 0)
+        for now: Int64 in [6_000, 6_050, 7_550, 7_650] { clock.wake(at: now) }
+        #expect(clock.settled == 0)
+        for now in stride(from: Int64(7_700), through: 9_000, by: 100) { clock.wake(at: now) }
+        clock.stop()
+        clock.wake(at: 9_100)
+        #expect(clock.settled == 9_000)
+    }
+
     @Test func timeGoesOnForALeaderThatPausesAllTheTime() {
         var clock = LeaseClock(heartbeat: 100, election: 1_000, now: 0)
         for now in stride(from: Int64(300), to: 60_000, by: 300) {
             clock.wake(at: now)
-            #expect(clock.settled >= now - 1_300)
+            #expect(clock.settled >= now - 2_100)
         }
     }
 

@@ -212,13 +212,21 @@ import Testing
     @Test(
         arguments: [
             ([], true), (["put a 1", "b"], true), (["wait 800"], true), (["wait 1000"], false), (["pause 1000"], false),
-            (["revoke 7"], true), (["revoke 7", "b", "c"], false), (["revoke 8", "b", "c"], true),
+            (["revoke 7"], false), (["revoke 7", "b", "c"], false), (["revoke 8", "b", "c"], true),
         ] as [([String], Bool)])
     func aRenewalWaitsOnlyIfItsAnswerMayBeWrong(steps: [String], isAnsweredAtOnce: Bool) throws {
         let transcript = try LoopTranscript()
         try transcript.play(["grant 7 300", "grant 8 300", "pass 500"])
         for step in steps { try transcript.play([step]) }
         #expect(try transcript.play(["renew 7"]) == (isAnsweredAtOnce ? ["answer renew 7 (renewed(ttl: 300))"] : []))
+    }
+
+    @Test func aLeaseThatWasSeenToEndIsGoneAtOnce() throws {
+        let transcript = try LoopTranscript()
+        try transcript.play(["grant 7 300", "revoke 7", "pass 500"])
+        #expect(try transcript.play(["renew 7", "renew 8"]) == ["answer renew 7 (gone)"])
+        try transcript.play(["grant 7 300"])
+        #expect(try transcript.play(["renew 7"]).isEmpty)
     }
 
     /// A leader that was replaced without knowing it would promise time that its successor does not give. The same goes for

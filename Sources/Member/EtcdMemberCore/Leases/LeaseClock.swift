@@ -6,6 +6,7 @@ struct LeaseClock {
     private var lastTurn: Int64
     /// When the member last stopped running, and until when renewals may still arrive that were sent meanwhile.
     private var pause = (start: Int64.min, heardUntil: Int64.min)
+    private var stoppedAt = Int64.max
     /// How many batches of renewals wait for their confirmation, by their arrival.
     private var unconfirmed: [Int64: Int] = [:]
 
@@ -16,11 +17,18 @@ struct LeaseClock {
         lastTurn = now
     }
 
-    /// A turn begins. Each pause starts later than the one before, so a member that pauses again and again still ends leases.
+    /// A turn begins. A further pause does not use up the grace, but each turn does, so a member that pauses again and again still
+    /// ends leases.
     mutating func wake(at now: Int64) {
-        if now - lastTurn > longestSleep, now >= pause.heardUntil { pause = (lastTurn, now + grace) }
+        let overslept = now - lastTurn - longestSleep
+        if overslept > 0 {
+            pause = lastTurn < pause.heardUntil ? (pause.start, pause.heardUntil + overslept) : (lastTurn, now + grace)
+        }
         lastTurn = now
     }
+
+    /// The member stops, and holders can no longer connect to it.
+    mutating func stop() { stoppedAt = min(stoppedAt, heard) }
 
     /// The time that counts as the arrival of renewals in this turn.
     var heard: Int64 { lastTurn < pause.heardUntil ? pause.start : lastTurn }
@@ -33,5 +41,5 @@ struct LeaseClock {
     }
 
     /// No renewal that waits or is yet to come arrives before this time. Leases that had expired by then may be revoked.
-    var settled: Int64 { min(heard, unconfirmed.keys.min() ?? .max) }
+    var settled: Int64 { min(heard, stoppedAt, unconfirmed.keys.min() ?? .max) }
 }

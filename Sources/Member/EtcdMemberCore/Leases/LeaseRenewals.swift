@@ -55,8 +55,8 @@ package struct RenewalAnswer: Sendable {
 ///
 /// A deposed leader that does not know it yet would promise a TTL that its successor does not honour. A successor adds an election
 /// timeout to each lease, so heartbeats that a quorum has answered are good for that long. That matters to clients, and to followers
-/// of etcd, that send a renewal only when the last is answered. Without such heartbeats, and before any answer but a TTL, the leader
-/// makes a linearizable read, once for all renewals of a turn.
+/// of etcd, that send a renewal only when the last is answered. Without such heartbeats, or for a lease whose state it does not
+/// know, the leader makes a linearizable read, once for all renewals of a turn.
 struct LeaseRenewals {
     enum Input {
         /// Of clients whose permissions were checked before. They are answered in their order, and none is forwarded.
@@ -85,7 +85,6 @@ struct LeaseRenewals {
     private var batches: [UInt64: Batch] = [:]
     private var calls: [UInt64: Call] = [:]
     private var lastCall: UInt64 = 0
-    private var revocations = PendingRevocations()
 
     init(_ clock: LeaseClock) { self.clock = clock }
 
@@ -160,15 +159,17 @@ struct LeaseRenewals {
         }
         guard !renewals.isEmpty else { return }
         let (core, now, arrival) = (context.core, context.now, clock.heard)
-        let isConfirmed = rounds.confirm(core, now: now) && revocations.update(core)
+        let (lessor, isConfirmed) = (core.applier.lessor, rounds.confirm(core, now: now))
+        core.leaseChanges.update(core.raft, applied: core.appliedIndex)
         var doubtful: [Renewal] = []
         var certain: [Renewal] = []
         for var renewal in renewals {
             renewal.arrival = arrival
-            let succeeds =
-                isConfirmed && !revocations.contains(renewal.lease) && Self.refusal(of: renewal, core) == nil
-                && (try? core.applier.lessor.renew(id: renewal.lease, arrival: arrival, now: now)) != nil
-            if succeeds { certain.append(renewal) } else { doubtful.append(renewal) }
+            let lease = renewal.lease
+            let isKnown =
+                isConfirmed && !core.leaseChanges.contains(lease) && Self.refusal(of: renewal, core) == nil
+                && (lessor.hasEnded(lease) || (try? lessor.renew(id: lease, arrival: arrival, now: now)) != nil)
+            if isKnown { certain.append(renewal) } else { doubtful.append(renewal) }
         }
         grant(certain, &context)
         guard !doubtful.isEmpty else { return }

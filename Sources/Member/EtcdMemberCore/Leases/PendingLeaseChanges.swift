@@ -1,33 +1,39 @@
 import EtcdAPI
+import EtcdRaft
 import EtcdWireFormat
 
-/// The leases whose revocation is committed and not yet applied here. Other members may have told a client that they are gone.
-struct PendingRevocations {
-    /// By lease, the index of its last revocation.
+/// The leases whose grant or revocation is in a leader's log and not yet applied. Its lessor does not have the last word on these.
+struct PendingLeaseChanges {
+    /// By lease, the index of its last change.
     private var indexes: [Int64: UInt64] = [:]
-    /// Each entry is looked at once, however long it waits.
-    private var scanned: UInt64 = 0
+    /// Each entry is looked at once, however long it waits. Within its term a leader's log only grows.
+    private var scanned: (term: UInt64, index: UInt64) = (0, 0)
 
-    /// Returns whether all that is committed is known.
-    mutating func update(_ core: MemberCore) -> Bool {
-        let applied = core.appliedIndex
+    /// To be called before ``contains(_:)`` in each turn.
+    mutating func update(_ raft: RawNode, applied: UInt64) {
+        if scanned.term != raft.term { (indexes, scanned) = ([:], (raft.term, 0)) }
         if !indexes.isEmpty { indexes = indexes.filter { $0.value > applied } }
-        guard let entries = core.raft.committedEntries(after: max(scanned, applied)) else { return false }
-        for entry in entries where entry.type == .normal {
-            if let lease = try? entry.data.withUnsafeBytes(Self.revokedLease) { indexes[lease] = entry.index }
+        for entry in raft.entries(after: max(scanned.index, applied)) {
+            scanned.index = entry.index
+            guard entry.type == .normal, let lease = try? entry.data.withUnsafeBytes(Self.changedLease) else {
+                continue
+            }
+            indexes[lease] = entry.index
         }
-        scanned = core.committedIndex
-        return true
     }
 
     func contains(_ lease: Int64) -> Bool { indexes[lease] != nil }
 
-    private static func revokedLease(_ entry: UnsafeRawBufferPointer) throws -> Int64? {
+    private static func changedLease(_ entry: UnsafeRawBufferPointer) throws -> Int64? {
         let view = try RaftRequestView(entry)
-        guard view.kind == .leaseRevoke else { return nil }
+        guard view.kind == .leaseRevoke || view.kind == .leaseGrant else { return nil }
         var (reader, lease) = (WireReader(view.request), Int64(0))
         while let tag = try reader.next() {
-            if tag.field == 1 { lease = try reader.int64(tag) } else { try reader.skip(tag) }
+            if tag.field == (view.kind == .leaseGrant ? 2 : 1) {
+                lease = try reader.int64(tag)
+            } else {
+                try reader.skip(tag)
+            }
         }
         return lease
     }

@@ -141,6 +141,7 @@ extension MemberLoop {
         case .statisticsOfStoreV2(let reply): answer(reply, KeysText.statistics(core.applier.keyTree))
         case .prepareToStop(let reply):
             integrity.stopJudging()
+            renewals.clock.stop()
             perform(.membership(.handOver(reply)))
         case .diskFailed(let reply): diskFailed { [unowned self] in answer(reply, ()) }
         }
