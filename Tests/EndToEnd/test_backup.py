@@ -22,6 +22,7 @@ from harness.member import Member, clean_environment
 from harness.s3 import S3Server
 from harness.waiting import wait_until
 from test_corruption import VALUE, cluster_with_damage
+from test_doctor import etcdctl
 
 pytestmark = pytest.mark.ours_only
 # A key that protects nothing.
@@ -661,3 +662,13 @@ def test_what_cannot_be_restored_is_refused(directory, flags, message):
     assert (directory / "data/member").is_file() == (flags not in ([], ["--follow"]))
     assert "no backup" in utl("backup", "restore", f"file://{directory}", "--data-dir", directory / "data").stderr
     assert not list(directory.glob("*/*"))
+
+
+def test_verify_allows_for_a_member_whose_shortest_lease_has_changed(backing_up, url, directory):
+    member = backing_up()
+    member.stop()
+    member.flags = [*member.flags, "--election-timeout", "3000"]
+    assert ask(member.start(), "Lease.LeaseGrant", TTL=1).TTL == 5
+    ask(member, "KV.Put", key=b"a", value=b"1")
+    assert etcdctl([member.endpoint], "backup", "base").returncode == 0
+    assert "base snapshots: 2" in succeeds("backup", "verify", url, "--scratch-dir", directory)

@@ -172,8 +172,12 @@ package struct BackupArchive: Sendable {
     package func survey(from first: Int = 1) throws -> (ends: [LineEnd], next: Int) {
         let numbers = try lineNumbers(from: first)
         let ends = try numbers.compactMap { number in try Self.unlessUnusable { try end(of: line(number)) } }
+            .filter { try !isRemoved($0.line.number) }
         return (ends, (numbers.last ?? first - 1) + 1)
     }
+
+    /// Whether the line has expired or was deleted, whatever is left in its folder or has come later.
+    func isRemoved(_ number: Int) throws -> Bool { try list(number, part: BackupFile.expired.stem).files.hasExpired }
 
     /// Where a line ends now. What is `known` of it saves requests.
     package func end(of line: BackupLine, known: LineEnd? = nil) throws -> LineEnd {

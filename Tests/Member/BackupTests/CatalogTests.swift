@@ -8,13 +8,14 @@ import Testing
     /// Without a history, a line is as the first release wrote it.
     private func chosen(
         _ target: RestoreTarget, cluster: UInt64 = 1, _ history: Character?, _ indexes: ClosedRange<UInt64>,
-        first: Character? = "a"
+        first: Character? = "a", hasExpiredParent: Bool = false
     ) -> Int? {
         let lines = [(1, first, 1...100), (cluster, history, indexes)].enumerated().map { position, line in
             let headers = [line.2.lowerBound, line.2.upperBound].map { index in
                 var header = BackupHeader()
                 (header.clusterID, header.history) = (line.0, line.1.map { Lineage($0, through: index) })
                 header.lineID = UInt64(position + 1)
+                header.elapsed = hasExpiredParent && position == 1 ? 1 : 0
                 // The clock runs backwards, which must not matter.
                 header.end = Moment(index: index, revision: Int64(index), time: -Int64(index))
                 return header
@@ -36,6 +37,12 @@ import Testing
     @Test func linesThatOverlapInOneHistory() {
         #expect(chosen(.newest, "a", 20...200) == 2)
         #expect(chosen(.newest, "a", 20...90) == 1)
+    }
+
+    @Test(arguments: [.revision(50), .index(50)] as [RestoreTarget])
+    func whatHasExpiredInOneHistoryIsNotTakenFromAnother(target: RestoreTarget) {
+        #expect(chosen(target, "b", 150...200) == 1)
+        #expect(chosen(target, "b", 150...200, hasExpiredParent: true) == nil)
     }
 
     /// A cluster that has started empty has the same ID, a restored one another.

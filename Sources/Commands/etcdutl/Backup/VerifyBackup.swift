@@ -23,6 +23,10 @@ enum VerifyBackup {
             let check = BackupCommands.sparingScratch(invocation, check)
             var verdicts: [Verdict] = []
             for part in try parts(of: archive, invocation) {
+                if let name = part.name, !part.contents.hasHadBase, !invocation.has(BackupOptions.kept) {
+                    complain("warning: \(name) is not kept yet; if that was interrupted, delete it with --kept")
+                    continue
+                }
                 var progress = ProgressLine { "\(part.label): \($0) entries" }
                 defer { progress.finish() }
                 let result = try BackupCommands.withScratch(invocation) { directory, disk in

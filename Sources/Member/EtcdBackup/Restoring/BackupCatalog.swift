@@ -67,6 +67,11 @@ package struct LineContents {
         line.opening.elapsed > 0 && !lines.contains { $0.line.opening.lineID == line.opening.parent?.lineID }
     }
 
+    /// Whether its history may have had `target` before this line's end. That its files have expired makes no other history the one meant.
+    func hadBegun(by target: RestoreTarget, among lines: [LineContents]) -> Bool {
+        target.admits(end.start) || lacksParent(among: lines)
+    }
+
     func offer(_ moment: Moment) -> String {
         "the newest moment before that which can be restored is \(moment): use --timeline \(line.number) --at-index \(moment.index)"
     }
@@ -183,7 +188,7 @@ package struct BackupCatalog {
             }
             return line
         }
-        let begun = lines.filter { target.admits($0.end.start) }
+        let begun = lines.filter { $0.hadBegun(by: target, among: lines) }
         let possible = begun.filter { contents in
             switch target {
             case .newest, .time: true

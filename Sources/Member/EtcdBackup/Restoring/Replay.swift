@@ -14,6 +14,8 @@ import EtcdRaftMessages
 package final class Replay {
     /// What is gathered for one commit. This, and the key index, is the memory that a restore takes.
     private static let (commitBytes, commitOperations) = (16 << 20, 50_000)
+    /// Each member raises short TTLs to its own minimum, which the log does not record. This is that of the longest election timeout.
+    private static let largestMinimumTTL: Int64 = 75
 
     package let applier: Applier
     package private(set) var moment: Moment
@@ -116,7 +118,7 @@ package final class Replay {
     package func differences(from other: Replay) throws -> [String] {
         func leases(_ applier: Applier) throws -> [[Int64]] {
             try applier.backend.all(.lease).map { try LeaseRecord(key: $0.key, value: $0.value) }.map {
-                [$0.id, $0.ttl]
+                [$0.id, max($0.ttl, Self.largestMinimumTTL)]
             }
         }
         let (own, others) = (applier, other.applier)

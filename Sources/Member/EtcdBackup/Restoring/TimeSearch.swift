@@ -180,8 +180,11 @@ extension BackupCatalog {
             }
             throw BackupError.refused(([reason] + choices).joined(separator: "\n  "))
         }
-        // A history is as old as its fork, however late its own line began.
         for other in searched where !continues(other, contents) && !continues(contents, other) {
+            if time <= other.end.end.time, other.hadBegun(by: .time(time), among: lines) {
+                throw refusal("several timelines could have \(text); choose one with --timeline")
+            }
+            // A history is as old as its fork, however late its own line began.
             guard let fork = other.end.lastEntry(sharedWith: contents.end), fork < crossing.from.index else { continue }
             throw refusal(
                 "several timelines could have \(text): \(contents.line.number) and \(other.line.number) have one history "

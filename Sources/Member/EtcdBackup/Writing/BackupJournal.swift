@@ -171,7 +171,8 @@ package final class BackupJournal: Sendable {
             state.bytes += state.blocks[open].cost
             (state.status.index, state.revision) = (entry.index, revision)
             state.status.revision = max(state.status.revision, revision)
-            while state.bytes > pace.journalBytes, state.start < state.blocks.count - 1 { state.dropOldest() }
+            // However large entries are, the one before stays: it shows that the newest continues the backup.
+            while state.bytes > pace.journalBytes, state.start < state.blocks.count - 2 { state.dropOldest() }
             state.bytesUntilNews -= size
             defer { if state.bytesUntilNews < 0 { state.bytesUntilNews = .max } }
             return state.bytesUntilNews < 0

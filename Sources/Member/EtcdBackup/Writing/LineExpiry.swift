@@ -18,7 +18,7 @@ extension BackupArchive {
     func removeLines(before own: BackupLine, cutoff: Int64, settled: Int64 = .max) throws -> Int {
         var count = settled < cutoff ? try removeLines(before: own, cutoff: settled) : 0
         for number in try lineNumbers() where number < own.number {
-            guard try list(number, part: BackupFile.expired.stem).files.hasExpired else { continue }
+            guard try isRemoved(number) else { continue }
             count += try clear(number, keepsMarker: own.number - number <= Self.markedLines)
         }
         let ends = try survey().ends

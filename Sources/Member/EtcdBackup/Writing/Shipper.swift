@@ -332,8 +332,7 @@ extension BackupArchive {
             case .begin(let line):
                 let size = try create(.line, of: line, line.opening)
                 // Since the survey, another line of this number may have been begun and removed. Readers pass over its folder.
-                let isUsed = try list(line.number, part: BackupFile.expired.stem).files.hasExpired
-                return .created(isUsed ? nil : size)
+                return .created(try isRemoved(line.number) ? nil : size)
             case .append(let line, let header, let blocks):
                 let size = try create(.log(first: header.first), of: line, header, blocks: blocks)
                 return try exists(line) ? .created(size) : .lineIsGone
