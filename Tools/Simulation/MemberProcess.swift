@@ -318,6 +318,8 @@ final class MemberProcess {
             order(.append(message))
         }
         for snapshot in dispatch.recorded { order(.record(snapshot)) }
+        for errand in dispatch.errands { start(errand) }
+        for renewal in dispatch.renewals { answer(renewal) }
     }
 
     private func carryOut(_ orders: MemberLoop.Orders) {

@@ -61,8 +61,15 @@ extension MemberProcess {
             if case .renewed = renewal.outcome { world.recorder.note(.renewalForwarded, machine.number) }
         }
         for reply in orders.replies { reply() }
-        for errand in orders.errands {
-            run(errand.work) { [self] outcome in send(.perform { $0.loop.finishErrand(errand.ticket, outcome) }) }
+        for errand in orders.errands { start(errand) }
+    }
+
+    func start(_ errand: Errand) {
+        run(errand.work) { [self] outcome in
+            if case .leases(let answers) = outcome {
+                return send(.loop(.leasesAnswered(ticket: errand.ticket, answers)))
+            }
+            send(.perform { $0.loop.finishErrand(errand.ticket, outcome) })
         }
     }
 

@@ -73,6 +73,6 @@ extension MemberProcess {
 
 extension MemberProcess.Event {
     fileprivate var forRaft: MemberLoop.Event? {
-        if case .loop(let event) = self, event.concernsRaftAlone { event } else { nil }
+        if case .loop(let event) = self, event.isForStandIn { event } else { nil }
     }
 }

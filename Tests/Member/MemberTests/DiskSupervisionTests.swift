@@ -62,6 +62,9 @@ import Testing
         try trio.settle()
         for member in trio.members { member.diskStalls = true }
         let start = leader.now
+        // A grant that will be refused holds no revocation up.
+        leader.propose(.leaseGrant, Requests.grant(7, ttl: 60))
+        try trio.settle()
         #expect(leader.core.revokeExpiredLeases(limit: 10, now: start + 3_000) == 1)
         leader.propose(.leaseGrant, Requests.grant(7, ttl: 60))
         try trio.settle()

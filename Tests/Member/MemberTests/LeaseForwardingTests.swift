@@ -174,6 +174,21 @@ import Testing
         #expect(clock.settled == 9_000)
     }
 
+    @Test func aHiccupTakesNothingOfTheNextPausesGrace() {
+        var clock = LeaseClock(heartbeat: 100, election: 1_000, now: 0)
+        for now in Array(stride(from: Int64(400), through: 1_300, by: 100)) + [7_300, 7_400] { clock.wake(at: now) }
+        #expect(clock.settled == 1_300)
+    }
+
+    @Test func aLeaderThatHearsNoQuorumEndsNoLeases() {
+        var clock = LeaseClock(heartbeat: 100, election: 1_000, now: 0)
+        for now in stride(from: Int64(100), through: 7_000, by: 100) {
+            clock.wake(at: now)
+            clock.note(isCutOff: (1_000...5_000).contains(now))
+            #expect(clock.settled == ((1_000..<6_000).contains(now) ? 1_000 : now))
+        }
+    }
+
     @Test func timeGoesOnForALeaderThatPausesAllTheTime() {
         var clock = LeaseClock(heartbeat: 100, election: 1_000, now: 0)
         for now in stride(from: Int64(300), to: 60_000, by: 300) {

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdAuth
 import EtcdRaftMessages
 import Testing
 
@@ -64,6 +65,26 @@ import Testing
         #expect(file.body == nil && file.failure == nil)
         #expect(leader.core.isLeader && leader.core.term == term)
         #expect(try leader.contents() == ["a": "1", "b": "2"])
+    }
+
+    @Test func aFollowerForwardsRenewalsAndAnswersThem() throws {
+        let trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        let follower = try #require(trio.follower)
+        follower.loop.leases.prepareForStandIn(follower.core)
+        let file = SlowFile()
+        file.body = {
+            let renewals = [(7, nil), (8, Caller(user: "unchecked", revision: 1))].map {
+                Renewal(lease: $0.0, caller: $0.1, reply: .client(origin: 0, ticket: UInt32($0.0)))
+            }
+            let errand = try #require(follower.loop.standIn([.renewals(renewals)], at: follower.now).errands.first)
+            let answer = MemberLoop.Event.leasesAnswered(ticket: errand.ticket, [.renewed(ttl: 5)])
+            #expect(follower.loop.standIn([answer], at: follower.now).renewals.map(\.lease) == [7])
+        }
+        follower.core.storeUse = file
+        leader.put("a", "1")
+        try trio.settle()
+        #expect(file.body == nil && file.failure == nil)
     }
 
     /// The requests that a turn applies which must not read the file; "leased" has a lease.

@@ -4,11 +4,21 @@ import EtcdRaft
 struct HeartbeatRounds {
     /// Oldest first: one for each tick of the last election timeout.
     private var rounds: [(term: UInt64, number: UInt64, time: Int64)] = []
+    /// The last round that a quorum has answered, and since when that is known.
+    private var confirmed: (term: UInt64, number: UInt64, since: Int64) = (0, 0, 0)
 
     /// To be called before each tick of `core`.
     mutating func begin(_ core: MemberCore, now: Int64) {
         rounds.removeAll { !Self.isRecent($0.time, core, now: now) }
-        if core.isLeader { rounds.append((core.term, core.raft.numberNextHeartbeats(), now)) }
+        guard core.isLeader else { return }
+        rounds.append((core.term, core.raft.numberNextHeartbeats(), now))
+        let number = core.raft.confirmedRound
+        if (confirmed.term, confirmed.number) != (core.term, number) { confirmed = (core.term, number, now) }
+    }
+
+    /// Whether `core` leads although no quorum has answered for an election timeout, which it may while it waits for disks.
+    func isCutOff(_ core: MemberCore, now: Int64) -> Bool {
+        core.isLeader && confirmed.term == core.term && !Self.isRecent(confirmed.since, core, now: now)
     }
 
     /// Whether `core` leads, and any successor begins less than an election timeout before `now`, or later.

@@ -3,6 +3,7 @@ import EtcdApplier
 import EtcdAuth
 import EtcdInvariants
 import EtcdLease
+import EtcdMembership
 
 /// Clients' calls about leases at any member. What only the leader can answer goes there, as ``LeaseForwarding`` decides.
 struct LeaseCalls {
@@ -18,6 +19,8 @@ struct LeaseCalls {
         case query(Query)
         /// What this member says itself.
         case answeredHere(Query, LeaseAnswer)
+        /// What a stand-in has heard from the leader.
+        case answeredThere(Query, Result<LeaseAnswer, EtcdError>)
         /// Clients' renewals that this member cannot grant.
         case forward([Renewal])
         /// A request to the leader has ended.
@@ -30,6 +33,10 @@ struct LeaseCalls {
     }
 
     private var forwarding: LeaseForwarding<Client>
+    /// What a stand-in knows in place of the state machine: the members, and who was last allowed to renew each lease.
+    private var members: [UInt64: Member] = [:]
+    private var holders: [Int64: Caller] = [:]
+    private var authRevision: UInt64 = 0
 
     init(_ settings: MemberCore.Settings) {
         forwarding = LeaseForwarding(
@@ -59,11 +66,13 @@ struct LeaseCalls {
         case .answeredHere(let query, .notPrimary): forwarding.add(query.question, for: .query(query), now: now)
         case .answeredHere(let query, .timedOut): finish(query, .failure(.timeoutWaitAppliedIndex), &context)
         case .answeredHere(let query, let answer): finish(query, .success(answer), &context)
+        case .answeredThere(let query, let result): finish(query, result, &context)
         case .forward(let renewals):
             for renewal in renewals {
                 guard case .client(let origin, let ticket) = renewal.reply else {
                     invariantFailure("a renewal is forwarded a second time")
                 }
+                if let caller = renewal.caller { holders[renewal.lease] = caller }
                 let client = Client.renewal(origin: origin, ticket: ticket)
                 forwarding.add(LeaseQuestion(.renewal, renewal.lease), for: client, now: now)
             }
@@ -76,11 +85,32 @@ struct LeaseCalls {
         if context.isStopping { end(&context) }
     }
 
+    /// To be called in each tick of a whole turn.
+    mutating func prepareForStandIn(_ core: MemberCore) {
+        let (lessor, revision) = (core.applier.lessor, core.applier.auth.state.revision)
+        members = core.applier.cluster.members
+        if exchange(&authRevision, with: revision) != revision { holders = [:] }
+        if holders.count > 2 * lessor.count { holders = holders.filter { lessor.contains($0.key) } }
+    }
+
+    /// The leader would end these leases while this member waits for its file. Those that need the state machine wait with it.
+    mutating func forwardAsStandIn(_ renewals: [Renewal], _ context: inout LoopContext) {
+        var (ready, waiting): ([Renewal], [Renewal]) = ([], [])
+        for renewal in renewals {
+            let isPermitted = renewal.caller.map { holders[renewal.lease] == $0 } ?? true
+            if isPermitted, !context.core.isLeader { ready.append(renewal) } else { waiting.append(renewal) }
+        }
+        take(.forward(ready), &context)
+        if !waiting.isEmpty { context.add(.deferred(.renewals(.clients(waiting)))) }
+    }
+
     /// Once in a turn, so that its questions leave together.
     mutating func send(_ context: inout LoopContext) {
         guard !forwarding.isEmpty else { return }
         let core = context.core
-        let leader = core.addressableLeader
+        let leader =
+            context.isStandingIn
+            ? members[core.leader].flatMap { $0.peerURLs.isEmpty ? nil : $0 } : core.addressableLeader
         let (requests, replies) = forwarding.advance(
             leader: leader.map { .init(id: $0.id, term: core.term) }, now: context.now)
         deliver(replies, &context)
@@ -106,6 +136,8 @@ struct LeaseCalls {
     private func deliver(_ replies: [LeaseForwarding<Client>.Reply], _ context: inout LoopContext) {
         for reply in replies {
             switch reply.client {
+            case .query(let query) where context.isStandingIn:
+                context.add(.deferred(.leases(.answeredThere(query, reply.result))))
             case .query(let query): finish(query, reply.result, &context)
             case .renewal(let origin, let ticket):
                 let outcome: RenewalOutcome =

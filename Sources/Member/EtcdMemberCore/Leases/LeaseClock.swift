@@ -4,8 +4,9 @@ struct LeaseClock {
     private let longestSleep: Int64
     private let grace: Int64
     private var lastTurn: Int64
-    /// When the member last stopped running, and until when renewals may still arrive that were sent meanwhile.
-    private var pause = (start: Int64.min, heardUntil: Int64.min)
+    /// When the member recently stopped running, and until when renewals may still arrive that were sent meanwhile.
+    private var pauses: [(start: Int64, heardUntil: Int64)] = []
+    private var isCutOff = false
     private var stoppedAt = Int64.max
     /// How many batches of renewals wait for their confirmation, by their arrival.
     private var unconfirmed: [Int64: Int] = [:]
@@ -17,21 +18,27 @@ struct LeaseClock {
         lastTurn = now
     }
 
-    /// A turn begins. A further pause does not use up the grace, but each turn does, so a member that pauses again and again still
-    /// ends leases.
+    /// A turn begins. A further pause uses up no grace, but each turn does, so a member that pauses again and again still ends leases.
     mutating func wake(at now: Int64) {
         let overslept = now - lastTurn - longestSleep
-        if overslept > 0 {
-            pause = lastTurn < pause.heardUntil ? (pause.start, pause.heardUntil + overslept) : (lastTurn, now + grace)
-        }
+        if overslept > 0 { pauses = pauses.map { ($0.start, $0.heardUntil + overslept) } + [(lastTurn, now + grace)] }
+        if !pauses.isEmpty { pauses.removeAll { $0.heardUntil <= now } }
         lastTurn = now
+    }
+
+    /// To be called in each tick. While no quorum is heard, neither are the renewals that followers forward, so it counts as a pause.
+    mutating func note(isCutOff: Bool) {
+        let wasCutOff = exchange(&self.isCutOff, with: isCutOff)
+        guard isCutOff else { return }
+        if !wasCutOff || pauses.isEmpty { pauses.append((lastTurn, 0)) }
+        pauses[pauses.count - 1].heardUntil = lastTurn + grace
     }
 
     /// The member stops, and holders can no longer connect to it.
     mutating func stop() { stoppedAt = min(stoppedAt, heard) }
 
     /// The time that counts as the arrival of renewals in this turn.
-    var heard: Int64 { lastTurn < pause.heardUntil ? pause.start : lastTurn }
+    var heard: Int64 { pauses.first?.start ?? lastTurn }
 
     /// Renewals of this turn begin to wait.
     mutating func beginRenewals() { unconfirmed[heard, default: 0] += 1 }

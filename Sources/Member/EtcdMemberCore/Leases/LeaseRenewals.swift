@@ -59,6 +59,8 @@ package struct RenewalAnswer: Sendable {
 /// know, the leader makes a linearizable read, once for all renewals of a turn.
 struct LeaseRenewals {
     enum Input {
+        /// Renewals that a stand-in has left.
+        case clients([Renewal])
         /// Of clients whose permissions were checked before. They are answered in their order, and none is forwarded.
         case questions([LeaseQuestion], then: LoopAction.Then<[LeaseAnswer]>)
         /// It is known whether this member still leads, for those of a call's questions that renew nothing.
@@ -94,6 +96,7 @@ struct LeaseRenewals {
 
     mutating func take(_ input: Input, _ context: inout LoopContext) {
         switch input {
+        case .clients(let renewals): renew(renewals, &context)
         case .questions(let questions, let then): begin(questions, then: then, &context)
         case .confirmed(let call, let positions, nil): for position in positions { report(call, position, &context) }
         case .confirmed(let call, let positions, let error?):

@@ -63,6 +63,8 @@ struct LoopContext: ~Copyable {
     let now: Int64
     /// Whether the member stops, so that nothing is tried again.
     let isStopping: Bool
+    /// Whether another thread is using the state machine.
+    let isStandingIn: Bool
     var actions: [LoopAction] = []
     /// Apart from the actions, since a turn may have thousands.
     var renewals: [RenewalAnswer] = []
@@ -81,7 +83,7 @@ extension MemberLoop {
     /// Runs a protocol's transition. Its actions are carried out when it is over, so none finds a protocol halfway through a change.
     @inline(__always)
     func run(_ transition: (inout LoopContext) -> Void) {
-        var context = LoopContext(core: core, now: now, isStopping: errands.isClosed)
+        var context = LoopContext(core: core, now: now, isStopping: errands.isClosed, isStandingIn: isStandingIn)
         transition(&context)
         if !context.renewals.isEmpty { pending.renewals += context.renewals }
         for action in context.actions { perform(action) }

@@ -34,6 +34,9 @@ extension MemberLoop {
         package var appends: [Message] = []
         /// Snapshots whose files are on disk, and of which the log is to have a record.
         package var recorded: [Snapshot] = []
+        /// Only a stand-in orders these two here.
+        package var errands: [Errand] = []
+        package var renewals: [RenewalAnswer] = []
     }
 
     /// The second half of what a turn orders, in the order of the fields.

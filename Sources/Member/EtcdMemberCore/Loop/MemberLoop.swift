@@ -30,6 +30,8 @@ package final class MemberLoop {
         case reads(Reads)
         /// Clients renew leases.
         case renewals([Renewal])
+        /// The errand with `ticket` is done, with ``Errand/Outcome/leases(_:)``.
+        case leasesAnswered(ticket: UInt64, [LeaseAnswer]?)
         /// The log has these on disk, in order.
         case appended([Message])
         /// The commit is done, and its snapshot's file is on disk.
@@ -135,6 +137,7 @@ package final class MemberLoop {
     var autopilot: AutopilotDuties
     /// What waits until this member, whose disk has failed, no longer leads.
     var afterHandover: AfterHandover?
+    var isStandingIn = false
     private var hasBegun = false
     /// Whether something was asked of the core after the last turn, so that another turn is due at once.
     private var wantsTurn = false
@@ -195,7 +198,9 @@ package final class MemberLoop {
         switch event {
         case .proposals(let batch): requests.add(batch)
         case .reads(let batch): wait(for: .clients(batch))
+        case .renewals(let batch) where isStandingIn: run { leases.forwardAsStandIn(batch, &$0) }
         case .renewals(let batch): run { renewals.renew(batch, &$0) }
+        case .leasesAnswered(let ticket, let answers): finishErrand(ticket, .leases(answers))
         case .appended(let messages):
             core.watchdog.written(messages, now: now)
             schedule.noteWritten(messages)
@@ -403,6 +408,8 @@ package final class MemberLoop {
             note(.lateHeartbeat(interval: interval, exceededBy: now - due - interval))
         }
         tickRaft()
+        renewals.clock.note(isCutOff: renewals.rounds.isCutOff(core, now: now))
+        leases.prepareForStandIn(core)
         advanceFirstElection()
         pending.timedOutRequests += requests.expire(core, now: now, &pending.answers)
         expireReads()

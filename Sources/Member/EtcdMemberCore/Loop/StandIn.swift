@@ -11,10 +11,10 @@ package protocol StoreUse: AnyObject {
 
 extension MemberLoop.Event {
     /// Whether a stand-in takes it.
-    package var concernsRaftAlone: Bool {
+    package var isForStandIn: Bool {
         switch self {
-        case .messages, .appended, .unreachable, .gone, .connected: true
-        case .proposals, .reads, .renewals, .committed, .restored, .snapshotSaved, .defragmented, .databaseRemoved,
+        case .messages, .appended, .unreachable, .gone, .connected, .renewals, .leasesAnswered: true
+        case .proposals, .reads, .committed, .restored, .snapshotSaved, .defragmented, .databaseRemoved,
             .snapshotReported, .versions, .removedByPeers, .decided, .snapshotCompared:
             false
         }
@@ -23,13 +23,15 @@ extension MemberLoop.Event {
 
 extension MemberLoop {
     /// Raft's part of a turn, while a whole one waits for the file (``StoreUse``) or between two: heartbeats, votes, appends and
-    /// forwarded proposals go on however slow the store is. What is committed meanwhile is applied by the next whole turn.
+    /// forwarded proposals go on however slow the store is, and a follower forwards renewals. What is committed meanwhile is applied by the next whole turn.
     package func standIn(_ events: [Event], at now: Int64, stamp: Int64 = 0) -> Dispatch {
         wakeRaft(at: now, stamp: stamp)
         let mayUseStore = exchange(&core.mayUseStore, with: false)
-        defer { core.mayUseStore = mayUseStore }
+        isStandingIn = true
+        defer { (core.mayUseStore, isStandingIn) = (mayUseStore, false) }
+        let ordered = (errands: pending.errands.count, renewals: pending.renewals.count)
         for event in events {
-            invariant(event.concernsRaftAlone, "a stand-in was given an event for the state machine")
+            invariant(event.isForStandIn, "a stand-in was given an event for the state machine")
             take(event)
         }
         if timers.takeTick(now: now) { tickRaft() }
@@ -38,6 +40,14 @@ extension MemberLoop {
         if core.term == failover.term { requests.propose(to: core, now: now, stamp: stamp) }
         let (messages, appends) = core.processRaft(now: now)
         order(messages: messages, appends: appends)
-        return takeOutgoing()
+        if !core.isLeader { run { leases.send(&$0) } }
+        var dispatch = takeOutgoing()
+        // What the waiting turn has ordered keeps its place.
+        (dispatch.errands, dispatch.renewals) = (
+            Array(pending.errands[ordered.errands...]), Array(pending.renewals[ordered.renewals...])
+        )
+        pending.errands.removeLast(dispatch.errands.count)
+        pending.renewals.removeLast(dispatch.renewals.count)
+        return dispatch
     }
 }

@@ -30,10 +30,10 @@ final class MemberThread: @unchecked Sendable {
         /// Stop without finishing anything: another thread of the member cannot continue.
         case abandon
 
-        fileprivate var concernsRaftAlone: Bool {
+        fileprivate var isForStandIn: Bool {
             switch self {
             case .received: true
-            case .loop(let event): event.concernsRaftAlone
+            case .loop(let event): event.isForStandIn
             case .request, .errandDone, .stop, .abandon: false
             }
         }
@@ -145,9 +145,16 @@ final class MemberThread: @unchecked Sendable {
     func standInIfBlocked() {
         loan.borrow { now in
             let parts = running
-            let events = mailbox.take(where: \.concernsRaftAlone).compactMap(raftEvent)
+            let events = mailbox.take(where: \.isForStandIn).compactMap(raftEvent)
             let dispatch = parts.loop.standIn(events, at: now / 1_000_000, stamp: now)
-            carryOut(dispatch, leader: parts.loop.core.leader)
+            let core = parts.loop.core
+            carryOut(dispatch, leader: core.leader)
+            for errand in dispatch.errands { start(errand, by: parts.errands) }
+            guard !dispatch.renewals.isEmpty else { return }
+            let header = ResponseHeader(
+                clusterID: parts.status.clusterID, memberID: parts.status.memberID,
+                revision: core.applier.store.publisher.latest().currentRevision, raftTerm: core.term)
+            answer(dispatch.renewals, header)
         }
     }
 
@@ -303,7 +310,7 @@ final class MemberThread: @unchecked Sendable {
         if orders.stopsAsRemoved { removed() }
         if let end = orders.end { return lose(end) }
         askVersions(of: orders.asksVersions)
-        for errand in orders.errands { start(errand) }
+        for errand in orders.errands { start(errand, by: running.errands) }
     }
 
     private func giveBackendWork(_ orders: MemberLoop.Orders) {
@@ -402,12 +409,11 @@ final class MemberThread: @unchecked Sendable {
                 running.batchers[reads.origin].deliver(reads, error.map { .failure($0) } ?? .success(view))
             }
         }
-        if !orders.renewals.isEmpty { answer(orders.renewals) }
+        if !orders.renewals.isEmpty { answer(orders.renewals, core.header) }
         for reply in orders.replies { reply() }
     }
 
-    private func answer(_ renewals: [RenewalAnswer]) {
-        let header = core.header
+    private func answer(_ renewals: [RenewalAnswer], _ header: ResponseHeader) {
         var answers: [Int: [RenewalAnswer]] = [:]
         for renewal in renewals {
             if case .renewed = renewal.outcome, !renewal.wasForwarded { running.metrics.leases.renewed.add() }
@@ -431,9 +437,12 @@ final class MemberThread: @unchecked Sendable {
         Task { [self, ask = running.askVersions] in send(.loop(.versions(await ask(members)))) }
     }
 
-    private func start(_ errand: Errand) {
-        Task { [self, runner = running.errands] in
-            send(.errandDone(ticket: errand.ticket, await runner.run(errand.work)))
+    private func start(_ errand: Errand, by runner: ErrandRunner) {
+        Task { [self] in
+            switch await runner.run(errand.work) {
+            case .leases(let answers): send(.loop(.leasesAnswered(ticket: errand.ticket, answers)))
+            case let outcome: send(.errandDone(ticket: errand.ticket, outcome))
+            }
         }
     }
 
