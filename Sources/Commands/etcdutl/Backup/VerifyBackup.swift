@@ -22,8 +22,12 @@ enum VerifyBackup {
         try await BackupCommands.interruptibly(archive) { check in
             let check = BackupCommands.sparingScratch(invocation, check)
             var verdicts: [Verdict] = []
-            for part in try parts(of: archive, invocation) {
-                if let name = part.name, !part.contents.hasHadBase, !invocation.has(BackupOptions.kept) {
+            let all = try parts(of: archive, invocation)
+            let recorded = Set(all.flatMap { $0.contents.bases.last?.keptNames ?? [] })
+            for part in all {
+                if let name = part.name, !part.contents.hasHadBase, !recorded.contains(name),
+                    !invocation.has(BackupOptions.kept)
+                {
                     complain("warning: \(name) is not kept yet; if that was interrupted, delete it with --kept")
                     continue
                 }

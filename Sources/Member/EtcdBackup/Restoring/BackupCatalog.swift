@@ -67,9 +67,13 @@ package struct LineContents {
         line.opening.elapsed > 0 && !lines.contains { $0.line.opening.lineID == line.opening.parent?.lineID }
     }
 
-    /// Whether its history may have had `target` before this line's end. That its files have expired makes no other history the one meant.
+    /// Whether its history may have had `target` before this line's end. A gap or an expiry makes no other history the one meant.
     func hadBegun(by target: RestoreTarget, among lines: [LineContents]) -> Bool {
-        target.admits(end.start) || lacksParent(among: lines)
+        guard !target.admits(end.start), !lacksParent(among: lines) else { return true }
+        let parent = lines.first {
+            $0.line.number < line.number && $0.line.opening.lineID == line.opening.parent?.lineID
+        }
+        return line.opening.elapsed > 0 && parent?.hadBegun(by: target, among: lines) == true
     }
 
     func offer(_ moment: Moment) -> String {
@@ -188,18 +192,21 @@ package struct BackupCatalog {
             }
             return line
         }
-        let begun = lines.filter { $0.hadBegun(by: target, among: lines) }
-        let possible = begun.filter { contents in
-            switch target {
+        let begun = lines.filter { target.admits($0.end.start) }
+        let possible = lines.filter { contents in
+            guard contents.hadBegun(by: target, among: lines) else { return false }
+            return switch target {
             case .newest, .time: true
             case .revision(let revision): contents.end.head == nil || contents.end.end.revision >= revision
             case .index(let index): contents.end.head == nil || contents.end.end.index >= index
             }
         }
         let histories = tips(among: possible)
-        guard let tip = histories.first else { return begun.last ?? newest }
-        guard histories.count == 1 else {
+        guard histories.count <= 1 else {
             throw refusal("several timelines could have \(target.text); choose one with --timeline")
+        }
+        guard let tip = tips(among: possible.filter { target.admits($0.end.start) }).first else {
+            return begun.last ?? newest
         }
         guard target != .newest else { return tip }
         return tips(among: possible.filter { $0.bases.contains { target.admits($0.end) } }).last ?? tip
