@@ -672,3 +672,17 @@ def test_verify_allows_for_a_member_whose_shortest_lease_has_changed(backing_up,
     ask(member, "KV.Put", key=b"a", value=b"1")
     assert etcdctl([member.endpoint], "backup", "base").returncode == 0
     assert "base snapshots: 2" in succeeds("backup", "verify", url, "--scratch-dir", directory)
+
+
+def test_requests_on_many_keys_are_replayed(backing_up, url, directory):
+    member = backing_up()
+    ask(member, "Lease.LeaseGrant", ID=1, TTL=600)
+    for first in range(0, 600, 100):
+        puts = [{"request_put": {"key": b"%03d" % key, "lease": 1}} for key in range(first, first + 100)]
+        ask(member, "KV.Txn", success=puts)
+    ask(member, "KV.Txn", success=[{"request_put": {"key": b"a"}}, {"request_range": {"key": b"0", "range_end": b"9"}}])
+    ask(member, "KV.Txn", success=[{"request_delete_range": {"key": b"0", "range_end": b"2"}}])
+    ask(member, "KV.DeleteRange", key=b"2", range_end=b"4")
+    ask(member, "Lease.LeaseRevoke", ID=1)
+    backed_up(member)
+    assert "intact up to revision 11 " in succeeds("backup", "verify", url, "--scratch-dir", directory)

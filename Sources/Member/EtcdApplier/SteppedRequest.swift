@@ -25,15 +25,10 @@ final class UnfinishedRequest {
 }
 
 extension Applier {
-    /// How many pairs a deletion reads in one step. A cold file may take half a second for them, in which no renewal is forwarded.
-    fileprivate static let readsPerStep = 32
-    /// Transactions up to etcd's usual limit of operations are spared the cost of pauses.
-    private static let keysInOneStep = 128
-
-    /// Begins the store's transaction for a request that will touch about `keys` keys. When one step may not cover
+    /// Begins the store's transaction for a request that will touch about `keys` keys. When the budget does not cover
     /// them, there will be pauses, in which the store shows the state before the transaction.
     func beginTransaction(keys: Int, budget: Int) {
-        pausesTransaction = keys > min(budget, Self.keysInOneStep)
+        pausesTransaction = keys > budget
         if pausesTransaction { store.beginLong(changes: keys) } else { store.begin() }
     }
 
@@ -73,11 +68,8 @@ struct Deletion {
     /// Deletes as many keys as the budget allows, and returns whether none is left.
     mutating func step(_ applier: Applier, _ budget: inout Int) throws(EtcdError) -> Bool {
         guard budget > 0 else { return false }
-        let reads = applier.pausesTransaction ? Applier.readsPerStep : .max
-        let readsAll = request.prevKV && applier.answers
-        let limit = readsAll ? min(budget, reads) : budget
-        if readsAll { previous += try applier.stored(from: next, to: request.end, limit) }
-        let step = applier.store.deleteRange(key: next, end: request.end, limit: limit, reads: reads)
+        if request.prevKV && applier.answers { previous += try applier.stored(from: next, to: request.end, budget) }
+        let step = applier.store.deleteRange(key: next, end: request.end, limit: budget)
         deleted += step.deleted
         budget = max(0, budget - step.deleted - 1)
         guard let key = step.next else { return true }

@@ -45,6 +45,7 @@ package final class Lessor {
     var rows: [Row] = []
     private var freeSlots: [Int32] = []
     var slots: [Int64: Int32] = [:]
+    private var owners = KeyOwners()
     /// When each lease is to be revoked, or to be revoked again.
     var expiries = DeadlineHeap()
     /// When the remaining TTL of each long lease is to be recorded.
@@ -99,6 +100,7 @@ package final class Lessor {
         rows = []
         freeSlots = []
         slots = [:]
+        owners = KeyOwners()
         digest = 0
         demote()
         for (key, value) in records {
@@ -141,7 +143,7 @@ package final class Lessor {
         }
         toggleInDigest(id)
         rows[Int(slot)].id = 0
-        rows[Int(slot)].keys = LeasedKeys()
+        for key in exchange(&rows[Int(slot)].keys, with: LeasedKeys()) { forget(LeasedKey(bytes: key), of: id) }
         expiries.remove(slot: slot)
         checkpoints.remove(slot: slot)
         freeSlots.append(slot)
@@ -161,13 +163,22 @@ package final class Lessor {
         if earlier == id { return }
         if earlier != 0 { detach(key: key, from: earlier) }
         rows[Int(slot)].keys.insert(LeasedKey(bytes: key))
+        owners[LeasedKey(bytes: key)] = id
     }
 
     /// Detaches `key` from lease `id`, if it is attached to it.
     package func detach(key: [UInt8], from id: Int64) {
         guard let slot = slots[id] else { return }
         rows[Int(slot)].keys.remove(LeasedKey(bytes: key))
+        forget(LeasedKey(bytes: key), of: id)
     }
+
+    private func forget(_ key: LeasedKey, of id: Int64) {
+        if owners[key] == id { owners[key] = nil }
+    }
+
+    /// The lease that `key` is attached to, if any.
+    package func lease(of key: [UInt8]) -> Int64? { owners[LeasedKey(bytes: key)] }
 
     /// The TTLs of a lease and, when `keys` asks for them, its keys.
     package func timeToLive(id: Int64, now: Int64, keys: Bool) throws(LeaseError) -> LeaseTimeToLive {

@@ -29,7 +29,7 @@ extension MemberCore {
         let expired = applier.lessor.expired(now: now - 1, limit: limit)
         if !expired.isEmpty { leaseChanges.update(raft, applied: appliedIndex) }
         // A second revocation would end a lease that is granted under the same id in between.
-        for lease in expired where !leaseChanges.isRevoking(lease) {
+        for lease in expired where !leaseChanges.mayBeGrantedAnew(lease) {
             var writer = WireWriter()
             writer.int64(1, lease)
             requests.append(entry(.leaseRevoke, writer.bytes, caller: rootCaller).data)

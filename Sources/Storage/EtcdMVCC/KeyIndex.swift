@@ -73,10 +73,10 @@ final class KeyIndex {
 
     /// Records that the keys in `start..<end` were deleted, at most `limit` of them; without an end the range goes to
     /// the last key. Returns the key to continue with, or nil when none is left. The first change has the number `sub`.
-    /// `deleted` gets each key with its previous state, in order, and returns whether to go on.
+    /// `deleted` gets each key with its previous state, in order.
     func tombstones(
         from start: UnsafeRawBufferPointer, to end: UnsafeRawBufferPointer?, main: Int64, sub: Int64, limit: Int,
-        deleted: (KeyBytes, KeyState) -> Bool
+        deleted: (KeyBytes, KeyState) -> Void
     ) -> KeyBytes? {
         var sub = sub
         var left = limit
@@ -96,8 +96,9 @@ final class KeyIndex {
                 index += 1
                 if previous.isTombstone { continue }
                 record.pointee.append(KeyState(tombstoneOf: previous, main: main, sub: sub))
-                left = deleted(key, previous) ? left - 1 : 0
+                deleted(key, previous)
                 sub += 1
+                left -= 1
             }
             note(live: Int(before - sub), at: main)
         }

@@ -37,6 +37,8 @@ public final class Store {
 
     let index: KeyIndex
     var compaction: CompactionProgress?
+    /// A key's lease before the open transaction, if the owner knows it. Otherwise it is read from the file.
+    package var attachedLease: ([UInt8]) -> Int64? = { _ in nil }
     private var restoredLeases: [(key: [UInt8], lease: Int64)]
     private var changes: [Change] = []
     private var changedBytes = 0
@@ -125,7 +127,7 @@ public final class Store {
             key: key, value: value, createRevision: outcome.state.created, modRevision: main,
             version: outcome.state.version, lease: lease)
         index.noteStored(bytes, of: outcome)
-        let previousLease = storedLease(outcome.previous)
+        let previousLease = self.previousLease(of: key, outcome.previous)
         backend.appendKeyValue(RevisionKey(main: main, sub: sub), bytes)
         changedBytes += bytes.count
         replacedBytes += outcome.previous?.storedCount ?? 0
@@ -146,11 +148,6 @@ public final class Store {
     /// Deletes at most `limit` of the keys in `key..<end`, or `key` alone when `end` is nil. Returns how many it has
     /// deleted, and the key to continue with when there are more.
     public func deleteRange(key: [UInt8], end: [UInt8]?, limit: Int) -> (deleted: Int, next: [UInt8]?) {
-        deleteRange(key: key, end: end, limit: limit, reads: .max)
-    }
-
-    /// Also stops after `reads` keys that have a lease, each of which takes a read of the file.
-    package func deleteRange(key: [UInt8], end: [UInt8]?, limit: Int, reads: Int) -> (deleted: Int, next: [UInt8]?) {
         invariant(isWriting, "writes belong to a transaction")
         invariant(limit > 0, "at least one key is deleted at a time")
         let before = changes.count
@@ -164,19 +161,9 @@ public final class Store {
                 if range.isEmpty { return nil }
                 let main = currentRevision + 1
                 var deleted: [(key: KeyBytes, previous: KeyState)] = []
-                var reads = reads
                 let next = index.tombstones(
                     from: start, to: range.bound, main: main, sub: Int64(before), limit: limit
-                ) { key, previous in
-                    deleted.append((key, previous))
-                    if previous.isLeased { reads -= 1 }
-                    return reads > 0
-                }
-                // Only the file has their leases.
-                let leased = deleted.filter(\.previous.isLeased).map {
-                    (key: $0.previous.revisionKey, bytes: $0.previous.storedCount)
-                }
-                if leased.count > 1 { backend.view().fetch(leased) }
+                ) { key, previous in deleted.append((key, previous)) }
                 for (key, previous) in deleted { note(deletionOf: key.bytes, previous, main: main) }
                 return next.map { [UInt8]($0.bytes) }
             }
@@ -200,7 +187,7 @@ public final class Store {
     }
 
     private func note(deletionOf key: UnsafeRawBufferPointer, _ previous: KeyState, main: Int64, lease: Int64? = nil) {
-        let previousLease = lease ?? storedLease(previous)
+        let previousLease = lease ?? self.previousLease(of: key, previous)
         let sub = Int64(changes.count)
         backend.appendKeyValue(
             RevisionKey(main: main, sub: sub, isTombstone: true), StoredKeyValue.encodeTombstone(key: key))
@@ -299,8 +286,9 @@ public final class Store {
     func lease(of state: KeyState) throws(StoreError) -> Int64 { try reader.lease(of: state) }
 
     /// The lease of a state that a write replaces.
-    private func storedLease(_ state: KeyState?) -> Int64 {
+    private func previousLease(of key: UnsafeRawBufferPointer, _ state: KeyState?) -> Int64 {
         guard let state, state.isLeased, !state.isTombstone else { return 0 }
+        if state.main <= currentRevision, let lease = attachedLease([UInt8](key)) { return lease }
         do throws(StoreError) {
             return try reader.lease(of: state)
         } catch {

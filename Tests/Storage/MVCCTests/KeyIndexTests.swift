@@ -334,7 +334,6 @@ struct KeyIndexTests {
                             key, previous in
                             #expect(!previous.isTombstone)
                             deleted.append([UInt8](key.bytes))
-                            return true
                         }
                     }
                     let next = if let bound { bound.withUnsafeBytes { step($0) } } else { step(nil) }

@@ -33,10 +33,10 @@ struct LeaseCalls {
     }
 
     private var forwarding: LeaseForwarding<Client>
-    /// What a stand-in knows in place of the state machine: the members, and who was last allowed to renew each lease.
+    /// What a stand-in knows in place of the state machine: the members, the users, and who was last allowed to renew each lease.
     private var members: [UInt64: Member] = [:]
     private var holders: [Int64: Caller] = [:]
-    private var authRevision: UInt64 = 0
+    private var auth: AuthState?
 
     init(_ settings: MemberCore.Settings) {
         forwarding = LeaseForwarding(
@@ -87,9 +87,9 @@ struct LeaseCalls {
 
     /// To be called in each tick of a whole turn.
     mutating func prepareForStandIn(_ core: MemberCore) {
-        let (lessor, revision) = (core.applier.lessor, core.applier.auth.state.revision)
+        let (lessor, state) = (core.applier.lessor, core.applier.auth.state)
         members = core.applier.cluster.members
-        if exchange(&authRevision, with: revision) != revision { holders = [:] }
+        if exchange(&auth, with: state)?.revision != state.revision { holders = [:] }
         if holders.count > 2 * lessor.count { holders = holders.filter { lessor.contains($0.key) } }
     }
 
@@ -97,12 +97,14 @@ struct LeaseCalls {
     mutating func forwardAsStandIn(_ renewals: [Renewal], _ context: inout LoopContext) {
         var (ready, waiting): ([Renewal], [Renewal]) = ([], [])
         for renewal in renewals {
-            let isPermitted = renewal.caller.map { holders[renewal.lease] == $0 } ?? true
+            let isPermitted = renewal.caller.map { holders[renewal.lease] == $0 || isRoot($0) } ?? true
             if isPermitted, !context.core.isLeader { ready.append(renewal) } else { waiting.append(renewal) }
         }
         take(.forward(ready), &context)
         if !waiting.isEmpty { context.add(.deferred(.renewals(.clients(waiting)))) }
     }
+
+    private func isRoot(_ caller: Caller) -> Bool { auth.map { $0.isEnabled && $0.isRoot(caller) } ?? false }
 
     /// Once in a turn, so that its questions leave together.
     mutating func send(_ context: inout LoopContext) {
