@@ -686,3 +686,11 @@ def test_requests_on_many_keys_are_replayed(backing_up, url, directory):
     ask(member, "Lease.LeaseRevoke", ID=1)
     backed_up(member)
     assert "intact up to revision 11 " in succeeds("backup", "verify", url, "--scratch-dir", directory)
+
+
+@pytest.mark.parametrize("setting", ["backup-retention: 720", "backup-base-interval: '21600'"])
+def test_a_duration_of_the_backup_without_a_unit_is_refused(url, directory, setting):
+    file = directory / "etcd.yml"
+    file.write_text(f"data-dir: {directory / 'data'}\nbackup-url: {url}\n{setting}\n")
+    done = subprocess.run([settings.UNDER_TEST, "--config-file", file], capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode != 0 and "a duration with a unit" in done.stderr, done

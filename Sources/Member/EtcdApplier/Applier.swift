@@ -111,7 +111,7 @@ package final class Applier {
         self.backend = backend
         self.store = store
         self.lessor = lessor
-        store.attachedLease = { lessor.lease(of: $0) }
+        store.attachedLease = { lessor.lease(of: $0) ?? 0 }
         self.cluster = cluster
         self.memberID = memberID
         alarms = try AlarmStore(backend: backend)

@@ -172,6 +172,12 @@ struct FileReading {
             set(number)
         case .duration:
             guard let text = node.text else { return refuse("a number of nanoseconds or a duration such as 5s") }
+            // Days, hours or seconds, taken for nanoseconds, would expire the whole history.
+            if name.hasPrefix("backup-"), let number = Self.wholeNumber(text).flatMap({ Int64($0) }),
+                (1..<60_000_000_000).contains(number)
+            {
+                return refuse("a duration with a unit, such as 168h")
+            }
             set(Self.wholeNumber(text).map { "\($0)ns" } ?? text)
         case .list(let form):
             if form != .text, case .sequence(let elements) = node.content {

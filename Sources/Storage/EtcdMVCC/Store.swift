@@ -37,8 +37,8 @@ public final class Store {
 
     let index: KeyIndex
     var compaction: CompactionProgress?
-    /// A key's lease before the open transaction, if the owner knows it. Otherwise it is read from the file.
-    package var attachedLease: ([UInt8]) -> Int64? = { _ in nil }
+    /// Tells a key's lease before the open transaction, or 0. Without it, leases are read from the file.
+    package var attachedLease: (([UInt8]) -> Int64)?
     private var restoredLeases: [(key: [UInt8], lease: Int64)]
     private var changes: [Change] = []
     private var changedBytes = 0
@@ -288,7 +288,7 @@ public final class Store {
     /// The lease of a state that a write replaces.
     private func previousLease(of key: UnsafeRawBufferPointer, _ state: KeyState?) -> Int64 {
         guard let state, state.isLeased, !state.isTombstone else { return 0 }
-        if state.main <= currentRevision, let lease = attachedLease([UInt8](key)) { return lease }
+        if state.main <= currentRevision, let attachedLease { return attachedLease([UInt8](key)) }
         do throws(StoreError) {
             return try reader.lease(of: state)
         } catch {

@@ -8,7 +8,7 @@ import Testing
     /// Without a history, a line is as the first release wrote it.
     private func chosen(
         _ target: RestoreTarget, cluster: UInt64 = 1, _ history: Character?, _ indexes: ClosedRange<UInt64>,
-        first: Character? = "a", hasExpiredParent: Bool = false
+        first: Character? = "a", hasExpiredParent: Bool = false, isForked: Bool = false
     ) -> Int? {
         let lines = [(1, first, 1...100), (cluster, history, indexes)].enumerated().map { position, line in
             let headers = [line.2.lowerBound, line.2.upperBound].map { index in
@@ -16,6 +16,7 @@ import Testing
                 (header.clusterID, header.history) = (line.0, line.1.map { Lineage($0, through: index) })
                 header.lineID = UInt64(position + 1)
                 header.elapsed = hasExpiredParent && position == 1 ? 1 : 0
+                if isForked, position == 1 { header.parent = Fork(lineID: 1, index: 10) }
                 // The clock runs backwards, which must not matter.
                 header.end = Moment(index: index, revision: Int64(index), time: -Int64(index))
                 return header
@@ -40,9 +41,10 @@ import Testing
     }
 
     @Test(arguments: [.revision(50), .index(50)] as [RestoreTarget])
-    func whatHasExpiredInOneHistoryIsNotTakenFromAnother(target: RestoreTarget) {
+    func whatOneHistoryHadWithoutFilesIsNotTakenFromAnother(target: RestoreTarget) {
         #expect(chosen(target, "b", 150...200) == 1)
         #expect(chosen(target, "b", 150...200, hasExpiredParent: true) == nil)
+        #expect(chosen(target, "b", 150...200, isForked: true) == nil)
     }
 
     /// A cluster that has started empty has the same ID, a restored one another.

@@ -67,19 +67,30 @@ import Testing
         #expect(try leader.contents() == ["a": "1", "b": "2"])
     }
 
-    @Test func aFollowerForwardsRenewalsAndAnswersThem() throws {
+    @Test(
+        arguments: [(false, nil, true), (true, nil, false), (true, "other", false), (true, "root", true)]
+            as [(Bool, String?, Bool)])
+    func aFollowerForwardsTheRenewalsThatNeedNoCheck(hasAuth: Bool, user: String?, isForwarded: Bool) throws {
         let trio = try Trio(seed: 1)
         let leader = try trio.elect()
         let follower = try #require(trio.follower)
+        if hasAuth {
+            let root = Array("root".utf8)
+            leader.propose(.authUserAdd, [0x0a, 4] + root + [0x1a, 2, 0x08, 1])
+            leader.propose(.authRoleAdd, [0x0a, 4] + root)
+            leader.propose(.authUserGrantRole, [0x0a, 4] + root + [0x12, 4] + root)
+            leader.propose(.authEnable, [])
+            try trio.settle()
+        }
         follower.loop.leases.prepareForStandIn(follower.core)
         let file = SlowFile()
         file.body = {
-            let renewals = [(7, nil), (8, Caller(user: "unchecked", revision: 1))].map {
-                Renewal(lease: $0.0, caller: $0.1, reply: .client(origin: 0, ticket: UInt32($0.0)))
+            let caller = user.map { Caller(user: $0, revision: follower.core.applier.auth.state.revision) }
+            let renewal = Renewal(lease: 7, caller: caller, reply: .client(origin: 0, ticket: 1))
+            let answers = follower.loop.standIn([.renewals([renewal])], at: follower.now).errands.map {
+                MemberLoop.Event.leasesAnswered(ticket: $0.ticket, [.renewed(ttl: 5)])
             }
-            let errand = try #require(follower.loop.standIn([.renewals(renewals)], at: follower.now).errands.first)
-            let answer = MemberLoop.Event.leasesAnswered(ticket: errand.ticket, [.renewed(ttl: 5)])
-            #expect(follower.loop.standIn([answer], at: follower.now).renewals.map(\.lease) == [7])
+            #expect(follower.loop.standIn(answers, at: follower.now).renewals.map(\.lease) == (isForwarded ? [7] : []))
         }
         follower.core.storeUse = file
         leader.put("a", "1")

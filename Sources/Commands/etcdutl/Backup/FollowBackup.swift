@@ -37,7 +37,11 @@ extension RestoreBackup {
             _ = try? file.lock(.database, wait: true)
             hasReturned.set()
         }
-        if isWaiting { hasReturned.wait(or: interrupted) }
+        if isWaiting, !hasReturned.wait(or: interrupted, milliseconds: Self.takeoverPatience * 1_000) {
+            try check()
+            complain("waiting for the other etcdutl that uses \(directory.path); if it is suspended, end it")
+            hasReturned.wait(or: interrupted)
+        }
         try check()
         // This returns at once if the thread has got it.
         _ = try file.lock(.database, wait: true)

@@ -70,6 +70,14 @@ package struct LineContents {
     /// Whether its history may have had `target` before this line's end. A gap or an expiry makes no other history the one meant.
     func hadBegun(by target: RestoreTarget, among lines: [LineContents]) -> Bool {
         guard !target.admits(end.start), !lacksParent(among: lines) else { return true }
+        // A history is as old as its fork, and each entry since has raised the revision by at most one.
+        if line.opening.elapsed == 0, line.opening.parent != nil {
+            let fork = min(line.opening.history?.forcing?.index ?? 0, end.start.index)
+            if case .index(let index) = target { return index > fork }
+            if case .revision(let revision) = target {
+                return revision > end.start.revision - Int64(end.start.index - fork)
+            }
+        }
         let parent = lines.first {
             $0.line.number < line.number && $0.line.opening.lineID == line.opening.parent?.lineID
         }
@@ -126,6 +134,10 @@ package struct BackupCatalog {
         }
         let bases = withoutLate(
             try files.bases.compactMap { base in try noting { try archive.open(.info(base), of: line).header } }, files)
+        // A base may have expired since the listing. The next listing shows whether it did, or was lost.
+        if !problems.isEmpty, try !Set(archive.list(number, part: "base/").files.bases).isSuperset(of: files.bases) {
+            return try contents(of: number, archive)
+        }
         // Listed again after the bases, so that it is not behind them.
         var end = try archive.end(of: line)
         if end.head == nil {
@@ -206,7 +218,8 @@ package struct BackupCatalog {
             throw refusal("several timelines could have \(target.text); choose one with --timeline")
         }
         guard let tip = tips(among: possible.filter { target.admits($0.end.start) }).first else {
-            return begun.last ?? newest
+            let own = begun.last { one in heirs(of: one.end).contains { $0.line == histories.first?.line } }
+            return own ?? begun.last ?? newest
         }
         guard target != .newest else { return tip }
         return tips(among: possible.filter { $0.bases.contains { target.admits($0.end) } }).last ?? tip

@@ -33,10 +33,8 @@ struct LeaseCalls {
     }
 
     private var forwarding: LeaseForwarding<Client>
-    /// What a stand-in knows in place of the state machine: the members, the users, and who was last allowed to renew each lease.
+    /// For a stand-in, which must not look at the state machine.
     private var members: [UInt64: Member] = [:]
-    private var holders: [Int64: Caller] = [:]
-    private var auth: AuthState?
 
     init(_ settings: MemberCore.Settings) {
         forwarding = LeaseForwarding(
@@ -72,7 +70,6 @@ struct LeaseCalls {
                 guard case .client(let origin, let ticket) = renewal.reply else {
                     invariantFailure("a renewal is forwarded a second time")
                 }
-                if let caller = renewal.caller { holders[renewal.lease] = caller }
                 let client = Client.renewal(origin: origin, ticket: ticket)
                 forwarding.add(LeaseQuestion(.renewal, renewal.lease), for: client, now: now)
             }
@@ -86,25 +83,20 @@ struct LeaseCalls {
     }
 
     /// To be called in each tick of a whole turn.
-    mutating func prepareForStandIn(_ core: MemberCore) {
-        let (lessor, state) = (core.applier.lessor, core.applier.auth.state)
-        members = core.applier.cluster.members
-        if exchange(&auth, with: state)?.revision != state.revision { holders = [:] }
-        if holders.count > 2 * lessor.count { holders = holders.filter { lessor.contains($0.key) } }
-    }
+    mutating func prepareForStandIn(_ core: MemberCore) { members = core.applier.cluster.members }
 
-    /// The leader would end these leases while this member waits for its file. Those that need the state machine wait with it.
+    /// The leader would end these leases while this member waits for its file. With auth, all but root need the lease's keys checked,
+    /// and so wait with it.
     mutating func forwardAsStandIn(_ renewals: [Renewal], _ context: inout LoopContext) {
+        let auth = context.core.applier.auth.publisher.latest
         var (ready, waiting): ([Renewal], [Renewal]) = ([], [])
         for renewal in renewals {
-            let isPermitted = renewal.caller.map { holders[renewal.lease] == $0 || isRoot($0) } ?? true
-            if isPermitted, !context.core.isLeader { ready.append(renewal) } else { waiting.append(renewal) }
+            let isReady = !context.core.isLeader && auth.isRoot(renewal.caller ?? .nobody)
+            if isReady { ready.append(renewal) } else { waiting.append(renewal) }
         }
         take(.forward(ready), &context)
         if !waiting.isEmpty { context.add(.deferred(.renewals(.clients(waiting)))) }
     }
-
-    private func isRoot(_ caller: Caller) -> Bool { auth.map { $0.isEnabled && $0.isRoot(caller) } ?? false }
 
     /// Once in a turn, so that its questions leave together.
     mutating func send(_ context: inout LoopContext) {
