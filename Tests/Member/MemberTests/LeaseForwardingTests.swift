@@ -142,8 +142,9 @@ import Testing
 
     @Test func aRenewalThatCameInTimeCountsWhenItIsConfirmed() throws {
         let script = try leader()
-        try script.play(["pass 19000", "renew 7"])
-        try script.play(["wait 3000"])
+        // A grant of the same id, which will be refused, makes the renewal wait.
+        try script.play(["pass 19000", "grant 7 20"])
+        #expect(try script.play(["renew 7", "wait 3000"]).isEmpty)
         #expect(try script.play(["b"]) == ["answer renew 7 (renewed(ttl: 20))"])
         try script.play(["pass 1000"])
         #expect(leases(script) == [7])
@@ -158,8 +159,7 @@ import Testing
     @Test func afterAPauseRenewalsAreHeardBeforeLeasesEnd() throws {
         let script = try leader()
         try script.play(["pass 10000", "pause 15000"])
-        try script.play(["pass 1000", "renew 7"])
-        #expect(try script.play(["b"]) == ["answer renew 7 (renewed(ttl: 20))"])
+        #expect(try script.play(["pass 1000", "renew 7"]) == ["answer renew 7 (renewed(ttl: 20))"])
         try script.play(["pass 10000"])
         #expect(leases(script) == [7])
     }

@@ -73,7 +73,7 @@ final class ProgressObserver {
     /// Demands that what has taken `time` is within its bound.
     func check(_ demand: Demand, took time: Int64, of bound: Int64, _ whose: @autoclosure () -> String) {
         let share = Int(100 * time / bound)
-        if share > usedShares[demand.rawValue] ?? 0 { usedShares[demand.rawValue] = share }
+        usedShares[demand.rawValue] = max(share, usedShares[demand.rawValue] ?? 0)
         world.recorder.check(
             time <= bound,
             "\(demand.rawValue) \(whose()) has taken \(time / 1_000) ms, and may take \(bound / 1_000) ms")
