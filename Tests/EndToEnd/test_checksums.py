@@ -4,11 +4,13 @@ import os
 import re
 import subprocess
 import urllib.request
+from contextlib import closing
 
 import pytest
 
 from harness import settings
 from harness.api import Client, Failure
+from harness.downgrade import take_back
 from harness.waiting import wait_until
 
 pytestmark = pytest.mark.ours_only
@@ -98,8 +100,8 @@ def test_etcd_uses_the_directory_in_between(member_with):
         expected[b"turn %d" % turn] = b"value %d" % turn
         write(member, *expected.items())
         if binary == settings.GENUINE:
-            ask(member, "Maintenance.Downgrade", action=1, version="3.4")
-            wait_until(lambda: "The server is ready to downgrade" in member.log(), "the directory to be ready for 3.4")
+            with closing(Client(member.endpoint)) as client:
+                take_back(member, client)
         member.stop()
         was_genuine, member.binary = member.is_genuine, binary
         member.start()

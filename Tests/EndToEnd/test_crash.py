@@ -13,8 +13,8 @@ import pytest
 
 from harness import bolt, settings
 from harness.api import Client, Failure
+from harness.downgrade import take_back
 from harness.member import Member
-from harness.waiting import wait_until
 
 KILLS = int(os.environ.get("ETCD_CRASH_KILLS", "25"))
 SEED = int(os.environ.get("ETCD_CRASH_SEED", "20261121"))
@@ -221,9 +221,7 @@ def test_acknowledged_writes_survive_kills(member_with):
     revision = verify(client, writers, floor)
     verify_history(client, writers, revision)
     hashed = client.call("Maintenance.HashKV").hash
-    # Alone, ours speaks for 3.7, which 3.4 does not open.
-    client.call("Maintenance.Downgrade", action=1, version="3.4")
-    wait_until(lambda: "The server is ready to downgrade" in member.log(), "the directory to be ready for 3.4")
+    take_back(member, client)
     client.close()
     member.stop()
     bolt.check(member.data_dir / "member" / "snap" / "db")

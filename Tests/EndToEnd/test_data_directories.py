@@ -13,8 +13,8 @@ import pytest
 from harness import bolt, settings
 from harness.api import Client, Failure
 from harness.cluster import GO
+from harness.downgrade import take_back
 from harness.member import Member
-from harness.waiting import wait_until
 
 # A raft snapshot every fifty entries, so that a directory holds snapshots and a log that begins after one.
 FLAGS = ("--snapshot-count", "50")
@@ -132,19 +132,13 @@ class Journey:
 
     def close(self, member: Member, client: Client, killed: bool) -> None:
         if not member.is_genuine:
-            self.take_back(member, client)
+            take_back(member, client)
         client.close()
         if killed:
             member.kill()
         else:
             member.stop()
         bolt.check(self.data_dir / "member" / "snap" / "db")
-
-    @staticmethod
-    def take_back(member: Member, client: Client) -> None:
-        """Makes the directory one that etcd 3.4 opens: alone, ours speaks for 3.7."""
-        client.call("Maintenance.Downgrade", action=1, version="3.4")
-        wait_until(lambda: "The server is ready to downgrade" in member.log(), "the directory to be ready for 3.4")
 
     def segments(self) -> int:
         return len(list((self.data_dir / "member" / "wal").glob("*.wal")))
@@ -175,7 +169,7 @@ def test_a_database_ahead_of_its_log_reaches_new_members_of_etcd(cluster_with, d
     """Ours starts from a log that lacks the last writes. Genuine etcd then takes the directory, and hands all keys on."""
     cluster = cluster_with("ours")
     member = cluster.members[0]
-    Journey.take_back(member, member.client)
+    take_back(member, member.client)
     log, earlier = member.data_dir / "member" / "wal", directory / "earlier"
     member.stop()
     shutil.copytree(log, earlier)

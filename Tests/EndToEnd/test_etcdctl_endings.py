@@ -78,7 +78,8 @@ def test_a_waiter_outlasts_an_outage_that_is_longer_than_its_session(ctl):
     waiter = ctl.start("--debug", "lock", "--ttl=2", "x", "touch", "ran")
     wait_until(lambda: len(keys(ctl)) == 2, "the second one to queue")
     first = set(keys(ctl))
-    ctl.member.stop()
+    # A stop would go on renewing the session while it refuses new connections.
+    ctl.member.kill()
     wait_until(lambda: "".join(waiter.errors).count("no connection") > 8, "pauses that add up to more than the session")
     ctl.member.start(f"--advertise-client-urls=http://{ctl.member.endpoint}")
     wait_until(lambda: set(keys(ctl)) - first, "the second one to queue again")

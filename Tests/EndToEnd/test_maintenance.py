@@ -96,15 +96,18 @@ def test_no_alarm_is_none_and_answers_have_headers(member_with, client_of):
 
 def test_changes_of_the_only_member(pair):
     def script(calls: Calls) -> None:
+        def change(method: str, **fields) -> None:
+            calls(f"Cluster.{method}", **fields)
+            calls.member.finish_membership_change()
+
         own = good(calls.quiet("Cluster.MemberList")).members[0].ID
-        calls("Cluster.MemberRemove", ID=own)
-        calls("Cluster.MemberPromote", ID=own)
-        for method in ("MemberRemove", "MemberPromote"):
-            calls(f"Cluster.{method}", ID=5)
+        for member in (own, 5):
+            change("MemberRemove", ID=member)
+            change("MemberPromote", ID=member)
         for urls in ([], ["x"], ["http://localhost:2380"], ["http://localhost:2380", "http://localhost:2390"]):
-            calls("Cluster.MemberAdd", peerURLs=urls)
-            calls("Cluster.MemberAdd", peerURLs=urls, isLearner=True)
-        calls("Cluster.MemberUpdate", ID=5, peerURLs=["http://localhost:2390"])
+            change("MemberAdd", peerURLs=urls)
+            change("MemberAdd", peerURLs=urls, isLearner=True)
+        change("MemberUpdate", ID=5, peerURLs=["http://localhost:2390"])
         for target in (0, 1, own):
             calls("Maintenance.MoveLeader", targetID=target)
 

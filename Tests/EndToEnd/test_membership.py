@@ -337,6 +337,7 @@ def test_changes_among_members_of_both_kinds(cluster_with, kinds):
         for member in cluster.running():
             answer = member.call("Cluster.MemberList")
             lists.append(None if isinstance(answer, Failure) else [str(found) for found in answer.members])
+        leader.finish_membership_change()
         return lists[0] is not None and all(found == lists[0] for found in lists)
 
     for number, proposer in enumerate((leader, cluster.followers()[0])):

@@ -10,6 +10,7 @@ import pytest
 
 from harness import bolt, settings
 from harness.api import Client, Failure
+from harness.downgrade import take_back
 from harness.etcdctl import Session
 from harness.member import Member
 from harness.waiting import wait_until
@@ -120,8 +121,7 @@ def test_defragmentation_under_load(member_with):
     writers.verify(client)
     newest = good(client.call("KV.Range", key=b"x")).header.revision
     hashed = hash_at(client, newest)
-    good(client.call("Maintenance.Downgrade", action=1, version="3.4"))
-    wait_until(lambda: "The server is ready to downgrade" in member.log(), "the directory to be ready for 3.4")
+    take_back(member, client)
     client.close()
     member.stop()
     bolt.check(member.data_dir / "member" / "snap" / "db")

@@ -10,6 +10,7 @@ import pytest
 from harness import settings
 from harness.api import Client
 from harness.cluster import GO, OURS, Cluster, ClusterMember
+from harness.downgrade import take_back
 from harness.v2 import V2, Answer, Stream, tree, without_times
 from harness.waiting import wait_until
 
@@ -157,8 +158,7 @@ def test_a_lone_directory_goes_there_and_back(member_with):
     for binary in (settings.UNDER_TEST, settings.UNDER_TEST, settings.GENUINE):
         if binary == settings.GENUINE:
             client = Client(member.endpoint)
-            client.call("Maintenance.Downgrade", action=1, version="3.4")
-            wait_until(lambda: "The server is ready to downgrade" in member.log(), "the directory to be ready for 3.4")
+            take_back(member, client)
             client.close()
         member.stop()
         member.binary = binary

@@ -130,6 +130,12 @@ class Member:
         finally:
             connection.close()
 
+    def finish_membership_change(self) -> None:
+        """etcd 3.4 responds to a change before Raft knows it as applied, and drops one that follows at once. Its health check goes
+        through the log behind it."""
+        if self.is_genuine:
+            self.is_healthy()
+
     def kill(self) -> None:
         """kill -9."""
         assert self.process is not None

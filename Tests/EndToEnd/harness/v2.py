@@ -72,6 +72,8 @@ class V2:
         finally:
             connection.close()
         self.transcript.append(f"{method} {path} {form} {query}\n{answer.text()}")
+        if path.startswith("/v2/members") and method in ("POST", "PUT", "DELETE") and answer.status != 201:
+            self.member.finish_membership_change()
         return answer
 
     def get(self, key: str, **query: Any) -> Answer:
