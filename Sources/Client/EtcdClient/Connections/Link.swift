@@ -179,9 +179,14 @@ final class Link {
             rate(hasWorked && standing == .good ? .good : .untried, failure)
         case .ended(let error):
             open.removeAll { $0 === sender }
-            guard sender === connection else { return }
-            _ = letGo(sender)
-            failed(error)
+            if sender === connection {
+                _ = letGo(sender)
+                failed(error)
+            } else if connection == nil, surroundings.now - sender.began >= Backoff.lasting {
+                // A member that stops refuses connections for seconds while it serves the old ones. Its outage begins only now.
+                backoff.reset()
+                hurry()
+            }
         }
     }
 
