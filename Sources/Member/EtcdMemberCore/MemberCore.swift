@@ -371,6 +371,7 @@ package final class MemberCore {
             tellStateMachine()
             applyCommitted(now: now, &budget)
         } while raft.hasReady
+        applier.mayReadRanges = true
         if let damage = raft.damage { output.refusal = StartError("\(LostLog(damage, in: log))") }
         _ = applier.lessor.plan(limit: max(0, budget))
         if applier.isOutOfSpace { quota.raised() }
@@ -557,6 +558,8 @@ package final class MemberCore {
         while budget > 0, !waitsForCompaction, let entry = committed.first,
             apply(misreading?(entry) ?? entry, now: now, &budget)
         {
+            // Responses and events leave when the turn ends, and should not wait for the reads of a later entry.
+            applier.mayReadRanges = false
             applyAllowance?.bytes -= entry.data.count
             brake.applied(bytes: entry.data.count)
             let responses = committed.removeFirst()

@@ -67,16 +67,21 @@ import Testing
         #expect(try leader.contents() == ["a": "1", "b": "2"])
     }
 
+    /// "eva" may write no key. The last column is nil where the lease is renewed.
     @Test(
-        arguments: [(false, nil, true), (true, nil, false), (true, "other", false), (true, "root", true)]
-            as [(Bool, String?, Bool)])
-    func aFollowerForwardsTheRenewalsThatNeedNoCheck(hasAuth: Bool, user: String?, isForwarded: Bool) throws {
+        arguments: [
+            (false, nil, ["k"], nil), (true, "root", ["k"], nil), (true, "eva", [], nil),
+            (true, "eva", ["k"], .permissionDenied), (true, nil, [], .userEmpty),
+            (true, "other", [], .permissionDenied),
+        ] as [(Bool, String?, [String], EtcdError?)])
+    func aFollowerAnswersRenewals(hasAuth: Bool, user: String?, keys: [String], refusal: EtcdError?) throws {
         let trio = try Trio(seed: 1)
         let leader = try trio.elect()
         let follower = try #require(trio.follower)
         if hasAuth {
             let root = Array("root".utf8)
             leader.propose(.authUserAdd, [0x0a, 4] + root + [0x1a, 2, 0x08, 1])
+            leader.propose(.authUserAdd, [0x0a, 3] + Array("eva".utf8) + [0x1a, 2, 0x08, 1])
             leader.propose(.authRoleAdd, [0x0a, 4] + root)
             leader.propose(.authUserGrantRole, [0x0a, 4] + root + [0x12, 4] + root)
             leader.propose(.authEnable, [])
@@ -87,10 +92,20 @@ import Testing
         file.body = {
             let caller = user.map { Caller(user: $0, revision: follower.core.applier.auth.state.revision) }
             let renewal = Renewal(lease: 7, caller: caller, reply: .client(origin: 0, ticket: 1))
-            let answers = follower.loop.standIn([.renewals([renewal])], at: follower.now).errands.map {
-                MemberLoop.Event.leasesAnswered(ticket: $0.ticket, [.renewed(ttl: 5)])
+            var report = LeaseReport()
+            for key in keys { Array(key.utf8).withUnsafeBytes { report.append(key: $0) } }
+            var dispatch = follower.loop.standIn([.renewals([renewal])], at: follower.now)
+            var renewalsAtLeader = 0
+            while let errand = dispatch.errands.first {
+                var answer = LeaseAnswer.report(report)
+                if case .ask(_, .leases, _) = errand.work {
+                    (answer, renewalsAtLeader) = (.renewed(ttl: 5), renewalsAtLeader + 1)
+                }
+                dispatch = follower.loop.standIn([.leasesAnswered(ticket: errand.ticket, [answer])], at: follower.now)
             }
-            #expect(follower.loop.standIn(answers, at: follower.now).renewals.map(\.lease) == (isForwarded ? [7] : []))
+            let expected: RenewalOutcome = refusal.map { .refused($0) } ?? .renewed(ttl: 5)
+            #expect(dispatch.renewals.map { "\($0.outcome)" } == ["\(expected)"])
+            #expect(renewalsAtLeader == (refusal == nil ? 1 : 0))
         }
         follower.core.storeUse = file
         leader.put("a", "1")
@@ -126,6 +141,42 @@ import Testing
         member.core.mayUseStore = true
         try member.settle()
         #expect(member.core.appliedIndex == member.core.committedIndex)
+    }
+
+    /// Whether the entry behind a put is applied in the same turn, so that the put's response waits for it.
+    @Test(
+        arguments: [
+            (.put(PutRequest(key: [1], value: [])), true), (.range(RangeRequest(key: [1])), true),
+            (.range(RangeRequest(key: [1], rangeEnd: [0])), false),
+            (.deleteRange(DeleteRangeRequest(key: [1], rangeEnd: [0])), true),
+            (.txn(TxnRequest(failure: [.range(RangeRequest(key: [1], rangeEnd: [0]))])), false),
+        ] as [(RequestOp, Bool)])
+    func noResponseWaitsForTheRangesOfALaterEntry(operation: RequestOp, isInSameTurn: Bool) throws {
+        let member = try SimulatedMember()
+        try member.elect()
+        let before = member.core.appliedIndex
+        member.put("a", "1")
+        member.propose(.txn, Requests.txn(TxnRequest(success: [operation])))
+        while member.core.appliedIndex == before {
+            try member.writeLog()
+            try member.synchronizeLog()
+            member.turn()
+        }
+        #expect(member.core.committedIndex == before + 2)
+        #expect(member.core.appliedIndex == before + (isInSameTurn ? 2 : 1))
+        try member.settle()
+        #expect(member.core.appliedIndex == before + 2)
+    }
+
+    @Test func aTickThatAStandInTookIsFinishedByTheNextTurn() throws {
+        let member = try SimulatedMember()
+        try member.elect()
+        member.actsUnasked = true
+        member.now += SimulatedMember.heartbeat
+        _ = member.loop.standIn([], at: member.now)
+        #expect(member.loop.owesTick)
+        member.turn()
+        #expect(!member.loop.owesTick)
     }
 
     @Test func aLeaderThatWasReplacedMeanwhileKeepsNoLeases() throws {

@@ -44,6 +44,17 @@ struct LeasePermissions {
         }
     }
 
+    /// The same by the keys in `report`, for a caller other than root.
+    static func refusal(of caller: Caller, renewing report: LeaseReport?, in state: AuthState) -> EtcdError? {
+        do throws(EtcdError) {
+            try state.requireUser(caller)
+            try report?.forEachKey { key throws(EtcdError) in try state.check(caller, .write, key) }
+            return nil
+        } catch {
+            return error
+        }
+    }
+
     private func refusal(_ check: () throws(EtcdError) -> Void) -> EtcdError? {
         guard applier.auth.state.isEnabled else { return nil }
         do throws(EtcdError) {

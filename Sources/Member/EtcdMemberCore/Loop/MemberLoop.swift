@@ -138,6 +138,8 @@ package final class MemberLoop {
     /// What waits until this member, whose disk has failed, no longer leads.
     var afterHandover: AfterHandover?
     var isStandingIn = false
+    /// Whether Raft has ticked since ``finishTick()`` last ran.
+    private(set) var owesTick = false
     private var hasBegun = false
     /// Whether something was asked of the core after the last turn, so that another turn is due at once.
     private var wantsTurn = false
@@ -398,16 +400,22 @@ package final class MemberLoop {
             case .compaction: return
             }
         }
+        if owesTick { finishTick() }
     }
 
     private func tick(due: Int64) {
-        pending.hasTicked = true
         // A leader whose heartbeats come late may lose its followers: its disk or its processor is overloaded.
         let interval = timers.heartbeat
         if core.isLeader, now - due > interval, core.confState.voters.count > 1 {
             note(.lateHeartbeat(interval: interval, exceededBy: now - due - interval))
         }
         tickRaft()
+    }
+
+    /// The part of a tick that needs a whole turn. It runs once however many ticks a stand-in has taken.
+    private func finishTick() {
+        owesTick = false
+        pending.hasTicked = true
         renewals.clock.note(isCutOff: renewals.rounds.isCutOff(core, now: now))
         leases.prepareForStandIn(core)
         advanceFirstElection()
@@ -422,6 +430,7 @@ package final class MemberLoop {
 
     /// The part of a tick that a stand-in does too.
     func tickRaft() {
+        owesTick = true
         core.commitWatchdog.delaysWrites = requests.isBackendFull
         renewals.rounds.begin(core, now: now)
         core.tick()
