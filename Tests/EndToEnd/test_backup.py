@@ -694,3 +694,36 @@ def test_a_duration_of_the_backup_without_a_unit_is_refused(url, directory, sett
     file.write_text(f"data-dir: {directory / 'data'}\nbackup-url: {url}\n{setting}\n")
     done = subprocess.run([settings.UNDER_TEST, "--config-file", file], capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode != 0 and "a duration with a unit" in done.stderr, done
+
+
+def test_a_database_from_elsewhere_gets_a_base(backing_up, member_with, url, directory):
+    """The log does not lead to it."""
+    member, other = backing_up(), member_with(name="other").start()
+    ask(member, "KV.Put", key=b"own")
+    backed_up(member)
+    for number in range(5):
+        ask(other, "KV.Put", key=b"imported %d" % number)
+    with closing(Client(other.endpoint)) as client:
+        (directory / "other.db").write_bytes(b"".join(part.blob for part in client.call("Maintenance.Snapshot")))
+    member.stop()
+    succeeds("snapshot", "restore", directory / "other.db", "--data-dir", directory / "imported")
+    shutil.copy(directory / "imported/member/snap/db", member.data_dir / "member/snap/db")
+    member.start()
+    wait_until(lambda: metric(member, "bases_total") == 1, "a base")
+    ask(member, "KV.Put", key=b"later")
+    backed_up(member)
+    restored = member_with(name="restored")
+    succeeds("backup", "restore", url, "--data-dir", restored.data_dir)
+    assert keys(restored.start()) == keys(member) and b"imported 0" in keys(member)
+
+
+def test_the_list_of_changes_tells_of_a_gap(backing_up, url):
+    member = backing_up("--snapshot-count", "5")
+    member.stop()
+    member.start("--backup-url=")
+    for _ in range(20):
+        ask(member, "KV.Put", key=b"unseen")
+    member.stop()
+    backed_up(member.start())
+    done = utl("backup", "changes", url)
+    assert done.returncode == 1 and "has a gap between" in done.stderr, done

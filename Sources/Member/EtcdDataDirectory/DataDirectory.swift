@@ -58,6 +58,8 @@ package struct DataDirectory {
     package var isNew: Bool
     /// Whether the database was defragmented, which the configuration asks for if that frees enough space.
     package var isDefragmented: Bool
+    /// Whether this is the first start with another `db` than the one that the member left.
+    package var meetsOtherFile: Bool
     package var restored: RestoredLog
     package var stateMachine: StateMachineFiles
     /// The database, with everything that was applied.
@@ -192,7 +194,8 @@ package struct DataDirectory {
         }
         if let note = SavedState.note(onLeftovers: applier.store) { restored.notes.append(note) }
         try restored.checkLog()
-        if historyFile.meetsOtherFile(applier.store, isOwnFile: isOwnFile) {
+        let meetsOtherFile = historyFile.meetsOtherFile(applier.store, isOwnFile: isOwnFile)
+        if meetsOtherFile {
             let foundFile = try explaining("cannot copy \(paths.database)") {
                 try FoundDatabase.keep(
                     paths, reserve: backend.fileSize + 2 * surroundings.logOptions.segmentSize, on: disk)
@@ -225,7 +228,8 @@ package struct DataDirectory {
             try explaining("cannot clear \(paths.member)") { try historyFile.decision.remove() }
         }
         return DataDirectory(
-            paths: paths, snapshots: snapshots, isNew: isNew, isDefragmented: isDefragmented, restored: restored,
+            paths: paths, snapshots: snapshots, isNew: isNew, isDefragmented: isDefragmented,
+            meetsOtherFile: meetsOtherFile, restored: restored,
             stateMachine: stateMachine, applier: applier, history: history)
     }
 }

@@ -42,7 +42,7 @@ import Testing
 
     @Test(arguments: [.revision(50), .index(50)] as [RestoreTarget])
     func whatOneHistoryHadWithoutFilesIsNotTakenFromAnother(target: RestoreTarget) {
-        #expect(chosen(target, "b", 150...200) == 1)
+        #expect(chosen(target, "b", 150...200) == nil)
         #expect(chosen(target, "b", 150...200, hasExpiredParent: true) == nil)
         #expect(chosen(target, "b", 150...200, isForked: true) == nil)
     }

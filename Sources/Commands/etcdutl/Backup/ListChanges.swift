@@ -20,7 +20,8 @@ enum ListChanges {
         guard invocation[window] >= .zero else { throw CommandFailure(.badArguments, "--window cannot be negative") }
         let given = invocation.has(around) ? try RestoreBackup.time(around, in: invocation) : nil
         let archive = try BackupCommands.patientArchive(invocation)
-        let lines = try BackupCatalog(archive).lines(numbered: BackupOptions.timeline(in: invocation))
+        let catalog = try BackupCatalog(archive)
+        let lines = try catalog.lines(numbered: BackupOptions.timeline(in: invocation))
         let (middle, reach) = (
             Int128(given ?? lines.map(\.end.end.time).max() ?? 0), invocation[window].attoseconds / 1_000_000_000
         )
@@ -28,6 +29,11 @@ enum ListChanges {
         let wanted = invocation.has(prefix) ? RawText.bytes(invocation[prefix]) : nil
         var (count, problems) = (0, [BackupError]())
         for contents in lines {
+            if let earlier = catalog.predecessor(of: contents)?.end, case let start = contents.end.start,
+                start.revision > earlier.revision, earlier.time <= times.upperBound, start.time >= times.lowerBound
+            {
+                problems.append(.refused("the backup has a gap between \(earlier) and \(start)"))
+            }
             problems += try archive.changes(in: contents, during: times) { change in
                 guard wanted.map(change.mayWrite) ?? true else { return }
                 count += 1

@@ -67,21 +67,24 @@ package struct LineContents {
         line.opening.elapsed > 0 && !lines.contains { $0.line.opening.lineID == line.opening.parent?.lineID }
     }
 
-    /// Whether its history may have had `target` before this line's end. A gap or an expiry makes no other history the one meant.
+    /// Whether its history may have had `target` before this line's end, with or without files that show it.
     func hadBegun(by target: RestoreTarget, among lines: [LineContents]) -> Bool {
-        guard !target.admits(end.start), !lacksParent(among: lines) else { return true }
-        // A history is as old as its fork, and each entry since has raised the revision by at most one.
-        if line.opening.elapsed == 0, line.opening.parent != nil {
-            let fork = min(line.opening.history?.forcing?.index ?? 0, end.start.index)
-            if case .index(let index) = target { return index > fork }
-            if case .revision(let revision) = target {
-                return revision > end.start.revision - Int64(end.start.index - fork)
-            }
-        }
+        guard !target.admits(earliest) else { return true }
+        guard line.opening.elapsed > 0 else { return false }
         let parent = lines.first {
             $0.line.number < line.number && $0.line.opening.lineID == line.opening.parent?.lineID
         }
-        return line.opening.elapsed > 0 && parent?.hadBegun(by: target, among: lines) == true
+        return parent?.hadBegun(by: target, among: lines) ?? true
+    }
+
+    /// The first line of a history may open late. The history is as old as its fork or its first entry, and each entry since has
+    /// raised the revision by at most one. The first release recorded no history.
+    private var earliest: Moment {
+        let start = end.start
+        guard line.opening.elapsed == 0, let history = line.opening.history else { return start }
+        let entries = start.index - min(history.forcing?.index ?? 0, start.index)
+        let unseen = max(entries, 1) - 1
+        return Moment(index: start.index - unseen, revision: start.revision - Int64(clamping: unseen), time: start.time)
     }
 
     func offer(_ moment: Moment) -> String {
