@@ -1,10 +1,11 @@
 import EtcdInvariants
+import Synchronization
 
 /// Owns the leases of a member: grants and revokes them as entries are applied, and on the primary tracks their expiry.
 ///
 /// Every member holds the same leases, but only the lessor of the leader, the primary, has expiry times: on the others
 /// a lease lasts until its revoke arrives through the log. The lessor has no clock; each call that needs the time is
-/// given `now`, in milliseconds of a monotonic clock. It has one owner and no locks.
+/// given `now`, in milliseconds of a monotonic clock. It has one owner, beside which only ``keysForStandIn(of:)`` may run.
 ///
 /// Memory per lease is a fixed row, an entry in a dictionary and one in a heap; grant, renew and revoke take O(log n).
 /// No call looks at all leases except ``leases()``: a new primary plans the expiry of each of them in steps.
@@ -45,6 +46,8 @@ package final class Lessor {
     var rows: [Row] = []
     private var freeSlots: [Int32] = []
     var slots: [Int64: Int32] = [:]
+    /// Held while an entry changes `rows` or `slots`.
+    let changing = Mutex(())
     private var owners = KeyOwners()
     /// When each lease is to be revoked, or to be revoked again.
     var expiries = DeadlineHeap()
@@ -119,9 +122,11 @@ package final class Lessor {
         guard ttl <= Self.maximumTTL else { throw .ttlTooLarge(ttl) }
         guard slots[id] == nil else { throw .leaseExists(id) }
         let granted = max(ttl, configuration.minimumTTL)
-        let slot = insert(id: id, ttl: granted, remainingTTL: 0)
-        store(slot)
-        if isPrimary { start(slot, now: now) }
+        changing.withLock { _ in
+            let slot = insert(id: id, ttl: granted, remainingTTL: 0)
+            store(slot)
+            if isPrimary { start(slot, now: now) }
+        }
         return granted
     }
 
@@ -136,14 +141,17 @@ package final class Lessor {
 
     /// Ends a lease whose keys are deleted, or will be before anything else happens.
     package func end(id: Int64) {
-        guard let slot = slots.removeValue(forKey: id) else { return }
+        guard let slot = slots[id] else { return }
+        let keys = changing.withLock { _ in
+            (slots[id], rows[Int(slot)].id) = (nil, 0)
+            return exchange(&rows[Int(slot)].keys, with: LeasedKeys())
+        }
         if isPrimary {
             if ended.recent.count == Self.rememberedEnds { ended = ([], ended.recent) }
             ended.recent.insert(id)
         }
         toggleInDigest(id)
-        rows[Int(slot)].id = 0
-        for key in exchange(&rows[Int(slot)].keys, with: LeasedKeys()) { forget(LeasedKey(bytes: key), of: id) }
+        for key in keys { forget(LeasedKey(bytes: key), of: id) }
         expiries.remove(slot: slot)
         checkpoints.remove(slot: slot)
         freeSlots.append(slot)
@@ -156,20 +164,25 @@ package final class Lessor {
         return rows[Int(slot)].keys
     }
 
+    /// The keys of a lease, none if it does not exist. Another thread may ask this while the owner applies an entry.
+    package func keysForStandIn(of id: Int64) -> [[UInt8]] {
+        changing.withLock { _ in slots[id].map { Array(rows[Int($0)].keys) } ?? [] }
+    }
+
     /// Attaches `key` to lease `id`, and detaches it from `earlier`, the lease that it was attached to before, 0 for
     /// none.
     package func attach(id: Int64, key: [UInt8], earlier: Int64 = 0) throws(LeaseError) {
         guard let slot = slots[id] else { throw .leaseNotFound(id) }
         if earlier == id { return }
         if earlier != 0 { detach(key: key, from: earlier) }
-        rows[Int(slot)].keys.insert(LeasedKey(bytes: key))
+        changing.withLock { _ in rows[Int(slot)].keys.insert(LeasedKey(bytes: key)) }
         owners[LeasedKey(bytes: key)] = id
     }
 
     /// Detaches `key` from lease `id`, if it is attached to it.
     package func detach(key: [UInt8], from id: Int64) {
         guard let slot = slots[id] else { return }
-        rows[Int(slot)].keys.remove(LeasedKey(bytes: key))
+        changing.withLock { _ in rows[Int(slot)].keys.remove(LeasedKey(bytes: key)) }
         forget(LeasedKey(bytes: key), of: id)
     }
 

@@ -71,11 +71,13 @@ extension Lessor {
     package func checkpoint(id: Int64, remainingTTL: Int64, persists: Bool = true, now: Int64) {
         if remainingTTL > 0 { noteArrival(of: id) }
         guard let slot = slots[id] else { return }
-        rows[Int(slot)].remainingTTL = min(max(0, remainingTTL), Self.maximumTTL)
-        if persists { store(slot) }
-        guard isPrimary else { return }
-        if remainingTTL == 0 { noteRenewalByPredecessor(slot) }
-        scheduleCheckpoint(slot, now: now)
+        changing.withLock { _ in
+            rows[Int(slot)].remainingTTL = min(max(0, remainingTTL), Self.maximumTTL)
+            if persists { store(slot) }
+            guard isPrimary else { return }
+            if remainingTTL == 0 { noteRenewalByPredecessor(slot) }
+            scheduleCheckpoint(slot, now: now)
+        }
     }
 
     /// Plans the next checkpoint of a lease that has more time left than the interval.

@@ -88,29 +88,35 @@ import Testing
             try trio.settle()
         }
         follower.loop.leases.prepareForStandIn(follower.core)
+        try follower.core.applier.lessor.grant(id: 7, ttl: 5, now: 0)
+        for key in keys { try follower.core.applier.lessor.attach(id: 7, key: Array(key.utf8)) }
         let file = SlowFile()
         file.body = {
             let caller = user.map { Caller(user: $0, revision: follower.core.applier.auth.state.revision) }
             let renewal = Renewal(lease: 7, caller: caller, reply: .client(origin: 0, ticket: 1))
-            var report = LeaseReport()
-            for key in keys { Array(key.utf8).withUnsafeBytes { report.append(key: $0) } }
             var dispatch = follower.loop.standIn([.renewals([renewal])], at: follower.now)
-            var renewalsAtLeader = 0
-            while let errand = dispatch.errands.first {
-                var answer = LeaseAnswer.report(report)
-                if case .ask(_, .leases, _) = errand.work {
-                    (answer, renewalsAtLeader) = (.renewed(ttl: 5), renewalsAtLeader + 1)
-                }
-                dispatch = follower.loop.standIn([.leasesAnswered(ticket: errand.ticket, [answer])], at: follower.now)
+            #expect(dispatch.errands.count == (refusal == nil ? 1 : 0))
+            if let ticket = dispatch.errands.first?.ticket {
+                dispatch = follower.loop.standIn(
+                    [.leasesAnswered(ticket: ticket, [.renewed(ttl: 5)])], at: follower.now)
             }
             let expected: RenewalOutcome = refusal.map { .refused($0) } ?? .renewed(ttl: 5)
             #expect(dispatch.renewals.map { "\($0.outcome)" } == ["\(expected)"])
-            #expect(renewalsAtLeader == (refusal == nil ? 1 : 0))
         }
         follower.core.storeUse = file
         leader.put("a", "1")
         try trio.settle()
         #expect(file.body == nil && file.failure == nil)
+    }
+
+    @Test func aResponseThatTheWaitingTurnHoldsLeavesWithTheStandIn() throws {
+        let trio = try Trio(seed: 1)
+        _ = try trio.elect()
+        let follower = try #require(trio.follower)
+        follower.loop.take(.renewals([Renewal(lease: 7, caller: nil, reply: .client(origin: 0, ticket: 1))]))
+        follower.turn()
+        follower.loop.take(.leasesAnswered(ticket: try #require(follower.errands.last).ticket, [.renewed(ttl: 5)]))
+        #expect(follower.loop.standIn([], at: follower.now).renewals.map(\.lease) == [7])
     }
 
     /// The requests that a turn applies which must not read the file; "leased" has a lease.

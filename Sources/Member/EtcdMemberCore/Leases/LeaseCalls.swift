@@ -30,8 +30,6 @@ struct LeaseCalls {
     private enum Client {
         case renewal(origin: Int, ticket: UInt32)
         indirect case query(Query)
-        /// A renewal that waits for the lease's keys, which its caller must be allowed to write.
-        indirect case unchecked(Renewal)
     }
 
     private var forwarding: LeaseForwarding<Client>
@@ -68,7 +66,13 @@ struct LeaseCalls {
         case .answeredHere(let query, let answer): finish(query, .success(answer), &context)
         case .answeredThere(let query, let result): finish(query, result, &context)
         case .forward(let renewals):
-            for renewal in renewals { forward(renewal, now: now) }
+            for renewal in renewals {
+                guard case .client(let origin, let ticket) = renewal.reply else {
+                    invariantFailure("a renewal is forwarded a second time")
+                }
+                let client = Client.renewal(origin: origin, ticket: ticket)
+                forwarding.add(LeaseQuestion(.renewal, renewal.lease), for: client, now: now)
+            }
         case .forwarded(let number, .leases(nil)): forwarding.finishUnknown(number)
         case .forwarded(let number, let outcome):
             let answers: [LeaseAnswer] = if case .leases(let answers?) = outcome { answers } else { [] }
@@ -81,55 +85,19 @@ struct LeaseCalls {
     /// To be called in each tick of a whole turn.
     mutating func prepareForStandIn(_ core: MemberCore) { members = core.applier.cluster.members }
 
-    /// The leader would end these leases while this member waits for its file. A stand-in must not look at the lessor, so the leader
-    /// names the keys for which a caller other than root needs permission.
+    /// The leader would end these leases while this member waits for its file.
     mutating func forwardAsStandIn(_ renewals: [Renewal], _ context: inout LoopContext) {
-        guard !context.core.isLeader, !context.isStopping else {
-            return context.add(.deferred(.renewals(.clients(renewals))))
+        guard !context.core.isLeader else { return context.add(.deferred(.renewals(.clients(renewals)))) }
+        let permissions = LeasePermissions(context.core)
+        let permitted = renewals.filter { renewal in
+            guard case .client(let origin, let ticket) = renewal.reply,
+                let refusal = permissions.standInRefusal(of: renewal.caller ?? .nobody, renewing: renewal.lease)
+            else { return true }
+            context.renewals.append(
+                RenewalAnswer(origin: origin, ticket: ticket, lease: renewal.lease, outcome: .refused(refusal)))
+            return false
         }
-        let auth = context.core.applier.auth.publisher.latest
-        for renewal in renewals {
-            if auth.isRoot(renewal.caller ?? .nobody) {
-                forward(renewal, now: context.now)
-            } else if let refusal = LeasePermissions.refusal(of: renewal.caller ?? .nobody, renewing: nil, in: auth) {
-                answer(renewal, .refused(refusal), &context)
-            } else {
-                forwarding.add(LeaseQuestion(.keys, renewal.lease), for: .unchecked(renewal), now: context.now)
-            }
-        }
-    }
-
-    private mutating func forward(_ renewal: Renewal, now: Int64) {
-        let (origin, ticket) = Self.client(of: renewal)
-        forwarding.add(LeaseQuestion(.renewal, renewal.lease), for: .renewal(origin: origin, ticket: ticket), now: now)
-    }
-
-    /// Goes on with a renewal for which the leader has named the lease's keys.
-    private mutating func check(
-        _ renewal: Renewal, _ result: Result<LeaseAnswer, EtcdError>, _ context: inout LoopContext
-    ) {
-        switch result {
-        case .success(.report(let report)):
-            let (caller, auth) = (renewal.caller ?? .nobody, context.core.applier.auth.publisher.latest)
-            guard let refusal = LeasePermissions.refusal(of: caller, renewing: report, in: auth) else {
-                return forward(renewal, now: context.now)
-            }
-            answer(renewal, .refused(refusal), &context)
-        case .success: answer(renewal, .gone, &context)
-        case .failure(let error): answer(renewal, .failed(error), &context)
-        }
-    }
-
-    private func answer(_ renewal: Renewal, _ outcome: RenewalOutcome, _ context: inout LoopContext) {
-        let (origin, ticket) = Self.client(of: renewal)
-        context.renewals.append(RenewalAnswer(origin: origin, ticket: ticket, lease: renewal.lease, outcome: outcome))
-    }
-
-    private static func client(of renewal: Renewal) -> (origin: Int, ticket: UInt32) {
-        guard case .client(let origin, let ticket) = renewal.reply else {
-            invariantFailure("a renewal is forwarded a second time")
-        }
-        return (origin, ticket)
+        take(.forward(permitted), &context)
     }
 
     /// Once in a turn, so that its questions leave together.
@@ -161,13 +129,12 @@ struct LeaseCalls {
         deliver(replies, &context)
     }
 
-    private mutating func deliver(_ replies: [LeaseForwarding<Client>.Reply], _ context: inout LoopContext) {
+    private func deliver(_ replies: [LeaseForwarding<Client>.Reply], _ context: inout LoopContext) {
         for reply in replies {
             switch reply.client {
             case .query(let query) where context.isStandingIn:
                 context.add(.deferred(.leases(.answeredThere(query, reply.result))))
             case .query(let query): finish(query, reply.result, &context)
-            case .unchecked(let renewal): check(renewal, reply.result, &context)
             case .renewal(let origin, let ticket):
                 let outcome: RenewalOutcome =
                     switch reply.result {

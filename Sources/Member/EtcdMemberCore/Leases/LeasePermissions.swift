@@ -44,11 +44,12 @@ struct LeasePermissions {
         }
     }
 
-    /// The same by the keys in `report`, for a caller other than root.
-    static func refusal(of caller: Caller, renewing report: LeaseReport?, in state: AuthState) -> EtcdError? {
+    /// The same by what a stand-in may look at.
+    func standInRefusal(of caller: Caller, renewing lease: Int64) -> EtcdError? {
+        let state = applier.auth.publisher.latest
         do throws(EtcdError) {
             try state.requireUser(caller)
-            try report?.forEachKey { key throws(EtcdError) in try state.check(caller, .write, key) }
+            try Authorisation(state, caller: caller, keysOfLease: applier.lessor.keysForStandIn).checkLease(lease)
             return nil
         } catch {
             return error

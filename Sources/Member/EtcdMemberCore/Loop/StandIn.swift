@@ -29,7 +29,7 @@ extension MemberLoop {
         let mayUseStore = exchange(&core.mayUseStore, with: false)
         isStandingIn = true
         defer { (core.mayUseStore, isStandingIn) = (mayUseStore, false) }
-        let ordered = (errands: pending.errands.count, renewals: pending.renewals.count)
+        let orderedErrands = pending.errands.count
         for event in events {
             invariant(event.isForStandIn, "a stand-in was given an event for the state machine")
             take(event)
@@ -42,12 +42,10 @@ extension MemberLoop {
         order(messages: messages, appends: appends)
         if !core.isLeader { run { leases.send(&$0) } }
         var dispatch = takeOutgoing()
-        // What the waiting turn has ordered keeps its place.
-        (dispatch.errands, dispatch.renewals) = (
-            Array(pending.errands[ordered.errands...]), Array(pending.renewals[ordered.renewals...])
-        )
+        // The errands of the waiting turn keep their place. Its renewals do not: their clients send the next only after a response.
+        dispatch.errands = Array(pending.errands[orderedErrands...])
         pending.errands.removeLast(dispatch.errands.count)
-        pending.renewals.removeLast(dispatch.renewals.count)
+        dispatch.renewals = exchange(&pending.renewals, with: [])
         return dispatch
     }
 }

@@ -103,8 +103,9 @@ final class MemberThread: @unchecked Sendable {
     /// Hands `event` over. If the thread sleeps, the caller does the turn itself: waking another thread takes longer than most
     /// turns, and on a busy machine it waits for a core.
     func visit(with event: Event) {
-        guard mailbox.visit() else { return mailbox.send(event) }
-        visit(with: event, isForRaft: false)
+        if mailbox.visit() { return visit(with: event, isForRaft: false) }
+        mailbox.send(event)
+        if event.isForStandIn { standInIfBlocked() }
     }
 
     /// The same for the threads that carry Raft's messages and writes. They never wait for the database's file, unless the member has
@@ -440,7 +441,9 @@ final class MemberThread: @unchecked Sendable {
     private func start(_ errand: Errand, by runner: ErrandRunner) {
         Task { [self] in
             switch await runner.run(errand.work) {
-            case .leases(let answers): send(.loop(.leasesAnswered(ticket: errand.ticket, answers)))
+            case .leases(let answers):
+                send(.loop(.leasesAnswered(ticket: errand.ticket, answers)))
+                standInIfBlocked()
             case let outcome: send(.errandDone(ticket: errand.ticket, outcome))
             }
         }
