@@ -696,7 +696,8 @@ def test_a_duration_of_the_backup_without_a_unit_is_refused(url, directory, sett
     assert done.returncode != 0 and "a duration with a unit" in done.stderr, done
 
 
-def test_a_database_from_elsewhere_gets_a_base(backing_up, member_with, url, directory):
+@pytest.mark.parametrize("starts_without_backup", (0, 1))
+def test_a_database_from_elsewhere_gets_a_base(backing_up, member_with, url, directory, starts_without_backup):
     """The log does not lead to it."""
     member, other = backing_up(), member_with(name="other").start()
     ask(member, "KV.Put", key=b"own")
@@ -708,8 +709,10 @@ def test_a_database_from_elsewhere_gets_a_base(backing_up, member_with, url, dir
     member.stop()
     succeeds("snapshot", "restore", directory / "other.db", "--data-dir", directory / "imported")
     shutil.copy(directory / "imported/member/snap/db", member.data_dir / "member/snap/db")
+    for _ in range(starts_without_backup):
+        member.start("--backup-url=").stop()
     member.start()
-    wait_until(lambda: metric(member, "bases_total") == 1, "a base")
+    wait_until(lambda: not (member.data_dir / "member/backup-base-owed").exists(), "a base")
     ask(member, "KV.Put", key=b"later")
     backed_up(member)
     restored = member_with(name="restored")

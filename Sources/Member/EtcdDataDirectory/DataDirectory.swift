@@ -58,8 +58,6 @@ package struct DataDirectory {
     package var isNew: Bool
     /// Whether the database was defragmented, which the configuration asks for if that frees enough space.
     package var isDefragmented: Bool
-    /// Whether this is the first start with another `db` than the one that the member left.
-    package var meetsOtherFile: Bool
     package var restored: RestoredLog
     package var stateMachine: StateMachineFiles
     /// The database, with everything that was applied.
@@ -194,8 +192,13 @@ package struct DataDirectory {
         }
         if let note = SavedState.note(onLeftovers: applier.store) { restored.notes.append(note) }
         try restored.checkLog()
-        let meetsOtherFile = historyFile.meetsOtherFile(applier.store, isOwnFile: isOwnFile)
-        if meetsOtherFile {
+        if historyFile.meetsOtherFile(applier.store, isOwnFile: isOwnFile) {
+            try explaining("cannot write to \(paths.member)") {
+                // A member with a full disk must start, to get its space back.
+                do { try OwedBase(in: paths.member, on: disk).record() } catch let error as DiskError
+                    where error.isOutOfSpace
+                { return }
+            }
             let foundFile = try explaining("cannot copy \(paths.database)") {
                 try FoundDatabase.keep(
                     paths, reserve: backend.fileSize + 2 * surroundings.logOptions.segmentSize, on: disk)
@@ -228,8 +231,7 @@ package struct DataDirectory {
             try explaining("cannot clear \(paths.member)") { try historyFile.decision.remove() }
         }
         return DataDirectory(
-            paths: paths, snapshots: snapshots, isNew: isNew, isDefragmented: isDefragmented,
-            meetsOtherFile: meetsOtherFile, restored: restored,
+            paths: paths, snapshots: snapshots, isNew: isNew, isDefragmented: isDefragmented, restored: restored,
             stateMachine: stateMachine, applier: applier, history: history)
     }
 }

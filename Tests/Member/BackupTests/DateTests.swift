@@ -8,6 +8,16 @@ import Testing
 @Suite struct DateTests {
     private static let second: Int64 = 1_000_000_000
 
+    /// A predecessor may have committed the next entry long ago.
+    @Test(arguments: [(true, nil), (false, 0)] as [(Bool, Int64?)])
+    func aLeaderKnowsWhatIsNotCommittedOnceItHasCommitted(hasCommitted: Bool, notBefore: Int64?) {
+        var dates = EntryDates()
+        for now in stride(from: Int64(0), through: 2_000, by: 100) {
+            dates.note(.init(term: 5, commit: 58, hasCommitted: hasCommitted), applied: 58, now: now)
+        }
+        #expect(dates.notBefore(index: 59, term: 3, now: 2_100, time: 50 * Self.second) == notBefore)
+    }
+
     /// Entries from index 1 on have these dates, in seconds; "3-9" was applied at 9 and may have been committed from 3 on. The result
     /// has the entries whose state may be that at second 50, with "+" where the line ends, and "?" after the entry from which
     /// the dates step back. "|" begins the next line of the history, whose result it is then; "~" is a minus.

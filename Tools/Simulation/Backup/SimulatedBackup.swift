@@ -102,7 +102,7 @@ final class SimulatedBackup {
     }
 
     func makeUpkeep(owesBase: Bool) -> Upkeep {
-        Upkeep(pace: pace, baseInterval: baseInterval, retention: retention, wasRepaired: owesBase)
+        Upkeep(pace: pace, baseInterval: baseInterval, retention: retention, owesBase: owesBase)
     }
 
     // MARK: The way to the store

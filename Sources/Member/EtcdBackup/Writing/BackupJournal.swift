@@ -182,10 +182,12 @@ package final class BackupJournal: Sendable {
 
     /// A turn has ended.
     /// - Parameter commit: the cluster's commit index and its term, while the member leads.
+    /// - Parameter hasCommitted: whether that is the index of an entry of this term.
     package func note(
-        _ status: Status, history: Lineage, commit: (index: UInt64, term: UInt64)?, electionTimeout: Int64, now: Int64
+        _ status: Status, history: Lineage, commit: (index: UInt64, term: UInt64)?, hasCommitted: Bool = true,
+        electionTimeout: Int64, now: Int64
     ) {
-        let contact = commit.map { EntryDates.Contact(term: $0.term, commit: $0.index) }
+        let contact = commit.map { EntryDates.Contact(term: $0.term, commit: $0.index, hasCommitted: hasCommitted) }
         let isNews = state.withLock { state in
             let isNews = status.index != state.status.index || status.isLeader != state.status.isLeader
             // Sharing its array would cost a copy in every turn.

@@ -10,6 +10,8 @@ struct EntryDates {
     struct Contact {
         var term: UInt64
         var commit: UInt64
+        /// A new leader does not know how far its predecessors have committed until it has committed an entry itself.
+        var hasCommitted = true
     }
 
     /// The last time at which the next entry was seen not to be committed.
@@ -42,7 +44,9 @@ struct EntryDates {
         guard let contact else { return unbroken = nil }
         let since = unbroken.flatMap { now - $0.until < tolerance / 2 ? $0.since : nil } ?? now
         unbroken = (since, now)
-        if now - since >= tolerance { settled.see(commit: contact.commit, applied: applied, now: now) }
+        if contact.hasCommitted, now - since >= tolerance {
+            settled.see(commit: contact.commit, applied: applied, now: now)
+        }
         if leading.term != contact.term { leading = (contact.term, Horizon()) }
         leading.horizon.see(commit: contact.commit, applied: applied, now: now)
     }

@@ -109,20 +109,20 @@ package struct Upkeep {
     private var failures = 0
     /// Merges and removals that failed since the last removal, and when they are tried again. They must not hold up the bases.
     private var tidying = (failures: 0, resumesAt: Int64.min)
-    private var owesBase: Bool
+    package private(set) var owesBase: Bool
     private var demand: Demand?
     private var deadline = Deadline()
     private var pending: Action?
 
-    /// A member that `wasRepaired` saves a base whoever is on duty: it may have written wrong results before, at which a standby waits.
+    /// A member that `owesBase` saves one whoever is on duty: its store was replaced, so the backup's entries may not lead to it.
     /// The durations are in milliseconds; a retention of 0 keeps everything.
-    package init(pace: BackupPace, baseInterval: Int64, retention: Int64, wasRepaired: Bool = false) {
-        owesBase = wasRepaired
+    package init(pace: BackupPace, baseInterval: Int64, retention: Int64, owesBase: Bool = false) {
+        self.owesBase = owesBase
         (self.pace, self.baseInterval, self.retention) = (pace, baseInterval, retention)
     }
 
     /// Whether the newest state is known not to be restorable, or audits keep failing to show that it is.
-    package var isBroken: Bool { isOnDuty && (lacksBase || trouble?.hasLasted == true) }
+    package var isBroken: Bool { isOnDuty && (lacksBase || owesBase || trouble?.hasLasted == true) }
     /// The stretches that cannot be restored, as far as the member on duty knows. The scrub finds the audit's too, but later.
     package var holes: Int { isOnDuty ? max(audit.holes.count, scrub.holes) : 0 }
     /// Whether there may be more, because the scrub keeps failing or bases are unusable.

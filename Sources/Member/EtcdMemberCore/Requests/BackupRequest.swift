@@ -72,7 +72,7 @@ extension BackupJournal {
             isAlone: isAlone)
         note(
             status, history: core.history.record.lineage,
-            commit: core.isLeader ? (core.committedIndex, core.term) : nil,
+            commit: core.isLeader ? (core.committedIndex, core.term) : nil, hasCommitted: core.hasAppliedInTerm,
             electionTimeout: core.settings.electionMilliseconds, now: now)
     }
 }

@@ -229,8 +229,11 @@ final class ContinuousBackup: Sendable {
 
     private func keepUp(_ wasRepaired: Bool) {
         defer { milestones.send(.upkeepEnded) }
+        let owed = OwedBase(in: directory, on: POSIXDisk())
+        if wasRepaired { try? owed.record() }
         var upkeep = Upkeep(
-            pace: pace, baseInterval: settings.baseInterval, retention: settings.retention, wasRepaired: wasRepaired)
+            pace: pace, baseInterval: settings.baseInterval, retention: settings.retention,
+            owesBase: wasRepaired || owed.exists)
         var log = BackupLog(logger, metrics)
         var callers: [BaseReply] = []
         while goesOn {
@@ -254,6 +257,9 @@ final class ContinuousBackup: Sendable {
                 bells.upkeep.wait(until: min(datesAreDue, upkeep.wakesAt))
                 continue
             }
+            let owedBase = upkeep.owesBase
+            // A file that stays costs a base at the next start.
+            defer { if owedBase, !upkeep.owesBase { try? owed.remove() } }
             switch action {
             case .saveBase(let line): upkeep.finish(saveBase(in: line, of: archive), now: Clock.milliseconds)
             case .store(let request): upkeep.finish(archive.perform(request), now: Clock.milliseconds)

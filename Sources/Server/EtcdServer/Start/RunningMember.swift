@@ -115,9 +115,7 @@ final class RunningMember: @unchecked Sendable {
             try await member.peers.accept(from: socket.take(), tls: tls.forPeers(socket.url))
         }
         member.startThreads(opened)
-        // In both cases the log alone no longer leads to this store.
-        member.backup?.start(
-            wasRepaired: repairs.finished.load(ordering: .relaxed) > 0 || opened.directory.meetsOtherFile)
+        member.backup?.start(wasRepaired: repairs.finished.load(ordering: .relaxed) > 0)
         try await listeners.serveMonitoring(member.clients, member.http, tls, logger: logger)
         await run.ready.wait()
         guard run.servesClients else { return member }
