@@ -185,6 +185,28 @@ import Testing
         #expect(!member.loop.owesTick)
     }
 
+    /// One renewal waits for its confirmation when the turn begins to wait, and the other arrives after that.
+    @Test func aLeaderThatIsReplacedMeanwhileForwardsItsRenewals() throws {
+        let trio = try Trio(seed: 2)
+        let leader = try trio.elect()
+        let follower = try #require(trio.follower)
+        func renewal(_ lease: Int64) -> MemberLoop.Event {
+            .renewals([Renewal(lease: lease, caller: nil, reply: .client(origin: 0, ticket: 1))])
+        }
+        leader.loop.leases.prepareForStandIn(leader.core)
+        leader.loop.take(renewal(7))
+        #expect(leader.loop.standIn([renewal(8)], at: leader.now).errands.isEmpty)
+        let heartbeat = Message(
+            type: .heartbeat, to: leader.core.settings.memberID, from: follower.core.settings.memberID,
+            term: leader.core.term + 1)
+        let errands = leader.loop.standIn([.messages([heartbeat])], at: leader.now).errands
+        guard case .ask(_, .leases(let questions), _) = try #require(errands.first).work else {
+            Issue.record("not a batch of renewals")
+            return
+        }
+        #expect(questions.map(\.lease).sorted() == [7, 8])
+    }
+
     @Test func aLeaderThatWasReplacedMeanwhileKeepsNoLeases() throws {
         let trio = try Trio(seed: 2)
         let leader = try trio.elect()

@@ -35,6 +35,8 @@ struct LeaseCalls {
     private var forwarding: LeaseForwarding<Client>
     /// For a stand-in, which must not look at the state machine.
     private var members: [UInt64: Member] = [:]
+    /// What a leader's stand-in has taken, until the turn ends or the member no longer leads.
+    private var kept: [Renewal] = []
 
     init(_ settings: MemberCore.Settings) {
         forwarding = LeaseForwarding(
@@ -85,11 +87,12 @@ struct LeaseCalls {
     /// To be called in each tick of a whole turn.
     mutating func prepareForStandIn(_ core: MemberCore) { members = core.applier.cluster.members }
 
-    /// The leader would end these leases while this member waits for its file.
+    /// The leader would end these leases while this member waits for its file. If it leads itself, it keeps the renewals.
     mutating func forwardAsStandIn(_ renewals: [Renewal], _ context: inout LoopContext) {
-        guard !context.core.isLeader else { return context.add(.deferred(.renewals(.clients(renewals)))) }
+        kept += renewals
+        guard !context.core.isLeader, !kept.isEmpty else { return }
         let permissions = LeasePermissions(context.core)
-        let permitted = renewals.filter { renewal in
+        let permitted = takeKept().filter { renewal in
             guard case .client(let origin, let ticket) = renewal.reply,
                 let refusal = permissions.standInRefusal(of: renewal.caller ?? .nobody, renewing: renewal.lease)
             else { return true }
@@ -99,6 +102,8 @@ struct LeaseCalls {
         }
         take(.forward(permitted), &context)
     }
+
+    mutating func takeKept() -> [Renewal] { exchange(&kept, with: []) }
 
     /// Once in a turn, so that its questions leave together.
     mutating func send(_ context: inout LoopContext) {
@@ -125,6 +130,7 @@ struct LeaseCalls {
 
     /// The member stops.
     mutating func end(_ context: inout LoopContext) {
+        if !kept.isEmpty { take(.forward(takeKept()), &context) }
         let replies = forwarding.end()
         deliver(replies, &context)
     }

@@ -59,8 +59,6 @@ package struct RenewalAnswer: Sendable {
 /// know, the leader makes a linearizable read, once for all renewals of a turn.
 struct LeaseRenewals {
     enum Input {
-        /// Renewals that a stand-in has left.
-        case clients([Renewal])
         /// Of clients whose permissions were checked before. They are answered in their order, and none is forwarded.
         case questions([LeaseQuestion], then: LoopAction.Then<[LeaseAnswer]>)
         /// It is known whether this member still leads, for those of a call's questions that renew nothing.
@@ -96,7 +94,6 @@ struct LeaseRenewals {
 
     mutating func take(_ input: Input, _ context: inout LoopContext) {
         switch input {
-        case .clients(let renewals): renew(renewals, &context)
         case .questions(let questions, let then): begin(questions, then: then, &context)
         case .confirmed(let call, let positions, nil): for position in positions { report(call, position, &context) }
         case .confirmed(let call, let positions, let error?):
@@ -198,6 +195,17 @@ struct LeaseRenewals {
             return
         }
         grant(renewals, &context)
+    }
+
+    /// Ends the wait of renewals without a look at the state machine, since another member leads. Returns those of clients.
+    mutating func abandon(_ renewals: [Renewal], _ context: inout LoopContext) -> [Renewal] {
+        guard let arrival = renewals.first?.arrival else { invariantFailure("an empty batch of renewals has waited") }
+        clock.endRenewals(arrival: arrival)
+        return renewals.filter { renewal in
+            guard case .question = renewal.reply else { return true }
+            answer(renewal, .notPrimary, &context)
+            return false
+        }
     }
 
     private mutating func grant(_ renewals: [Renewal], _ context: inout LoopContext) {

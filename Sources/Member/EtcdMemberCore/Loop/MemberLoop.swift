@@ -327,6 +327,7 @@ package final class MemberLoop {
         if requests.finish(output, appliedIndex: core.appliedIndex, now: now, &pending.answers) { wantsTurn = true }
         requests.answerRefused(core, now: now, &pending.answers)
         finishReads(output)
+        if case let kept = leases.takeKept(), !kept.isEmpty { run { renewals.renew(kept, &$0) } }
         run { renewals.follow(output.outcomes, &$0) }
         run { leases.send(&$0) }
         run { logged.follow(output.outcomes, &$0) }

@@ -40,7 +40,15 @@ extension MemberLoop {
         if core.term == failover.term { requests.propose(to: core, now: now, stamp: stamp) }
         let (messages, appends) = core.processRaft(now: now)
         order(messages: messages, appends: appends)
-        if !core.isLeader { run { leases.send(&$0) } }
+        if !core.isLeader {
+            // What it took while it led goes to its successor.
+            var abandoned: [Renewal] = []
+            for case .renewals(let batch, _) in reads.takeRenewals() {
+                run { abandoned += renewals.abandon(batch, &$0) }
+            }
+            run { leases.forwardAsStandIn(abandoned, &$0) }
+            run { leases.send(&$0) }
+        }
         var dispatch = takeOutgoing()
         // The errands of the waiting turn keep their place. Its renewals do not: their clients send the next only after a response.
         dispatch.errands = Array(pending.errands[orderedErrands...])
