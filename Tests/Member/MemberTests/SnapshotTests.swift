@@ -261,6 +261,21 @@ import Testing
         #expect(takenUp > 0, "no crash fell between the log's record and the new name of the database")
     }
 
+    /// The member ends after it has recorded the snapshot, and before it has saved its new history.
+    @Test(arguments: [true, false])
+    func aStartFindsTheLineageOfTheSnapshot(isOfThatSnapshot: Bool) throws {
+        var scene = try Scene()
+        try scene.heal()
+        let index = scene.late.core.snapshotIndex
+        try scene.late.stop()
+        let file = HistoryFile(beside: "data/member/snap", on: scene.late.disk)
+        try file.write(HistoryRecord(Lineage(origin: Lineage.empty)))
+        try file.expect(Lineage(origin: 7, through: isOfThatSnapshot ? index : index - 1))
+        try scene.late.reopen()
+        let record = scene.late.core.history.record
+        #expect(record.lineage.origin == (isOfThatSnapshot ? 7 : nil) && !record.isConfirmed)
+    }
+
     @Test func aDatabaseThatIsNotThereOrTooOldStopsTheMember() throws {
         for isMissing in [true, false] {
             var scene = try Scene()

@@ -50,6 +50,8 @@ package struct HistoryFile: Sendable {
     private let file: SmallFile
     /// Its name when the confirmation was withdrawn on a full disk, which has room for a new name and not for a new file.
     private let unconfirmed: SmallFile
+    /// The lineage of the last snapshot that a leader has sent, for a start that has to finish its installation.
+    private let incoming: SmallFile
 
     /// The file that belongs to the database in the folder `snapshots`.
     package init(beside snapshots: String, on disk: any Disk) {
@@ -57,6 +59,13 @@ package struct HistoryFile: Sendable {
         member = parentDirectory(of: snapshots)
         file = SmallFile("history", in: member, on: disk)
         unconfirmed = SmallFile("history.unconfirmed", in: member, on: disk)
+        incoming = SmallFile("history.incoming", in: member, on: disk)
+    }
+
+    /// A leader's snapshot is about to be recorded. One of etcd has no lineage.
+    package func expect(_ lineage: Lineage?) throws(DiskError) {
+        try incoming.remove()
+        if let lineage { try incoming.write(Self.encoded(HistoryRecord(lineage))) }
     }
 
     /// Nil if there is no file, or it is not intact.
@@ -105,6 +114,11 @@ package struct HistoryFile: Sendable {
     }
 
     package func write(_ record: HistoryRecord) throws(DiskError) {
+        try file.write(Self.encoded(record))
+        try unconfirmed.remove()
+    }
+
+    private static func encoded(_ record: HistoryRecord) -> [UInt8] {
         var writer = WireWriter()
         writer.alwaysBytes(1, record.lineage.encoded)
         for opponent in record.opponents.sorted() { writer.alwaysVarint(2, opponent) }
@@ -114,8 +128,7 @@ package struct HistoryFile: Sendable {
         writer.bool(6, record.isRewritten)
         if let left = record.leftStore { writer.alwaysVarint(7, left) }
         writer.bool(8, record.differsBeyondKeys && !record.opponents.isEmpty)
-        try file.write(Self.sealed(writer.bytes))
-        try unconfirmed.remove()
+        return sealed(writer.bytes)
     }
 
     package var decision: DecisionFile { DecisionFile(in: member, on: disk) }
@@ -125,6 +138,7 @@ package struct HistoryFile: Sendable {
     }
 
     func remove() throws(DiskError) {
+        try incoming.remove()
         try unconfirmed.remove()
         try file.remove()
     }
@@ -254,7 +268,10 @@ package struct HistoryFile: Sendable {
             record.lineage.forcing = stored.lineage.forcing ?? Lineage.Forcing(shownBy: (earlier ?? []) + log.entries)
         }
         // A leader's snapshot may have come since the record was written.
-        if record.lineage.through < log.snapshot.metadata.index { record.confirmedRevision = nil }
+        if case let index = log.snapshot.metadata.index, record.lineage.through < index {
+            record.confirmedRevision = nil
+            if let sent = Self.read(incoming)?.lineage, sent.through == index { record.lineage = sent }
+        }
         record.lineage = record.lineage.at(log.snapshot.metadata.index)
         for entry in log.entries where entry.index <= log.hardState.commit { record.lineage.note(entry) }
         return record

@@ -20,7 +20,7 @@ package final class BackendWork {
         /// Preallocates the log's next segment, so that no write waits for it.
         case prepareSegment(WriteAheadLog)
         /// Compares the database that came with a leader's snapshot with the member's own.
-        case compareSnapshot(index: UInt64, with: BackendView, SnapshotIntake.Demand)
+        case compareSnapshot(index: UInt64, Lineage?, with: BackendView?, SnapshotIntake.Demand)
         /// Opens the state machine from a leader's snapshot.
         case restore(MemberLoop.Restoration)
         /// Removes the databases that came with leaders' snapshots older than this index.
@@ -114,7 +114,9 @@ package final class BackendWork {
                 reached(.savedSnapshot)
             }
             tell(.committed(job, snapshot))
-        case .compareSnapshot(let index, let own, let demand):
+        case .compareSnapshot(let index, let lineage, let own, let demand):
+            do { try history.expect(lineage) } catch { reached(.postponed(.history, error)) }
+            guard let own else { return tell(.snapshotCompared(.continues)) }
             do {
                 let successor = try Successor(at: snapshots.databasePath(index: index), on: disk)
                 tell(.snapshotCompared(demand.finding(in: successor, own: own)))

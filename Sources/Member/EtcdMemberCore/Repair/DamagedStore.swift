@@ -49,14 +49,15 @@ extension MemberCore {
         return message.term >= term && index > committedIndex ? index : nil
     }
 
-    /// The order to compare a snapshot that has arrived. A store that has never had a key needs none.
+    /// The order to compare a snapshot that has arrived. A store that has never had a key is not compared.
     func beginSnapshotComparison() -> BackendWork.Order? {
         guard let message = snapshotIntake.begin() else { return nil }
-        guard let index = indexToRestore(message), applier.store.currentRevision > 1 else {
+        guard let index = indexToRestore(message) else {
             finishSnapshotComparison(.continues)
             return nil
         }
-        return .compareSnapshot(index: index, with: applier.backend.view(), history.demand(on: message))
+        let own = applier.store.currentRevision > 1 ? applier.backend.view() : nil
+        return .compareSnapshot(index: index, SnapshotLabel(message)?.lineage, with: own, history.demand(on: message))
     }
 
     func finishSnapshotComparison(_ finding: SnapshotIntake.Finding) {
