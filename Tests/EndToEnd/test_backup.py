@@ -697,7 +697,7 @@ def test_a_duration_of_the_backup_without_a_unit_is_refused(url, directory, sett
 
 
 @pytest.mark.parametrize("starts_without_backup", (0, 1))
-def test_a_database_from_elsewhere_gets_a_base(backing_up, member_with, url, directory, starts_without_backup):
+def test_a_database_from_elsewhere_begins_another_history(backing_up, member_with, url, directory, starts_without_backup):
     """The log does not lead to it."""
     member, other = backing_up(), member_with(name="other").start()
     ask(member, "KV.Put", key=b"own")
@@ -712,11 +712,11 @@ def test_a_database_from_elsewhere_gets_a_base(backing_up, member_with, url, dir
     for _ in range(starts_without_backup):
         member.start("--backup-url=").stop()
     member.start()
-    wait_until(lambda: not (member.data_dir / "member/backup-base-owed").exists(), "a base")
     ask(member, "KV.Put", key=b"later")
     backed_up(member)
     restored = member_with(name="restored")
-    succeeds("backup", "restore", url, "--data-dir", restored.data_dir)
+    assert "choose one with --timeline" in utl("backup", "restore", url, "--dry-run").stderr
+    succeeds("backup", "restore", url, "--timeline=2", "--data-dir", restored.data_dir)
     assert keys(restored.start()) == keys(member) and b"imported 0" in keys(member)
 
 

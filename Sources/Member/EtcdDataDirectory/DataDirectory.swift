@@ -192,13 +192,8 @@ package struct DataDirectory {
         }
         if let note = SavedState.note(onLeftovers: applier.store) { restored.notes.append(note) }
         try restored.checkLog()
-        if historyFile.meetsOtherFile(applier.store, isOwnFile: isOwnFile) {
-            try explaining("cannot write to \(paths.member)") {
-                // A member with a full disk must start, to get its space back.
-                do { try OwedBase(in: paths.member, on: disk).record() } catch let error as DiskError
-                    where error.isOutOfSpace
-                { return }
-            }
+        let meetsOtherFile = historyFile.meetsOtherFile(applier.store, isOwnFile: isOwnFile)
+        if meetsOtherFile {
             let foundFile = try explaining("cannot copy \(paths.database)") {
                 try FoundDatabase.keep(
                     paths, reserve: backend.fileSize + 2 * surroundings.logOptions.segmentSize, on: disk)
@@ -213,10 +208,12 @@ package struct DataDirectory {
             try historyFile.load(restored, applier, isOwnFile: isOwnFile)
         }
         // Whoever forces a new cluster has decided for this store.
-        if configuration.forcesNewCluster, !isNew {
-            (history.opponents, history.isChosen) = ([], backend.consistentIndex > 0)
+        let isForced = configuration.forcesNewCluster && !isNew
+        if isForced { (history.opponents, history.isChosen) = ([], backend.consistentIndex > 0) }
+        // Another file begins another history too. If the leader's store turns out to be the same, the member takes its lineage.
+        if isForced || meetsOtherFile {
             history.lineage.forcing = forcing
-            try explaining("cannot record the new cluster in \(paths.member)") {
+            try explaining("cannot record the new history in \(paths.member)") {
                 // A member with a full disk must start, to get its space back. The record is saved again with its next change.
                 do { try historyFile.write(history) } catch let error as DiskError where error.isOutOfSpace { return }
             }

@@ -1,6 +1,6 @@
 import EtcdDisk
 
-/// The empty file `member/backup-base-owed`: the log alone no longer leads to this store, so a backup needs a base snapshot of it.
+/// The empty file `member/backup-base-owed`: the store was repaired, and the backup has no base snapshot of it yet.
 package struct OwedBase: Sendable {
     private let file: SmallFile
 

@@ -103,6 +103,25 @@ import Testing
         #expect(complains() == !expires)
     }
 
+    @Test(arguments: [Harm.removed, .cut])
+    func theNewestBaseIsReplacedEvenIfAnOlderOneWouldDo(harm: Harm) {
+        var (upkeep, saved) = (Upkeep(pace: site.pace, baseInterval: .max, retention: 0), 0)
+        for now in stride(from: site.now, to: site.now + 6 * site.pace.round, by: 500) {
+            if now == site.now + 2 * site.pace.round {
+                #expect(saved == 0)
+                for name in names("000002/base").suffix(2) { cause(harm, to: name) }
+            }
+            switch upkeep.next(position, now: now, timeOfDay: 0) {
+            case nil: break
+            case .store(let request): upkeep.finish(site.archive.perform(request), now: now)
+            case .saveBase(let line):
+                saved += 1
+                upkeep.finish(.saved(save(13, in: line), bytes: 32), now: now)
+            }
+        }
+        #expect(saved == 1 && !upkeep.isBroken)
+    }
+
     @Test func basesThatCannotBeReadAreSavedEverMoreSeldom() {
         var (upkeep, saved) = (Upkeep(pace: site.pace, baseInterval: .max, retention: 0), 0)
         for now in stride(from: site.now, to: site.now + 6 * site.pace.round, by: 500) {
@@ -203,7 +222,7 @@ import Testing
     func anotherBaseStandsInForTheNewest(harm: Harm) {
         cause(harm, to: names("000002/base")[4])
         #expect(!complains(basesFail: false))
-        #expect(names("000002/base").count { $0.hasSuffix(".info") } == (harm == .failing ? 4 : 3))
+        #expect(names("000002/base").count { $0.hasSuffix(".info") } == (harm == .failing || harm == .refused ? 4 : 3))
     }
 
     @Test func oneRefusedFileStopsNoReaderAndARefusingStoreIsNoDamage() throws {

@@ -93,7 +93,7 @@ package struct Upkeep {
     private var checked: Set<BackupFile> = []
     /// Files that cannot be read, or cannot be made from their inputs.
     private var unusable: Set<BackupFile> = []
-    /// Only a base from here on restores the newest state.
+    /// Only a base from here on counts for the newest state.
     private var brokenUpTo: UInt64 = 0
     private var unpublished: BackupHeader?
     /// This member's last base, and how many in a row before it were unusable.
@@ -114,7 +114,7 @@ package struct Upkeep {
     private var deadline = Deadline()
     private var pending: Action?
 
-    /// A member that `owesBase` saves one whoever is on duty: its store was replaced, so the backup's entries may not lead to it.
+    /// A member that `owesBase` saves one whoever is on duty: before its repair it may have written wrong results, at which a standby waits.
     /// The durations are in milliseconds; a retention of 0 keeps everything.
     package init(pace: BackupPace, baseInterval: Int64, retention: Int64, owesBase: Bool = false) {
         self.owesBase = owesBase
@@ -172,7 +172,7 @@ package struct Upkeep {
             (line, files, settled, noticed, unusable, brokenUpTo, unpublished) = (
                 position.line, nil, 0, nil, [], 0, nil
             )
-            (infos, audit, lacksBase, trouble, published) = ([:], LogAudit(), false, nil, nil)
+            (infos, audit, lacksBase, trouble, published, newestBase) = ([:], LogAudit(), false, nil, nil, nil)
         }
         isOnDuty = position.isOnDuty
         pending = decide(position, now, milliseconds: timeOfDay / 1_000_000)
@@ -224,7 +224,11 @@ package struct Upkeep {
         -> Action?
     {
         let line = position.line
-        if !isTidy { newestBase = usableBases(files).last }
+        if !isTidy {
+            // One that is lost is replaced, even if an older one and the log still lead to the newest state.
+            brokenUpTo = max(brokenUpTo, newestBase?.index ?? 0)
+            newestBase = usableBases(files).last
+        }
         lacksBase = newestBase.map { $0.index < brokenUpTo } ?? !files.bases.isEmpty
         let cutoff = retention > 0 ? position.odometer.reading(at: now) - retention : -1
         // Readings compare only with those of files that this member has seen: one that was paused has counted on by itself.

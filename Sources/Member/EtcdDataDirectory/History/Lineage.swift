@@ -18,7 +18,7 @@ package struct Lineage: Codable, Equatable, Sendable {
         package var fingerprint: UInt32
     }
 
-    /// A start with `--force-new-cluster`. It leaves no trace in the log if the cluster had no other member.
+    /// A start with `--force-new-cluster`, or with a `db` from elsewhere. It may leave no trace in the log.
     package struct Forcing: Codable, Equatable, Sendable {
         package var id: UInt64
         /// The last entry from before it.
