@@ -719,6 +719,13 @@ def test_a_database_from_elsewhere_begins_another_history(backing_up, member_wit
     succeeds("backup", "restore", url, "--timeline=2", "--data-dir", restored.data_dir)
     assert keys(restored.start()) == keys(member) and b"imported 0" in keys(member)
 
+    member.stop()
+    (member.data_dir / "member/history").unlink()
+    abandoned = lines(url)[0]
+    ask(member.start(), "KV.Put", key=b"last")
+    backed_up(member)
+    assert lines(url)[0] == abandoned and len(lines(url)) == 3
+
 
 def test_the_list_of_changes_tells_of_a_gap(backing_up, url):
     member = backing_up("--snapshot-count", "5")

@@ -188,6 +188,8 @@ package struct Shipper {
         var mayBeOurs = false
         for end in survey.ends.reversed()
         where end.line.opening.clusterID == clusterID && end.line.opening.suffix == suffix {
+            // Its log would continue the lines from before the fork too, and its store may not.
+            if end.head.map(continuation.hasForgottenFork) == true { break }
             guard let head = end.head, end.logFiles < pace.unmergedFiles else { continue }
             switch continuation.verdict(on: head) {
             case .continues:
@@ -224,7 +226,10 @@ package struct Shipper {
         strandedSince = since
         // Before the first request no other member could continue the line, and the next leader would begin a second.
         let isEarly = !status.isAlone && !continuation.hasRecentRequest
-        guard survey.startedAt - since >= Int64(turns + (isEarly ? 1 : 0)) * pace.patience,
+        // A follower that has started with another file gives up its fork once its store is found equal to the leader's.
+        let mayRejoin = !status.isLeader && furthest == nil && continuation.forcedFork(from: own) != nil
+        guard
+            survey.startedAt - since >= Int64(turns + (isEarly ? 1 : 0)) * pace.patience + (mayRejoin ? pace.round : 0),
             survey.next <= BackupLine.largestNumber
         else {
             self.survey = nil
