@@ -308,3 +308,20 @@ def test_the_directory_around_it_need_not_be_synchronisable(member_with, directo
         assert (directory / "mounted/member/snap/db").exists()
     finally:
         os.close(descriptor)
+
+
+@pytest.mark.ours_only
+def test_the_right_database_can_be_put_back(member_with, directory):
+    """After a start with an earlier one."""
+    member = member_with()
+    database = member.data_dir / "member/snap/db"
+    for name in ("earlier", "right"):
+        with closing(Client(member.start().endpoint)) as client:
+            call(client, "KV.Put", key=name.encode())
+        member.stop()
+        shutil.copy(database, directory / name)
+    for name in ("earlier", "right"):
+        shutil.copy(directory / name, database)
+        with closing(Client(member.start().endpoint)) as client:
+            assert call(client, "KV.Range", key=b"\0", range_end=b"\0").count == 2
+        member.stop()

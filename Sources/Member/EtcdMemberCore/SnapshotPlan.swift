@@ -37,14 +37,6 @@ extension MemberCore {
     /// or ``needsSnapshot`` is true.
     package func isSnapshotDue(count: UInt64) -> Bool {
         appliedIndex - snapshotIndex > count || bytesSinceSnapshot > settings.snapshotBytes || needsSnapshot
-            || replaysFork
-    }
-
-    /// Whether a start would replay entries from before a fork. If the member lost its history, a backup would take those for proof
-    /// that the store continues the abandoned timeline.
-    private var replaysFork: Bool {
-        guard let fork = history.record.lineage.forcing?.index else { return false }
-        return snapshotIndex <= fork && appliedIndex > fork && hasAppliedInTerm
     }
 
     /// A snapshot with the part of the state at the applied index that is not in the backend.

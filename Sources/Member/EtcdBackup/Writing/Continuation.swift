@@ -33,6 +33,13 @@ struct Continuation {
         head.history.map { $0.forcing == history.forcing && history.includes($0) } ?? false
     }
 
+    /// Whether the member has applied entries of `head` from after a fork that it does not know of, as when it has lost its history.
+    func hasForgottenFork(of head: BackupHeader) -> Bool {
+        let own = history
+        guard let theirs = head.history, let forcing = theirs.forcing, forcing != own.forcing else { return false }
+        return theirs.terms.last?.first ?? 0 > forcing.index && own.includes(theirs)
+    }
+
     /// The same entries make another state from another beginning.
     private func hasOrigin(of head: BackupHeader) -> Bool {
         let own = history

@@ -188,6 +188,8 @@ package struct Shipper {
         var mayBeOurs = false
         for end in survey.ends.reversed()
         where end.line.opening.clusterID == clusterID && end.line.opening.suffix == suffix {
+            // Its log would continue the lines from before the fork too, and its store may not.
+            if end.head.map(continuation.hasForgottenFork) == true { break }
             guard let head = end.head, end.logFiles < pace.unmergedFiles else { continue }
             switch continuation.verdict(on: head) {
             case .continues:
