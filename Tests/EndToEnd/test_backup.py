@@ -589,7 +589,9 @@ def test_a_member_with_wrong_keys_saves_no_base(cluster_with, url, directory):
     cluster.move_leader(right)
     right.put("c", "1")
     backed_up(right)
-    succeeds("backup", "restore", url, "--data-dir", directory / "restored")
+    # The wrong member started with another file than it left, so its timeline is another history.
+    assert "timeline 1" in (refused := utl("backup", "restore", url, "--dry-run").stderr) and "no base snapshot" in refused
+    succeeds("backup", "restore", url, "--timeline=2", "--data-dir", directory / "restored")
     assert VALUE in (directory / "restored/member/snap/db").read_bytes()
 
 
