@@ -37,33 +37,48 @@ extension EmbeddingTests {
         }
     }
 
-    private func damage(_ configuration: EtcdMember.Configuration) throws {
-        let path = "\(configuration.dataDirectory)/member/snap/db"
-        let file = try #require(FileHandle(forUpdatingAtPath: path))
+    private func database(of configuration: EtcdMember.Configuration) throws -> FileHandle {
+        try #require(FileHandle(forUpdatingAtPath: "\(configuration.dataDirectory)/member/snap/db"))
+    }
+
+    private func damage(_ file: FileHandle) throws {
         let size = try file.seekToEnd()
         try file.seek(toOffset: 0)
         try file.write(contentsOf: Data(repeating: 7, count: Int(size)))
-        try file.close()
     }
 
-    private func waitUntilExists(_ name: String, of configuration: EtcdMember.Configuration) async throws {
+    private func waitUntilExists(
+        _ name: String, of configuration: EtcdMember.Configuration, meanwhile: () throws -> Void = {}
+    ) async throws {
         while !FileManager.default.fileExists(atPath: "\(configuration.dataDirectory)/member/\(name)") {
-            try await Task.sleep(for: .milliseconds(10))
+            try #require(!Task.isCancelled, "there is no \(name)")
+            try meanwhile()
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+    }
+
+    /// On a busy machine a start or a repair outlasts the timeout of one call.
+    private func waitUntilServing(_ member: EtcdMember) async throws {
+        while (try? await member.client.get("greeting")) == nil {
+            try #require(!Task.isCancelled, "the member does not serve its key")
         }
     }
 
     @Test(.timeLimit(.minutes(1))) func aDamagedMemberIsRepairedAndItsClientGoesOn() async throws {
         try await withStoppedCluster { configurations in
-            try damage(configurations[0])
+            try damage(database(of: configurations[0]))
             var configurations = configurations
             configurations[0].flags["scrub-interval"] = "200ms"
             try await running(configurations) { members in
                 let etcd = members[0].client
+                try await waitUntilServing(members[0])
                 let pair = try await etcd.get("greeting")
                 #expect(pair?.value == "hello")
                 let changes = try await etcd.watch("later")
-                try damage(configurations[0])
-                try await waitUntilExists("snap/db.damaged.2", of: configurations[0])
+                // All of this store is in one page, so a commit that is under way undoes the damage.
+                let file = try database(of: configurations[0])
+                try await waitUntilExists("snap/db.damaged.2", of: configurations[0]) { try damage(file) }
+                try await waitUntilServing(members[0])
                 try await etcd.put("later", "still here")
                 let change = try await changes.first { _ in true }
                 #expect(change?.value == "still here")
@@ -75,11 +90,12 @@ extension EmbeddingTests {
     func aMemberThatWaitsForItsClusterCanBeCancelled(isDamaged: Bool) async throws {
         try await withStoppedCluster { configurations in
             let alone = configurations[0]
-            if isDamaged { try damage(alone) }
+            if isDamaged { try damage(database(of: alone)) }
             // A start makes this file anew, and a repair leaves its mark.
             try FileManager.default.removeItem(atPath: "\(alone.dataDirectory)/member/checksums")
             try await running([alone]) { _ in try await waitUntilExists(isDamaged ? "repair" : "checksums", of: alone) }
             try await running(configurations) { members in
+                try await waitUntilServing(members[0])
                 let pair = try await members[0].client.get("greeting")
                 #expect(pair?.value == "hello")
             }
