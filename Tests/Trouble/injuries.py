@@ -5,7 +5,8 @@
 
 No client may get a wrong byte or miss an acknowledged write. After each injury the member must list all keys, hash like the
 others and send a snapshot again, by itself. Only a member whose log is ruined, or which has nobody of its kind to be repaired
-from, is put through `etcdctl member replace`. Genuine members are never injured, and must come to no harm.
+from, is put through `etcdctl member replace`. An older copy of `db` may have keys of which a compaction has left no trace; only
+then may a member wait for `etcdutl decide`. Genuine members are never injured, and must come to no harm.
 Exits with 1 at the first violation, and then keeps the members' directories and logs.
 """
 
@@ -44,6 +45,7 @@ WEIGHTS = {"db": 80, "wal": 4, "snap": 3}
 OTHER_WEIGHT = 8
 LOG_FILES = ("wal", "snap")
 REPAIRING = "repairing this member from its cluster"
+WAITING = "this member waits for a decision"
 # How long a member beside genuine ones may try to repair itself before it is replaced.
 MIXED_SECONDS = 2.0
 # A stop during a compaction saves no index, so the member is started and stopped again.
@@ -167,7 +169,7 @@ class Run:
         where = WOUNDS[wound][1](target)
         print(f"{number:4} {member.name} {state}, {kind}: {wound} {where}"[:110], end=": ", flush=True)
         began = time.monotonic()
-        outcome = self.recover(member, kind, is_running=state == "running")
+        outcome = self.recover(member, kind, is_running=state == "running", may_wait=(kind, wound) == ("db", "older copy"))
         print(f"{outcome} after {time.monotonic() - began:.1f} s", flush=True)
         self.outcomes[kind, outcome] += 1
         if outcome == "repaired":
@@ -176,7 +178,8 @@ class Run:
         for path in member.data_dir.glob("member/snap/*damaged*"):
             path.unlink()
 
-    def recover(self, member: ClusterMember, kind: str, is_running: bool) -> str:
+    def recover(self, member: ClusterMember, kind: str, is_running: bool, may_wait: bool) -> str:
+        waits = member.log().count(WAITING) if is_running else 0
         repairs = member.log().count(REPAIRING) if is_running else 0
         if is_running:
             member.process.send_signal(signal.SIGCONT)
@@ -190,10 +193,13 @@ class Run:
                 # A log that has lost its end looks whole, and Raft cannot survive a vote that rests on it.
                 self.cluster.leader()
             member.launch()
-        began, is_well = time.monotonic(), False
+        began, is_well, is_decided = time.monotonic(), False, False
 
         def is_over() -> bool:
-            nonlocal is_well
+            nonlocal is_well, is_decided
+            if may_wait and not is_decided and member.log().count(WAITING) > waits:
+                command = [settings.ETCDUTL_UNDER_TEST, "decide", "--give-way", str(member.data_dir)]
+                is_decided = subprocess.run(command, check=False, capture_output=True).returncode == 0
             is_well = member.is_running and self.is_well(member)
             is_alone = len(self.ours) == 1 and time.monotonic() - began > MIXED_SECONDS
             return is_well or not member.is_running or (is_alone and member.log().count(REPAIRING) > repairs)
@@ -203,6 +209,8 @@ class Run:
             # It learns its lineage again by its second comparison, of the whole store. Until then it is still injured.
             name, url = "swift_etcd_hash_comparisons_total", f"http://{member.endpoint}"
             self.wait(lambda: metrics.scrape(url)[name].value(result="agreed") > 2, f"{member} to learn its lineage", member)
+        if is_well and is_decided:
+            return "decided"
         if is_well:
             return "repaired" if member.log().count(REPAIRING) > repairs else "unharmed"
         if kind not in LOG_FILES and len(self.ours) > 1:
