@@ -4,6 +4,7 @@ import EtcdBucket
 import EtcdObjectStore
 import EtcdZstd
 import Glibc
+import Synchronization
 
 /// zstd, and then age if there is a key.
 private struct StandardCodec: BackupCodec {
@@ -35,6 +36,8 @@ private final class EncoderChain: ByteEncoder {
 extension BackupArchive {
     /// Room for hundreds of keys with their comments.
     private static let keyFileLimit = 64 << 10
+    /// By path. A pipe can be read only once, and a backup may be opened again.
+    private static let pipedKeys = Mutex<[String: AgeKeys]>([:])
 
     /// The backup at `url`. This reads `keyFile`, unless that is empty, and does not touch the store.
     /// - Parameter spared: paths whose disks the backup must not fill.
@@ -72,6 +75,7 @@ extension BackupArchive {
     package static func isUncreated(url: String) -> Bool { (try? ObjectStoreURL(url))?.isUncreated ?? false }
 
     private static func keys(in path: String) throws(BackupError) -> AgeKeys {
+        if let keys = pipedKeys.withLock({ $0[path] }) { return keys }
         do {
             // In order and without a length, since it may be a pipe.
             guard let file = fopen(path, "re") else { throw BackupError.refused(String(cString: strerror(errno))) }
@@ -86,6 +90,7 @@ extension BackupArchive {
                 throw BackupError.refused(
                     "it has no secret key, which is needed to read the backup and to merge its files")
             }
+            if ftell(file) < 0 { pipedKeys.withLock { $0[path] = keys } }
             return keys
         } catch {
             throw .refused("cannot use the key file \(path): \(error)")

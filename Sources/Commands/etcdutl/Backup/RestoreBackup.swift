@@ -98,7 +98,12 @@ struct RestoreBackup {
             invocation[Self.follow]
             ? BackupArchive(store: try CancellableStore(plain.store), codec: plain.codec)
             : plain.patient(seconds: isStandby ? Self.takeoverPatience : nil) { complain("warning: \($0)") }
-        let configuration = try SnapshotFile.configuration(invocation, path)
+        var configuration = try SnapshotFile.configuration(invocation, path)
+        // The usual place is moved there with the rest of `member`.
+        let places = [configuration.walDirectory, MemberPaths(data: configuration.dataDirectory, wal: "").wal].map {
+            ($0.hasPrefix("/"), $0.split(separator: "/").filter { $0 != "." })
+        }
+        if places[0] == places[1] { configuration.walDirectory = "" }
         member = RestoredMember(configuration)
         for host in URLComparison.namesToResolve(
             try configuration.ownInitialPeerURLs(), configuration.initialAdvertisePeerURLs)
