@@ -728,6 +728,25 @@ def test_a_database_from_elsewhere_begins_another_history(backing_up, member_wit
     backed_up(member)
     assert lines(url)[0] == abandoned and len(lines(url)) == 3
 
+    # Nor is the first timeline continued when nothing in the store tells of the fork.
+    member.stop()
+    (member.data_dir / "member/history").unlink()
+    for number in (2, 3):
+        succeeds("backup", "delete", url, f"--timeline={number}")
+    ask(member.start(), "KV.Put", key=b"very last")
+    backed_up(member)
+    assert lines(url)[0] == abandoned and "choose one with --timeline" in utl("backup", "restore", url, "--dry-run").stderr
+
+
+@pytest.mark.parametrize("place", ("{data}/member/wal", "{data}//member/wal/", "{data}/wal", "{data}-wal"))
+def test_a_restore_puts_the_log_where_it_is_told(backing_up, member_with, url, place):
+    member, restored = backing_up(), member_with(name="restored")
+    ask(member, "KV.Put", key=b"a")
+    backed_up(member)
+    log = place.format(data=restored.data_dir)
+    succeeds("backup", "restore", url, "--data-dir", restored.data_dir, "--wal-dir", log)
+    assert list(Path(log).glob("*.wal")) and keys(restored.start("--wal-dir", log)) == keys(member)
+
 
 def test_the_list_of_changes_tells_of_a_gap(backing_up, url):
     member = backing_up("--snapshot-count", "5")

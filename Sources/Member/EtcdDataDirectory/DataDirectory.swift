@@ -154,7 +154,7 @@ package struct DataDirectory {
         if isNew {
             try explaining("cannot clear \(paths.member)") {
                 try DirectoryMark.removeAll(paths, on: disk)
-                try historyFile.remove()
+                try historyFile.begin()
             }
         }
         var restored: RestoredLog
@@ -211,8 +211,12 @@ package struct DataDirectory {
         let isForced = configuration.forcesNewCluster && !isNew
         if isForced { (history.opponents, history.isChosen) = ([], backend.consistentIndex > 0) }
         // Another file begins another history too. If the leader's store turns out to be the same, the member takes its lineage.
-        if isForced || meetsOtherFile {
-            history.lineage.forcing = forcing
+        // So may have an unrecorded past, and a lone member has nobody to ask.
+        let mayHaveForked = history.isUnrecorded && restored.members.voters == [restored.memberID]
+        history.isUnrecorded = false
+        if isForced || meetsOtherFile || mayHaveForked {
+            let place = isForced || meetsOtherFile ? forcing.index : history.lineage.forcing?.index ?? 0
+            history.lineage.forcing = Lineage.Forcing(id: forcing.id, index: place)
             try explaining("cannot record the new history in \(paths.member)") {
                 // A member with a full disk must start, to get its space back. The record is saved again with its next change.
                 do { try historyFile.write(history) } catch let error as DiskError where error.isOutOfSpace { return }

@@ -30,6 +30,8 @@ package struct SnapshotIntake {
     }
 
     private var state = State.idle
+    /// The index of the last snapshot that was compared.
+    private var compared: UInt64 = 0
 
     package init() {}
 
@@ -40,9 +42,10 @@ package struct SnapshotIntake {
         return message.type != .snapshot
     }
 
-    /// The snapshot to compare now, if one has arrived.
-    package mutating func begin() -> Message? {
-        guard case .arrived(let message) = state else { return nil }
+    /// The snapshot to compare now, if one has arrived. It waits for the installation of the one before, whose store and lineage are
+    /// the member's from then on.
+    package mutating func begin(applied: UInt64, committed: UInt64) -> Message? {
+        guard case .arrived(let message) = state, applied >= min(compared, committed) else { return nil }
         state = .comparing(message)
         return message
     }
@@ -50,7 +53,7 @@ package struct SnapshotIntake {
     /// Returns the snapshot that was compared.
     package mutating func finish() -> Message {
         guard case .comparing(let message) = state else { invariantFailure("no snapshot is being compared") }
-        state = .idle
+        (state, compared) = (.idle, message.snapshot?.metadata.index ?? 0)
         return message
     }
 }

@@ -269,11 +269,17 @@ import Testing
         let index = scene.late.core.snapshotIndex
         try scene.late.stop()
         let file = HistoryFile(beside: "data/member/snap", on: scene.late.disk)
-        try file.write(HistoryRecord(Lineage(origin: Lineage.empty)))
-        try file.expect(Lineage(origin: 7, through: isOfThatSnapshot ? index : index - 1))
+        let sent = Lineage(origin: 7, through: isOfThatSnapshot ? index : index - 1)
+        try file.expect(sent, after: HistoryRecord(Lineage(origin: Lineage.empty)))
         try scene.late.reopen()
         let record = scene.late.core.history.record
         #expect(record.lineage.origin == (isOfThatSnapshot ? 7 : nil) && !record.isConfirmed)
+
+        // It ends again when the next snapshot has arrived.
+        try scene.late.stop()
+        try file.expect(Lineage(origin: 7, through: index + 10), after: record)
+        try scene.late.reopen()
+        #expect(scene.late.core.history.record.lineage == record.lineage)
     }
 
     @Test func aDatabaseThatIsNotThereOrTooOldStopsTheMember() throws {

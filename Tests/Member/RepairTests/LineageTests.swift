@@ -37,11 +37,29 @@ extension Lineage {
         (Lineage(".ab", chosen: 7), Lineage(".a", chosen: 8), .unknown),
         (Lineage(".ab", chosen: 7), Lineage(".a", chosen: 7), .continues),
         (Lineage(".ab"), Lineage(".a", origin: nil), .unknown),
+        // A snapshot without a lineage has brought writes that the member cannot name.
+        (Lineage(".abcd"), Lineage(".a").at(4), .unknown),
         // A member that joins has nothing to lose.
         (Lineage(".ab", origin: 7), Lineage(""), .continues),
     ])
     func aStoreContinuesOnlyItsOwnHistory(store: Lineage, member: Lineage, expected: Lineage.Relation) {
         #expect(store.relation(to: member) == expected)
+    }
+
+    @Test func aSnapshotIsComparedOnlyAfterTheOneBeforeIsInstalled() {
+        var intake = SnapshotIntake()
+        var message = Message(type: .snapshot)
+        message.snapshot = Snapshot()
+        message.snapshot?.metadata.index = 20
+        _ = intake.passes(message)
+        #expect(intake.begin(applied: 3, committed: 5) == message)
+        _ = intake.finish()
+        _ = intake.passes(message)
+        #expect(intake.begin(applied: 5, committed: 20) == nil)
+        #expect(intake.begin(applied: 20, committed: 25) == message)
+        _ = intake.finish()
+        _ = intake.passes(message)
+        #expect(intake.begin(applied: 5, committed: 5) == message, "Raft has ignored the one before")
     }
 
     @Test func aMemberThatHasMissedTooManyElectionsIsNotContinued() {

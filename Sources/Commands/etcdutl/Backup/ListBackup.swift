@@ -59,7 +59,7 @@ enum ListBackup {
             } else if let fork = opening.parent,
                 let source = catalog.lines.first(where: { $0.line.opening.lineID == fork.lineID }),
                 source.line.opening.clusterID != opening.clusterID
-                    || source.line.opening.history?.forcing != opening.history?.forcing
+                    || !BackupHeader.haveOneForcing(source.line.opening.history, opening.history)
             {
                 let how = source.line.opening.clusterID == opening.clusterID ? "forced" : "restored"
                 note = "\(how) from timeline \(source.line.number) at index \(fork.index)"

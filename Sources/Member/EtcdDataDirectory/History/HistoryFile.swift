@@ -30,6 +30,8 @@ package struct HistoryRecord: Equatable, Sendable {
     package var isRewritten = false
     /// Whether the store need not be what the log makes: it was disputed, put in the place of another, or made a new cluster.
     package var isChosen = false
+    /// Whether the member had no intact file, so that its log is all that tells of its past. Its next start takes note of that.
+    var isUnrecorded = false
     /// A fingerprint of the store, from an orderly stop until the next start.
     var leftStore: UInt64?
 
@@ -42,8 +44,8 @@ package struct HistoryRecord: Equatable, Sendable {
 /// The file `member/history`: a ``HistoryRecord`` as of the last snapshot or later. The WAL has the rest.
 ///
 /// It is a protobuf message with the lineage in field 1, the opponents in 2, the confirmed revision in 3, whether `db` was
-/// exchanged in 4, chosen in 5 and rewritten in 6, the fingerprint in 7, whether the opponents differ beyond keys in 8, and then
-/// its CRC-32C in four bytes, little-endian.
+/// exchanged in 4, chosen in 5 and rewritten in 6, the fingerprint in 7, whether the opponents differ beyond keys in 8, whether
+/// the past is unrecorded in 9, and then its CRC-32C in four bytes, little-endian.
 package struct HistoryFile: Sendable {
     private let disk: any Disk
     private let member: String
@@ -63,7 +65,9 @@ package struct HistoryFile: Sendable {
     }
 
     /// A leader's snapshot is about to be recorded. One of etcd has no lineage.
-    package func expect(_ lineage: Lineage?) throws(DiskError) {
+    /// - Parameter record: the member's own, which may so far be known from the last snapshot's file alone.
+    package func expect(_ lineage: Lineage?, after record: HistoryRecord) throws(DiskError) {
+        try write(record)
         try incoming.remove()
         if let lineage { try incoming.write(Self.encoded(HistoryRecord(lineage))) }
     }
@@ -86,7 +90,7 @@ package struct HistoryFile: Sendable {
             var confirmed: Int64?
             var left: UInt64?
             var (isExchanged, isChosen, isRewritten) = (false, false, false)
-            var differsBeyondKeys = false
+            var (differsBeyondKeys, isUnrecorded) = (false, false)
             var reader = WireReader(body)
             while let tag = try reader.next() {
                 switch tag.field {
@@ -98,11 +102,13 @@ package struct HistoryFile: Sendable {
                 case 6: isRewritten = try reader.bool(tag)
                 case 7: left = try reader.varint(tag)
                 case 8: differsBeyondKeys = try reader.bool(tag)
+                case 9: isUnrecorded = try reader.bool(tag)
                 default: try reader.skip(tag)
                 }
             }
             var record = lineage.map(HistoryRecord.init)
             record?.leftStore = left
+            record?.isUnrecorded = isUnrecorded
             record?.differsBeyondKeys = differsBeyondKeys
             record?.isChosen = isChosen
             record?.isRewritten = isRewritten
@@ -128,6 +134,7 @@ package struct HistoryFile: Sendable {
         writer.bool(6, record.isRewritten)
         if let left = record.leftStore { writer.alwaysVarint(7, left) }
         writer.bool(8, record.differsBeyondKeys && !record.opponents.isEmpty)
+        writer.bool(9, record.isUnrecorded)
         return sealed(writer.bytes)
     }
 
@@ -137,16 +144,18 @@ package struct HistoryFile: Sendable {
         body + withUnsafeBytes(of: CRC32C.update(0, body).littleEndian, Array.init)
     }
 
-    func remove() throws(DiskError) {
-        try incoming.remove()
-        try unconfirmed.remove()
-        try file.remove()
+    /// For a member that begins without a log. Its lineage is read from that until its first snapshot.
+    func begin() throws(DiskError) {
+        var record = HistoryRecord(Lineage(origin: nil))
+        record.confirmedRevision = 0
+        try expect(nil, after: record)
     }
 
-    /// A member has no file before its first snapshot, unless something has happened to its store.
+    /// The directories of etcd and of earlier releases have no file.
     private var stored: HistoryRecord {
         if let record = read() { return record }
         var record = HistoryRecord(Lineage(origin: nil))
+        record.isUnrecorded = true
         if !file.exists { record.confirmedRevision = 0 }
         return record
     }

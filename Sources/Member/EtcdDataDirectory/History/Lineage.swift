@@ -18,10 +18,11 @@ package struct Lineage: Codable, Equatable, Sendable {
         package var fingerprint: UInt32
     }
 
-    /// A start with `--force-new-cluster`, or with a `db` from elsewhere. It may leave no trace in the log.
+    /// A start with `--force-new-cluster`, with a `db` from elsewhere, or with a past that may hide either. It may leave no trace in
+    /// the log.
     package struct Forcing: Codable, Equatable, Sendable {
         package var id: UInt64
-        /// The last entry from before it.
+        /// The last entry from before it; 0 if that is not known.
         package var index: UInt64
     }
 
@@ -130,6 +131,8 @@ package struct Lineage: Codable, Equatable, Sendable {
         if forks(from: earlier) { return .otherLog }
         if earlier.holdsNothing { return .continues }
         guard origin != nil, origin == earlier.origin else { return contradicts(earlier) ? .otherOrigin : .unknown }
+        // A member that does not know its last write cannot be shown to get it back.
+        guard earlier.lastUnseen <= earlier.terms.last?.last ?? 0 else { return .unknown }
         // Terms between the first ones and the next here may be forgotten. The newest must be here in any case.
         let oldest = terms.dropFirst(Self.firstTerms).first?.number ?? .max
         let needed = earlier.terms.filter { $0.number >= oldest || $0 == earlier.terms.last }

@@ -19,8 +19,8 @@ package final class BackendWork {
         case commit(CommitJob, SnapshotPlan?)
         /// Preallocates the log's next segment, so that no write waits for it.
         case prepareSegment(WriteAheadLog)
-        /// Compares the database that came with a leader's snapshot with the member's own.
-        case compareSnapshot(index: UInt64, Lineage?, with: BackendView?, SnapshotIntake.Demand)
+        /// Notes the lineage of a leader's snapshot, and compares the database that came with it with the member's own.
+        case compareSnapshot(index: UInt64, Lineage?, after: HistoryRecord, with: BackendView?, SnapshotIntake.Demand)
         /// Opens the state machine from a leader's snapshot.
         case restore(MemberLoop.Restoration)
         /// Removes the databases that came with leaders' snapshots older than this index.
@@ -114,8 +114,13 @@ package final class BackendWork {
                 reached(.savedSnapshot)
             }
             tell(.committed(job, snapshot))
-        case .compareSnapshot(let index, let lineage, let own, let demand):
-            do { try history.expect(lineage) } catch { reached(.postponed(.history, error)) }
+        case .compareSnapshot(let index, let lineage, let record, let own, let demand):
+            do {
+                try history.expect(lineage, after: record)
+            } catch {
+                reached(.postponed(.history, error))
+                return tell(.snapshotCompared(.unreadable))
+            }
             guard let own else { return tell(.snapshotCompared(.continues)) }
             do {
                 let successor = try Successor(at: snapshots.databasePath(index: index), on: disk)

@@ -51,13 +51,14 @@ extension MemberCore {
 
     /// The order to compare a snapshot that has arrived. A store that has never had a key is not compared.
     func beginSnapshotComparison() -> BackendWork.Order? {
-        guard let message = snapshotIntake.begin() else { return nil }
+        guard let message = snapshotIntake.begin(applied: appliedIndex, committed: committedIndex) else { return nil }
         guard let index = indexToRestore(message) else {
             finishSnapshotComparison(.continues)
             return nil
         }
         let own = applier.store.currentRevision > 1 ? applier.backend.view() : nil
-        return .compareSnapshot(index: index, SnapshotLabel(message)?.lineage, with: own, history.demand(on: message))
+        let lineage = SnapshotLabel(message)?.lineage
+        return .compareSnapshot(index: index, lineage, after: history.record, with: own, history.demand(on: message))
     }
 
     func finishSnapshotComparison(_ finding: SnapshotIntake.Finding) {
