@@ -182,6 +182,7 @@ package struct DataDirectory {
         }
         try explaining("cannot clear \(paths.snapshots)") {
             _ = try snapshots.removeDatabases(below: restored.snapshot.metadata.index)
+            try snapshots.removeDatabasesWithoutSnapshot()
         }
         // Only now, so that a leftover of an earlier attempt does not take the space.
         let isDefragmented = try explaining("cannot defragment the database \(paths.database)") {
@@ -212,7 +213,7 @@ package struct DataDirectory {
         if isForced { (history.opponents, history.isChosen) = ([], backend.consistentIndex > 0) }
         // Another file begins another history too. If the leader's store turns out to be the same, the member takes its lineage.
         // So may have an unrecorded past, and a lone member has nobody to ask.
-        let mayHaveForked = history.isUnrecorded && restored.members.voters == [restored.memberID]
+        let mayHaveForked = history.isUnrecorded && restored.members == ([restored.memberID], [])
         history.isUnrecorded = false
         if isForced || meetsOtherFile || mayHaveForked {
             let place = isForced || meetsOtherFile ? forcing.index : history.lineage.forcing?.index ?? 0

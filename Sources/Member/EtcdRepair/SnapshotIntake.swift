@@ -32,11 +32,14 @@ package struct SnapshotIntake {
     private var state = State.idle
     /// The index of the last snapshot that was compared.
     private var compared: UInt64 = 0
+    /// The indexes of the snapshots whose databases may be on the disk.
+    private var files: Set<UInt64> = []
 
     package init() {}
 
     /// Whether Raft gets `message` now. Appends are dropped meanwhile, since a rejection would make the leader send another snapshot.
     package mutating func passes(_ message: Message) -> Bool {
+        if message.type == .snapshot { files.insert(message.snapshotIndex) }
         guard case .idle = state else { return message.type != .append && message.type != .snapshot }
         if message.type == .snapshot { state = .arrived(message) }
         return message.type != .snapshot
@@ -45,7 +48,7 @@ package struct SnapshotIntake {
     /// The snapshot to compare now, if one has arrived. It waits for the installation of the one before, whose store and lineage are
     /// the member's from then on.
     package mutating func begin(applied: UInt64, committed: UInt64) -> Message? {
-        guard case .arrived(let message) = state, applied >= min(compared, committed) else { return nil }
+        guard case .arrived(let message) = state, !isInstalling(applied, committed) else { return nil }
         state = .comparing(message)
         return message
     }
@@ -53,9 +56,29 @@ package struct SnapshotIntake {
     /// Returns the snapshot that was compared.
     package mutating func finish() -> Message {
         guard case .comparing(let message) = state else { invariantFailure("no snapshot is being compared") }
-        (state, compared) = (.idle, message.snapshot?.metadata.index ?? 0)
+        (state, compared) = (.idle, message.snapshotIndex)
         return message
     }
+
+    /// The indexes of the databases that nothing waits for any more. One that was dropped takes the room that the next needs.
+    package mutating func takeUnneeded(applied: UInt64, committed: UInt64) -> [UInt64] {
+        guard !files.isEmpty else { return [] }
+        var needed: Set = isInstalling(applied, committed) ? [compared] : []
+        switch state {
+        case .arrived(let message), .comparing(let message): needed.insert(message.snapshotIndex)
+        case .idle: break
+        }
+        defer { files.formIntersection(needed) }
+        return files.subtracting(needed).sorted()
+    }
+
+    private func isInstalling(_ applied: UInt64, _ committed: UInt64) -> Bool {
+        applied < compared && compared <= committed
+    }
+}
+
+extension Message {
+    fileprivate var snapshotIndex: UInt64 { snapshot?.metadata.index ?? 0 }
 }
 
 extension SnapshotIntake.Demand {

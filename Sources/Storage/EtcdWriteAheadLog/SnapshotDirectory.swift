@@ -151,6 +151,14 @@ public struct SnapshotDirectory: Sendable {
         return removed
     }
 
+    /// Removes the Bolt files whose snapshots were never saved, so that no start can need them.
+    package func removeDatabasesWithoutSnapshot() throws(SnapshotError) {
+        let saved = Set(try names().compactMap { SnapshotName($0)?.index })
+        for name in try databaseNames() where Self.databaseIndex(name).map(saved.contains) == false {
+            try onSnapshotDisk { () throws(DiskError) in try disk.remove("\(path)/\(name)") }
+        }
+    }
+
     /// The names of snapshot files, oldest first: by term, then by index, as their digits sort.
     private func names() throws(SnapshotError) -> [String] {
         try list().filter { SnapshotName($0) != nil }

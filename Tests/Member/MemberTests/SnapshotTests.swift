@@ -282,6 +282,15 @@ import Testing
         #expect(scene.late.core.history.record.lineage == record.lineage)
     }
 
+    @Test func aStartRemovesADatabaseWhoseSnapshotWasNeverSaved() throws {
+        let late = try Scene().late
+        let path = late.opened.snapshots.databasePath(index: 1_000)
+        try late.stop()
+        try late.disk.open(path, .create).close()
+        try late.reopen()
+        #expect(!late.disk.exists(path))
+    }
+
     @Test func aDatabaseThatIsNotThereOrTooOldStopsTheMember() throws {
         for isMissing in [true, false] {
             var scene = try Scene()

@@ -62,6 +62,29 @@ extension Lineage {
         #expect(intake.begin(applied: 5, committed: 5) == message, "Raft has ignored the one before")
     }
 
+    @Test func aSnapshotsDatabaseStaysOnlyWhileItIsNeeded() {
+        var intake = SnapshotIntake()
+        func arrives(_ index: UInt64) {
+            var message = Message(type: .snapshot)
+            message.snapshot = Snapshot()
+            message.snapshot?.metadata.index = index
+            _ = intake.passes(message)
+        }
+        arrives(20)
+        _ = intake.begin(applied: 5, committed: 5)
+        arrives(20)
+        arrives(21)
+        #expect(intake.takeUnneeded(applied: 5, committed: 5) == [21], "it came during a comparison")
+        _ = intake.finish()
+        #expect(intake.takeUnneeded(applied: 5, committed: 5) == [20], "Raft has ignored it")
+        arrives(22)
+        _ = intake.begin(applied: 5, committed: 5)
+        _ = intake.finish()
+        arrives(30)
+        #expect(intake.takeUnneeded(applied: 5, committed: 22) == [], "one is being installed, and one waits")
+        #expect(intake.takeUnneeded(applied: 22, committed: 22) == [22])
+    }
+
     @Test func aMemberThatHasMissedTooManyElectionsIsNotContinued() {
         let log = { (terms: Int) in Lineage(Array(repeating: ".a", count: terms).joined(separator: " ")) }
         #expect(log(Lineage.maximumTerms + 1).relation(to: log(4)) == .continues)

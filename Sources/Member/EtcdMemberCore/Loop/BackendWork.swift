@@ -25,6 +25,8 @@ package final class BackendWork {
         case restore(MemberLoop.Restoration)
         /// Removes the databases that came with leaders' snapshots older than this index.
         case removeSentDatabases(below: UInt64)
+        /// Removes that of a snapshot which was not installed.
+        case removeSentDatabase(index: UInt64)
         /// Defragments between the orders that follow.
         case defragment(Defragmentation)
         case saveAutopilot(AutopilotRecord)
@@ -115,6 +117,8 @@ package final class BackendWork {
             }
             tell(.committed(job, snapshot))
         case .compareSnapshot(let index, let lineage, let record, let own, let demand):
+            // It was removed if it had the name of one that was dropped.
+            guard disk.exists(snapshots.databasePath(index: index)) else { return tell(.snapshotCompared(.unreadable)) }
             do {
                 try history.expect(lineage, after: record)
             } catch {
@@ -138,6 +142,12 @@ package final class BackendWork {
             tell(.restored(state))
         case .removeSentDatabases(let index):
             removing(reached) { try snapshots.removeDatabases(below: index) }
+        case .removeSentDatabase(let index):
+            removing(reached) {
+                let paths = [snapshots.databasePath(index: index)].filter(disk.exists)
+                try paths.forEach(disk.remove)
+                return paths
+            }
         case .saveAutopilot(let record):
             let file = AutopilotFile(beside: snapshots.path, on: disk)
             do { try file.write(record) } catch { reached(.postponed(.autopilot, error)) }

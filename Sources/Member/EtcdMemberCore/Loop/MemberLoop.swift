@@ -270,6 +270,9 @@ package final class MemberLoop {
             publication.proposeIfDue(core, now: now)
             pending.asksVersions = versions.question(core, now: now)
         }
+        for index in core.snapshotIntake.takeUnneeded(applied: core.appliedIndex, committed: core.committedIndex) {
+            pending.backendWork.append(.removeSentDatabase(index: index))
+        }
         if let order = core.beginSnapshotComparison() { pending.backendWork.append(order) }
         noteTerm()
         requests.admit(core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, pace: pace, &pending.answers)
