@@ -738,6 +738,22 @@ def test_a_database_from_elsewhere_begins_another_history(backing_up, member_wit
     assert lines(url)[0] == abandoned and "choose one with --timeline" in utl("backup", "restore", url, "--dry-run").stderr
 
 
+def test_a_member_that_joins_and_leads_at_once_continues_a_history_that_the_log_does_not_show(url, directory):
+    with closing(Cluster(directory / "cluster", ["ours"], backup_url=url).start()) as cluster:
+        [founder] = cluster.members
+        backed_up(founder)
+        founder.stop()
+        (founder.data_dir / "member/history").unlink()
+        founder.start().put("a")
+        backed_up(founder)
+        forks = succeeds("backup", "list", url).count("another history")
+        joiner = cluster.add("ours")
+        cluster.move_leader(joiner)
+        joiner.put("b")
+        backed_up(joiner)
+        assert succeeds("backup", "list", url).count("another history") == forks == 1
+
+
 @pytest.mark.parametrize("place", ("{data}/member/wal", "{data}//member/wal/", "{data}/wal", "{data}-wal"))
 def test_a_restore_puts_the_log_where_it_is_told(backing_up, member_with, url, place):
     member, restored = backing_up(), member_with(name="restored")

@@ -39,7 +39,7 @@ package struct LineEnd: Equatable, Sendable {
     }
 
     /// The newest header that is known.
-    var last: BackupHeader { head ?? reached ?? line.opening }
+    package var last: BackupHeader { head ?? reached ?? line.opening }
     package var start: Moment { line.opening.end }
     package var end: Moment { last.end }
     /// An index that the line has reached, also if its files cannot be read.

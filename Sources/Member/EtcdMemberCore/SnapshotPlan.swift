@@ -66,7 +66,7 @@ extension MemberCore {
     /// A member that joins must get a store that was chosen, and not make another from the log. Without the first entry it gets a
     /// snapshot, while members that only lag still get entries.
     func keepLogFromJoiners() {
-        if history.record.isChosen, log.firstIndex == 1, raft.basicStatus.applied > 0 { dropEntries(through: 1) }
+        if history.record.isBeyondLog, log.firstIndex == 1, raft.basicStatus.applied > 0 { dropEntries(through: 1) }
     }
 
     private func dropEntries(through index: UInt64) {

@@ -34,6 +34,15 @@ import Testing
         #expect(targets.map { chosen($0, second, 150...200, first: first) } == [2, 1, 2, 1])
     }
 
+    @Test(arguments: [(0, true), (99, true), (100, false)] as [(UInt64, Bool)])
+    func aFileOfTheFirstReleaseBelongsToWhatWasForcedBeforeItsEnd(forcedAt: UInt64, isOne: Bool) {
+        var (old, new) = (BackupHeader(), BackupHeader())
+        old.end.index = 100
+        new.history = Lineage("a", through: 150)
+        new.history?.forcing = Lineage.Forcing(id: 7, index: forcedAt)
+        #expect(old.isOfOneCluster(with: new) == isOne && new.isOfOneCluster(with: old) == isOne)
+    }
+
     /// As in a rolling restart that turns encryption on, however long that takes, and whether or not it is undone.
     @Test func linesThatOverlapInOneHistory() {
         #expect(chosen(.newest, "a", 20...200) == 2)

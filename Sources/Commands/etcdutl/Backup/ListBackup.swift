@@ -58,8 +58,7 @@ enum ListBackup {
                 note = "its history goes on in timeline \(heir.line.number)"
             } else if let fork = opening.parent,
                 let source = catalog.lines.first(where: { $0.line.opening.lineID == fork.lineID }),
-                source.line.opening.clusterID != opening.clusterID
-                    || !BackupHeader.haveOneForcing(source.line.opening.history, opening.history)
+                !source.end.last.isOfOneCluster(with: opening)
             {
                 let how = source.line.opening.clusterID == opening.clusterID ? "forced" : "restored"
                 note = "\(how) from timeline \(source.line.number) at index \(fork.index)"

@@ -53,7 +53,7 @@ extension LineEnd {
 
     /// All that files without a history can show. A restore goes by it, and nothing is removed for it.
     fileprivate func beginsAfter(_ earlier: LineEnd) -> Bool {
-        line.opening.isOfOneCluster(with: earlier.line.opening) && start.index >= earlier.end.index
+        line.opening.isOfOneCluster(with: earlier.last) && start.index >= earlier.end.index
             && start.revision >= earlier.end.revision
     }
 }

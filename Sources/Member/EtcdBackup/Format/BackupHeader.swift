@@ -75,14 +75,13 @@ package struct BackupHeader: Equatable, Sendable {
     }
 
     /// A cluster that was forced from another keeps its ID.
-    func isOfOneCluster(with other: BackupHeader) -> Bool {
-        clusterID == other.clusterID && Self.haveOneForcing(history, other.history)
+    package func isOfOneCluster(with other: BackupHeader) -> Bool {
+        clusterID == other.clusterID && other.history.map(hasForcing) ?? history.map(other.hasForcing) ?? true
     }
 
-    /// The first release recorded no history. A past that is unrecorded is all that a member can have from it.
-    package static func haveOneForcing(_ one: Lineage?, _ other: Lineage?) -> Bool {
-        guard let one, let other else { return (one ?? other)?.forcing?.index ?? 0 == 0 }
-        return one.forcing == other.forcing
+    /// The first release recorded no history, so its files belong to whatever was forced before their end.
+    func hasForcing(of lineage: Lineage) -> Bool {
+        history.map { $0.forcing == lineage.forcing } ?? lineage.forcing.map { $0.index < end.index } ?? true
     }
 
     /// The first release recorded no range, so its files reach from the `time` of the one before.

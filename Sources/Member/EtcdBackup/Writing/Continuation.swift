@@ -43,7 +43,7 @@ struct Continuation {
     /// The same entries make another state from another beginning.
     private func hasOrigin(of head: BackupHeader) -> Bool {
         let own = history
-        return BackupHeader.haveOneForcing(head.history, own) && head.history?.contradicts(own) != true
+        return head.hasForcing(of: own) && head.history?.contradicts(own) != true
     }
 
     /// A member that has lost its history contradicts none, though it may have been restored from another snapshot than its peers.

@@ -68,7 +68,7 @@ extension BackupArchive {
             }
             guard let fork = line.opening.parent,
                 let parent = ends.first(where: { $0.line.opening.lineID == fork.lineID }),
-                parent.line.number < line.number, parent.line.opening.isOfOneCluster(with: line.opening)
+                parent.line.number < line.number, parent.last.isOfOneCluster(with: line.opening)
             else { return nil }
             (line, last) = (parent.line, fork.index)
         }

@@ -39,6 +39,9 @@ package struct HistoryRecord: Equatable, Sendable {
     package init(_ lineage: Lineage) { self.lineage = lineage }
 
     package var isConfirmed: Bool { confirmedRevision != nil }
+
+    /// Whether a member that has applied the whole log might still lack this store or its lineage.
+    package var isBeyondLog: Bool { isChosen || lineage.forcing != nil }
 }
 
 /// The file `member/history`: a ``HistoryRecord`` as of the last snapshot or later. The WAL has the rest.

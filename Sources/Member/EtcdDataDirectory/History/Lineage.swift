@@ -24,6 +24,8 @@ package struct Lineage: Codable, Equatable, Sendable {
         package var id: UInt64
         /// The last entry from before it; 0 if that is not known.
         package var index: UInt64
+
+        package init(id: UInt64, index: UInt64) { (self.id, self.index) = (id, index) }
     }
 
     /// How a store relates to that of a member which would give way to it.
