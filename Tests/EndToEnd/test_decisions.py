@@ -159,6 +159,8 @@ def test_members_that_have_begun_again_do_not_outvote_the_survivor(cluster_with)
         cluster.move_leader(one)
     survivor.launch()
     assert_waits(survivor, state="undecided", relation="otherLog")
+    refused = etcdutl("decide", "--give-way", survivor.data_dir)
+    assert refused.returncode == 1 and "member replace" in refused.stderr, refused
     assert MARK in database(survivor).read_bytes()
 
 

@@ -30,8 +30,15 @@ enum Decide {
             }
         }
         let history = HistoryFile(beside: paths.snapshots, on: disk)
-        guard RepairMark(paths, on: disk) != nil || history.read()?.opponents.isEmpty == false else {
+        let mark = RepairMark(paths, on: disk)
+        guard mark != nil || history.read()?.opponents.isEmpty == false else {
             throw CommandFailure(.error, "the member in \(directory) waits for no decision; nothing was changed")
+        }
+        guard invocation[keeps] || mark?.relation != .otherLog else {
+            throw CommandFailure(
+                .error,
+                "the member has other log entries than its cluster, so it needs a new id: move \(directory) aside and run "
+                    + "`etcdctl member replace`; nothing was changed")
         }
         try history.decision.write(invocation[keeps] ? .keep : .giveWay)
         StandardOutput.write(
