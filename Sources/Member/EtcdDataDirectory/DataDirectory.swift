@@ -216,8 +216,7 @@ package struct DataDirectory {
         let mayHaveForked = history.isUnrecorded && restored.members == ([restored.memberID], [])
         history.isUnrecorded = false
         if isForced || meetsOtherFile || mayHaveForked {
-            let place = isForced || meetsOtherFile ? forcing.index : history.lineage.forcing?.index ?? 0
-            history.lineage.forcing = Lineage.Forcing(id: forcing.id, index: place)
+            history.lineage.forcing = isForced || meetsOtherFile ? forcing : Lineage.Forcing(id: forcing.id, index: 0)
             try explaining("cannot record the new history in \(paths.member)") {
                 // A member with a full disk must start, to get its space back. The record is saved again with its next change.
                 do { try historyFile.write(history) } catch let error as DiskError where error.isOutOfSpace { return }

@@ -34,8 +34,8 @@ import Testing
         #expect(targets.map { chosen($0, second, 150...200, first: first) } == [2, 1, 2, 1])
     }
 
-    @Test(arguments: [(0, true), (99, true), (100, false)] as [(UInt64, Bool)])
-    func aFileOfTheFirstReleaseBelongsToWhatWasForcedBeforeItsEnd(forcedAt: UInt64, isOne: Bool) {
+    @Test(arguments: [(0, true), (99, false), (101, false)] as [(UInt64, Bool)])
+    func aFileOfTheFirstReleaseBelongsToNoForcingThatWasSeen(forcedAt: UInt64, isOne: Bool) {
         var (old, new) = (BackupHeader(), BackupHeader())
         old.end.index = 100
         new.history = Lineage("a", through: 150)

@@ -86,17 +86,6 @@ import Testing
         #expect(try site.lines() == (isContinued ? ["1:bcd"] : ["1:bc", "4:"]))
     }
 
-    /// `f` is a founder's change of members, `p` a put, `c` a proposed change, and `!` a forced one.
-    @Test(arguments: [("ffpc", nil), ("ffp!!", 3), ("fp!!pc", 2), ("fp!pcc!!p", 6)] as [(String, UInt64?)])
-    func aLogShowsWhereItWasLastForced(log: String, index: UInt64?) {
-        let entries = zip(UInt64(1)..., log).map { index, letter in
-            Entry(
-                term: letter == "f" ? 1 : 2, index: index, type: letter == "p" ? .normal : .configurationChange,
-                data: ConfigurationChange(id: letter == "c" ? index : 0, nodeID: index).encoded())
-        }
-        #expect(Lineage.Forcing(shownBy: entries)?.index == index)
-    }
-
     @Test func aLeaderThatChangesBeforeTheFirstRequestLeavesOneLine() throws {
         let (first, second) = (site.member(leads: true), site.member())
         site.run(1, first, second)

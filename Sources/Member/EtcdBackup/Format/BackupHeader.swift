@@ -79,9 +79,9 @@ package struct BackupHeader: Equatable, Sendable {
         clusterID == other.clusterID && other.history.map(hasForcing) ?? history.map(other.hasForcing) ?? true
     }
 
-    /// The first release recorded no history, so its files belong to whatever was forced before their end.
+    /// The first release recorded no history, so its files belong to an unrecorded past, and to no forcing that was seen.
     func hasForcing(of lineage: Lineage) -> Bool {
-        history.map { $0.forcing == lineage.forcing } ?? lineage.forcing.map { $0.index < end.index } ?? true
+        history.map { $0.forcing == lineage.forcing } ?? (lineage.forcing?.index ?? 0 == 0)
     }
 
     /// The first release recorded no range, so its files reach from the `time` of the one before.

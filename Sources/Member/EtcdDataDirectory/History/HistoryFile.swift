@@ -271,13 +271,10 @@ package struct HistoryFile: Sendable {
 
     private func continuing(_ stored: HistoryRecord, _ log: RestoredLog) -> HistoryRecord {
         var record = stored
-        if record.lineage.origin == nil {
-            let earlier = entriesFromBeginning(of: log)
-            if let earlier {
-                record.lineage = Lineage(origin: Lineage.empty)
-                for entry in earlier { record.lineage.note(entry) }
-            }
-            record.lineage.forcing = stored.lineage.forcing ?? Lineage.Forcing(shownBy: (earlier ?? []) + log.entries)
+        if record.lineage.origin == nil, let earlier = entriesFromBeginning(of: log) {
+            record.lineage = Lineage(origin: Lineage.empty)
+            record.lineage.forcing = stored.lineage.forcing
+            for entry in earlier { record.lineage.note(entry) }
         }
         // A leader's snapshot may have come since the record was written.
         if case let index = log.snapshot.metadata.index, record.lineage.through < index {

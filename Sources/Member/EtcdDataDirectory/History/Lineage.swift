@@ -200,21 +200,6 @@ package struct Lineage: Codable, Equatable, Sendable {
     }
 }
 
-extension Lineage.Forcing {
-    /// The last forcing that `entries` show. It writes changes of members without a proposal's ID, as only founders do otherwise. They
-    /// have the term of the old cluster's leader, so that they would pass for what that has committed meanwhile.
-    init?(shownBy entries: [Entry]) {
-        func isForced(_ entry: Entry) -> Bool {
-            entry.type == .configurationChange && entry.term > 1
-                && (try? ConfigurationChange(decoding: entry.data))?.id == 0
-        }
-        guard let last = entries.lastIndex(where: isForced) else { return nil }
-        let changes = entries[...last].reversed().prefix(while: isForced)
-        let hash = changes.reduce(0) { CRC32C.update($0, $1.data) }
-        self.init(id: entries[last].term << 32 | UInt64(hash), index: entries[last].index - UInt64(changes.count))
-    }
-}
-
 extension Lineage {
     package var encoded: [UInt8] {
         var writer = WireWriter()
