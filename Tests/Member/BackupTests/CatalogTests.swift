@@ -28,19 +28,15 @@ import Testing
         return try? BackupCatalog(lines: lines).line(for: target).line.number
     }
 
-    @Test(arguments: [("a", "a"), (nil, "a"), (nil, nil)] as [(Character?, Character?)])
+    @Test(arguments: [("a", "a"), (nil, nil)] as [(Character?, Character?)])
     func afterAGap(first: Character?, second: Character?) {
         let targets: [RestoreTarget] = [.newest, .revision(100), .revision(150), .index(50)]
         #expect(targets.map { chosen($0, second, 150...200, first: first) } == [2, 1, 2, 1])
     }
 
-    @Test(arguments: [(0, true), (99, false), (101, false)] as [(UInt64, Bool)])
-    func aFileOfTheFirstReleaseBelongsToNoForcingThatWasSeen(forcedAt: UInt64, isOne: Bool) {
-        var (old, new) = (BackupHeader(), BackupHeader())
-        old.end.index = 100
-        new.history = Lineage("a", through: 150)
-        new.history?.forcing = Lineage.Forcing(id: 7, index: forcedAt)
-        #expect(old.isOfOneCluster(with: new) == isOne && new.isOfOneCluster(with: old) == isOne)
+    /// It may be a copy on which the upgrade was tried.
+    @Test func nothingShowsWhatGoesOnFromAFileOfTheFirstReleaseAfterAGap() {
+        #expect(chosen(.newest, "a", 150...200, first: nil) == nil)
     }
 
     /// As in a rolling restart that turns encryption on, however long that takes, and whether or not it is undone.

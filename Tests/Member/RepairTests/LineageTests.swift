@@ -85,6 +85,15 @@ extension Lineage {
         #expect(intake.takeUnneeded(applied: 22, committed: 22) == [22])
     }
 
+    @Test(arguments: [(0, false), (7, true)] as [(UInt64, Bool)])
+    func forcedChangesOfMembersDoNotPassForTheOldLeadersWrites(proposal: UInt64, isIncluded: Bool) {
+        var lineage = Lineage(".a")
+        let change = ConfigurationChange(id: proposal, nodeID: 2).encoded()
+        let term = lineage.terms.last?.number ?? 0
+        lineage.note(Entry(term: term, index: lineage.through + 1, type: .configurationChange, data: change))
+        #expect(lineage.includes(Lineage(".ab")) == isIncluded)
+    }
+
     @Test func aMemberThatHasMissedTooManyElectionsIsNotContinued() {
         let log = { (terms: Int) in Lineage(Array(repeating: ".a", count: terms).joined(separator: " ")) }
         #expect(log(Lineage.maximumTerms + 1).relation(to: log(4)) == .continues)

@@ -51,9 +51,10 @@ extension LineEnd {
         return nil
     }
 
-    /// All that files without a history can show. A restore goes by it, and nothing is removed for it.
+    /// All that two lines of the first release can show. A restore goes by it as it did then, and nothing is removed for it.
     fileprivate func beginsAfter(_ earlier: LineEnd) -> Bool {
-        line.opening.isOfOneCluster(with: earlier.last) && start.index >= earlier.end.index
+        line.opening.history == nil && line.opening.isOfOneCluster(with: earlier.last)
+            && start.index >= earlier.end.index
             && start.revision >= earlier.end.revision
     }
 }

@@ -76,12 +76,7 @@ package struct BackupHeader: Equatable, Sendable {
 
     /// A cluster that was forced from another keeps its ID.
     package func isOfOneCluster(with other: BackupHeader) -> Bool {
-        clusterID == other.clusterID && other.history.map(hasForcing) ?? history.map(other.hasForcing) ?? true
-    }
-
-    /// The first release recorded no history, so its files belong to an unrecorded past, and to no forcing that was seen.
-    func hasForcing(of lineage: Lineage) -> Bool {
-        history.map { $0.forcing == lineage.forcing } ?? (lineage.forcing?.index ?? 0 == 0)
+        clusterID == other.clusterID && history?.forcing == other.history?.forcing
     }
 
     /// The first release recorded no range, so its files reach from the `time` of the one before.

@@ -43,7 +43,9 @@ struct Continuation {
     /// The same entries make another state from another beginning.
     private func hasOrigin(of head: BackupHeader) -> Bool {
         let own = history
-        return head.hasForcing(of: own) && head.history?.contradicts(own) != true
+        // The first release recorded no history, so its files belong to an unrecorded past, and to no forcing that was seen.
+        guard let theirs = head.history else { return own.forcing?.index ?? 0 == 0 }
+        return theirs.forcing == own.forcing && !theirs.contradicts(own)
     }
 
     /// A member that has lost its history contradicts none, though it may have been restored from another snapshot than its peers.

@@ -81,7 +81,10 @@ package struct Lineage: Codable, Equatable, Sendable {
         if entry.index > through + 1 { lastUnseen = entry.index - 1 }
         through = entry.index
         guard !entry.data.isEmpty else { return }
-        if terms.last?.number == entry.term { return terms[terms.count - 1].last = entry.index }
+        if terms.last?.number == entry.term {
+            if !entry.isForced { terms[terms.count - 1].last = entry.index }
+            return
+        }
         // Each founder writes term 1 for itself, with the names by which it knows the others.
         let fingerprint = entry.term == 1 ? 0 : CRC32C.update(0, entry.data)
         append(Term(number: entry.term, first: entry.index, last: entry.index, fingerprint: fingerprint))
@@ -197,6 +200,14 @@ package struct Lineage: Codable, Equatable, Sendable {
     package var isWellFormed: Bool {
         terms.count <= Self.maximumTerms && terms.allSatisfy { $0.first <= $0.last && $0.last <= through }
             && zip(terms, terms.dropFirst()).allSatisfy { $0.last < $1.first }
+    }
+}
+
+extension Entry {
+    /// `--force-new-cluster` writes changes of members without a proposal's ID, as only founders do otherwise. They have the term of
+    /// the old cluster's leader, so that they would pass for what that has committed meanwhile.
+    fileprivate var isForced: Bool {
+        type == .configurationChange && term > 1 && (try? ConfigurationChange(decoding: data))?.id == 0
     }
 }
 
