@@ -6,7 +6,8 @@ enum Advice {
         "writes are refused: run `etcdctl doctor`, which compares the members and says when to disarm"
     static let removed =
         "this data directory has the removed id, and while it is there the --initial-cluster flags have no effect: move it "
-        + "aside, and start with the settings that `etcdctl member replace` or `member add` prints"
+        + "aside, and start with the settings that `etcdctl member replace` or `member add` prints. Keep it if another "
+        + "member was started with --force-new-cluster, since it may have writes that that one lacks"
     static let noLeader =
         "a leader needs a quorum: start the missing members, and check the network and certificates between members"
     static let readFails = "check that the member reaches a leader, and that its disk and processor keep up"
