@@ -24,9 +24,11 @@ extension BackupArchive {
         let ends = try survey().ends
         guard let (line, base) = try newestBase(from: own, among: ends, cutoff: cutoff) else { return count }
         let passed = Ancestry(ends).lines(leadingTo: [line.opening, base])
+        // Lines of the first release never expire, and only the one that the upgrade has continued leads on from them.
+        let hasUnrecorded = ends.contains { $0.last.history == nil }
         let old = ends.filter {
             settled >= cutoff && $0.line.number < line.number && $0.head != nil
-                && passed.contains($0.line.opening.lineID)
+                && passed.contains($0.line.opening.lineID) && !(hasUnrecorded && $0.line.opening.history == nil)
         }
         // Nobody else lets an earlier line's files expire, and a full store may need their room for this line's first base.
         let needless =
