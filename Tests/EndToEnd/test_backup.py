@@ -754,6 +754,19 @@ def test_a_member_that_joins_and_leads_at_once_continues_a_history_that_the_log_
         assert succeeds("backup", "list", url).count("another history") == forks == 1
 
 
+def test_a_member_without_the_key_is_reported(url, directory):
+    with closing(Cluster(directory / "cluster", ["ours"] * 3, backup_url=url, backup_key_file=KEY).start()) as cluster:
+        backed_up(cluster.leader())
+        forgetful = cluster.followers()[0]
+        forgetful.stop()
+        forgetful.start("--backup-key-file=")
+        wait_until(lambda: "writes it in plain text" in forgetful.log(), "the member to say so", 120)
+        command = [settings.ETCDCTL_UNDER_TEST, "--endpoints", forgetful.endpoint, "doctor"]
+        doctor = subprocess.run(command, capture_output=True, text=True, check=False)
+        assert doctor.returncode == 2 and f"but not {forgetful.name}," in " ".join(doctor.stdout.split()), doctor
+        assert succeeds("backup", "list", url, "--key-file", KEY).count("not encrypted") == 1
+
+
 @pytest.mark.parametrize("place", ("{data}/member/wal", "{data}//member/wal/", "{data}/wal", "{data}-wal"))
 def test_a_restore_puts_the_log_where_it_is_told(backing_up, member_with, url, place):
     member, restored = backing_up(), member_with(name="restored")

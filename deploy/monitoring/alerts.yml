@@ -298,7 +298,15 @@ groups:
           summary: Operations of etcd's backup fail.
           description: '{{ $labels.instance }} had more than ten failures in an hour. Its log has the errors.'
 
-      # One new line is normal: the first, or that after a restore.
+      # Keys differ for the time of a rolling restart that changes them.
+      - alert: etcdBackupKeysDiffer
+        expr: min by (job) (swift_etcd_backup_key_id{job=~".*etcd.*"} >= 0) != max by (job) (swift_etcd_backup_key_id{job=~".*etcd.*"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The members of an etcd cluster have different keys for its backup.
+          description: 'One of {{ $labels.job }} without a key writes it in plain text. Run etcdctl doctor.'
+
       - alert: etcdBackupLostFiles
         expr: swift_etcd_backup_holes{job=~".*etcd.*"} > 0
         labels: {severity: warning}
@@ -306,6 +314,7 @@ groups:
           summary: Files of etcd's backup are gone or damaged.
           description: 'Some moments cannot be restored. The log of {{ $labels.instance }} says which.'
 
+      # One new line is normal: the first, or that after a restore.
       - alert: etcdBackupHasGaps
         expr: round(sum by (job) (increase(swift_etcd_backup_lines_total{job=~".*etcd.*"}[1h]))) > 1
         labels: {severity: warning}

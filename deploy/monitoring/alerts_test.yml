@@ -497,3 +497,17 @@ tests:
             exp_annotations:
               summary: 'Files of etcd''s backup are gone or damaged.'
               description: 'Some moments cannot be restored. The log of a:2379 says which.'
+  - interval: 1m
+    input_series:
+      - {series: 'swift_etcd_backup_key_id{job="etcd", instance="a:2379"}', values: '7x40'}
+      - {series: 'swift_etcd_backup_key_id{job="etcd", instance="b:2379"}', values: '-1x19 0x20'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: etcdBackupKeysDiffer
+      - eval_time: 36m
+        alertname: etcdBackupKeysDiffer
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "etcd"}
+            exp_annotations:
+              summary: 'The members of an etcd cluster have different keys for its backup.'
+              description: 'One of etcd without a key writes it in plain text. Run etcdctl doctor.'

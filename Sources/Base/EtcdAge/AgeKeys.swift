@@ -29,6 +29,8 @@ package struct AgeKeys: Sendable, CustomStringConvertible, CustomReflectable {
     private(set) var recipients: [[UInt8]] = []
 
     package var canDecrypt: Bool { !identities.isEmpty }
+    /// A short number above 0 that tells sets of public keys apart, in whatever order they are.
+    package var id: Int { 1 + recipients.reduce(0) { $0 ^ $1.prefix(3).reduce(0) { $0 << 8 | Int($1) } } }
     package var description: String { "\(recipients.count) age keys" }
     package var customMirror: Mirror { Mirror(self, children: [:]) }
 

@@ -4,9 +4,15 @@ import EtcdObjectStore
 package protocol BackupCodec: Sendable {
     /// How the names of the files that it writes end.
     var suffix: String { get }
+    /// The same for all members that encrypt to the same keys; 0 without encryption.
+    var keyID: Int { get }
     func encoder() throws -> any ByteEncoder
     /// Decodes a file whose name ends with `suffix`.
     func decoder(_ source: any ByteSource, suffix: String) throws -> any ByteSource
+}
+
+extension BackupCodec {
+    package var keyID: Int { 0 }
 }
 
 /// Leaves the bytes as they are.

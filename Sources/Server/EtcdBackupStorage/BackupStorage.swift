@@ -11,6 +11,7 @@ private struct StandardCodec: BackupCodec {
     let keys: AgeKeys?
 
     var suffix: String { keys == nil ? ".zst" : ".zst.age" }
+    var keyID: Int { keys?.id ?? 0 }
 
     func encoder() throws -> any ByteEncoder {
         guard let keys else { return try ZstdEncoder() }

@@ -232,7 +232,7 @@ final class SimulatedBackup {
             case .removed(let files): recorder.note(.backupFilesRemoved, machine, UInt64(files))
             case .failed(let reason): recorder.note(.backupFailed, machine, 0, 0, 0, reason)
             case .unusable(let error): recorder.note(.backupFailed, machine, 1, 0, 0, "\(error)")
-            case .joinedLine, .duty, .wrote: break
+            case .joinedLine, .droppedEncryption, .duty, .wrote: break
             }
         }
     }

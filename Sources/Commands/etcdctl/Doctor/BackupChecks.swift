@@ -18,6 +18,17 @@ extension Examination {
                 "Files of the backup are gone or damaged, so some moments cannot be restored. The writer's log says which."
             )
         }
+        let haveOneKey = Set(backups.compactMap(\.state.keyID)).count <= 1
+        if !haveOneKey {
+            let plain = backups.filter { $0.state.keyID == 0 }.map(\.member.label)
+            add(
+                plain.isEmpty ? .warning : .critical,
+                plain.isEmpty
+                    ? "The members have different keys for the backup. Give all the same --backup-key-file."
+                    : "Other members encrypt the backup, but not \(plain.joined(separator: ", ")), so the store gets every value in plain "
+                        + "text. Give all the same --backup-key-file, and delete what `etcdutl backup list` shows as not encrypted."
+            )
+        }
         guard age > Self.backupTolerance else {
             // Where each member has a directory of its own, the others' backups say nothing about this one's.
             let behind = backups.filter { $0.state.age > Self.backupTolerance }
@@ -27,7 +38,7 @@ extension Examination {
                     "\(member.label) does not find the changes of the last \(Int(state.age)) s at its --backup-url, "
                         + "though another member does. Its log has the errors.")
             }
-            if hasHoles || !behind.isEmpty { return }
+            if hasHoles || !haveOneKey || !behind.isEmpty { return }
             return add(revision > 0 ? .ok : .note, "\(restorable) \(writer ?? "No member writes it at the moment.")")
         }
         add(

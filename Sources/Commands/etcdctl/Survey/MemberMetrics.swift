@@ -45,6 +45,8 @@ struct MemberMetrics: Equatable, Sendable {
         var revision = 0
         var isOnDuty = false
         var holes = 0
+        /// Of the keys that it encrypts to; 0 for none, and nil if that is not known.
+        var keyID: Int?
     }
 }
 
@@ -91,6 +93,7 @@ extension MemberMetrics {
         case "swift_etcd_backup_age_seconds": changeBackup { $0.age = sample.value }
         case "swift_etcd_backup_revision": changeBackup { $0.revision = whole }
         case "swift_etcd_backup_holes": changeBackup { $0.holes = whole }
+        case "swift_etcd_backup_key_id": changeBackup { $0.keyID = sample.value < 0 ? nil : whole }
         case "swift_etcd_backup_on_duty": changeBackup { $0.isOnDuty = whole > 0 }
         default: break
         }

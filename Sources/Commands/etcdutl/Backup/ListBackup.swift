@@ -38,7 +38,7 @@ enum ListBackup {
         ]
 
         let contents: LineContents
-        let note: String
+        private(set) var note: String
         private var name: String?
 
         init(_ contents: LineContents, keptAs name: String) {
@@ -67,6 +67,9 @@ enum ListBackup {
                     catalog.lines.last { $0.line.number < contents.line.number }.map {
                         "another history than timeline \($0.line.number)"
                     } ?? ""
+            }
+            if !opening.isEncrypted, catalog.lines.contains(where: \.line.opening.isEncrypted) {
+                note += note.isEmpty ? "not encrypted" : "; not encrypted"
             }
         }
 

@@ -74,6 +74,9 @@ package struct BackupHeader: Equatable, Sendable {
         return isOfOneCluster(with: earlier) && history.includes(other)
     }
 
+    /// Of a line's opening: whether its other files are.
+    package var isEncrypted: Bool { suffix.hasSuffix(".age") }
+
     /// A cluster that was forced from another keeps its ID.
     package func isOfOneCluster(with other: BackupHeader) -> Bool {
         clusterID == other.clusterID && history?.forcing == other.history?.forcing

@@ -95,6 +95,8 @@ package struct Shipper {
     private var isAfterGap = false
     /// The newest line of this cluster, if the member has begun another because it cannot read that.
     private var unreadable: Int?
+    /// That line, if it is encrypted and the member's is not.
+    private var encrypted: Int?
     /// The index at which the member rests although it could not compare the line that ends there.
     private var restsAt: UInt64?
     private var pausedUntil = Int64.min
@@ -249,6 +251,7 @@ package struct Shipper {
                 from: own) ?? restoredFrom?.place
         line.opening.elapsed = before.map { max($0.last.elapsed, odometer.reading(at: now)) } ?? 0
         unreadable = own.last.flatMap { $0.head == nil && $0.line.opening.suffix == suffix ? $0.line.number : nil }
+        encrypted = own.last.flatMap { $0.line.opening.isEncrypted && !line.opening.isEncrypted ? $0.line.number : nil }
         return .store(.begin(line))
     }
 
@@ -269,6 +272,7 @@ package struct Shipper {
             adopt(end, readAt: startedAt, now)
         case (.created(let size?), .store(.begin(let line))):
             notes += [.beganLine(line.number, line.opening.end, afterGap: isAfterGap), .wrote(bytes: size)]
+            if let encrypted { notes.append(.droppedEncryption(after: encrypted)) }
             if let unreadable {
                 notes.append(
                     .unusable(

@@ -6,6 +6,7 @@ struct BackupMetrics: Sendable {
     let onDuty: Gauge
     let revision: Gauge
     let holes: Gauge
+    let keyID: Gauge
     let failures: Counter
     let lines: Counter
     let bases: Counter
@@ -21,6 +22,9 @@ struct BackupMetrics: Sendable {
         revision = registry.gauge(name + "revision", "The newest revision that is known to be restorable.")
         holes = registry.gauge(
             name + "holes", "The stretches of the backup whose files are gone, damaged or unreadable.")
+        keyID = registry.gauge(
+            name + "key_id", "A hash of the public keys of the backup; 0 without encryption, -1 until it is opened.")
+        keyID.set(-1)
         failures = registry.counter(
             name + "failures_total", "The total number of failed operations and unusable files.")
         lines = registry.counter(name + "lines_total", "The total number of timelines that this member began.")

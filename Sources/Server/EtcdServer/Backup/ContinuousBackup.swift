@@ -182,6 +182,7 @@ final class ContinuousBackup: Sendable {
             do {
                 let opened = try open()
                 archive.withLock { $0 = opened }
+                metrics.keyID.set(opened.codec.keyID)
                 return opened
             } catch {
                 log.write([.failed("\(error)")])
