@@ -26,7 +26,7 @@ extension Examination {
                 plain.isEmpty
                     ? "The members have different keys for the backup. Give all the same --backup-key-file."
                     : "Other members encrypt the backup, but not \(plain.joined(separator: ", ")), so the store gets every value in plain "
-                        + "text. Give all the same --backup-key-file, and delete what `etcdutl backup list` shows as not encrypted."
+                        + "text. Give all the same --backup-key-file. `etcdutl backup list` shows which timelines are not encrypted."
             )
         }
         guard age > Self.backupTolerance else {
