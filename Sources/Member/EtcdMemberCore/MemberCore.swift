@@ -528,8 +528,10 @@ package final class MemberCore {
     private func send(_ message: Message) {
         if standstill.isReached, diskIsStalled, message.type == .heartbeat || message.type == .append { return }
         var message = message
-        // Raft does not use these fields, here or in etcd.
-        if message.type == .preVote || message.type == .append && raft.isProbing(message.to) {
+        // Raft does not use these fields, here or in etcd. A follower answers what it does not need with its commit index, which
+        // ends a probe without a comparison; so appends are checked until they follow an entry of this term.
+        let isUnchecked = message.type == .append && (raft.isProbing(message.to) || message.logTerm != message.term)
+        if message.type == .preVote || isUnchecked {
             message.context = history.record.lineage.encoded
             if message.type == .append { message.context += checksum(ofEntryAt: message.index) }
         }

@@ -35,6 +35,28 @@ import Testing
         #expect(followers[0].core.appliedIndex == last)
     }
 
+    /// A follower answers a snapshot that it does not need with its commit index.
+    @Test func anAppendAfterAnEarlierTermHasItsChecksumWithoutAProbe() throws {
+        let trio = try Trio(seed: 1)
+        let first = try trio.elect()
+        try trio.settle()
+        let behind = try #require(trio.follower).core
+        trio.cut = [behind.settings.memberID]
+        first.put("key", "value")
+        try trio.settle()
+        try first.stop()
+        try first.reopen()
+        let leader = try trio.elect()
+        var response = Message(type: .appendResponse, to: leader.core.settings.memberID, term: leader.core.term)
+        (response.from, response.index) = (behind.settings.memberID, behind.committedIndex)
+        leader.take(.messages([response]))
+        leader.turn()
+        let append = try #require(leader.messages.first { $0.type == .append && $0.to == response.from })
+        #expect(append.index == response.index && !leader.core.raft.isProbing(response.from))
+        let checksum = behind.checksum(ofEntryAt: append.index)
+        #expect(!checksum.isEmpty && Array(append.context.suffix(checksum.count)) == checksum)
+    }
+
     /// Its last entries have the old leader's term, and are not that leader's.
     @Test func aForcedMemberIgnoresItsOldLeaderWhileItReplaysItsLog() throws {
         let trio = try Trio(seed: 1)
