@@ -37,7 +37,7 @@ import Testing
 
     /// A follower answers a snapshot that it does not need with its commit index.
     @Test func anAppendAfterAnEarlierTermHasItsChecksumWithoutAProbe() throws {
-        let trio = try Trio(seed: 1)
+        var trio = try Trio(seed: 1)
         let first = try trio.elect()
         try trio.settle()
         let behind = try #require(trio.follower).core
