@@ -81,6 +81,12 @@ extension RestoredLog {
     /// database would skip any others as already applied.
     mutating func forceNewCluster(applied: UInt64) throws(StartError) {
         hardState.commit = min(max(hardState.commit, applied, snapshot.metadata.index), lastIndex)
+        // The only voter acknowledges what is on its disk, before it has written the commit index.
+        let committed = Array(entries.prefix { $0.index <= hardState.commit })
+        if Self.members(after: snapshot, committed).voters == [memberID] {
+            let own = entries.dropFirst(committed.count).prefix { $0.type == .normal }
+            hardState.commit = own.last?.index ?? hardState.commit
+        }
         if let first = entries.firstIndex(where: { $0.index > hardState.commit }) {
             notes.append(
                 "discarding uncommitted entries from index \(entries[first].index) on: the log has committed up to "

@@ -65,6 +65,8 @@ private final class LedgerWriter: SimulatedClient {
     /// A linearizable read through a member that follows the same leader in the same log has the key.
     private func read(_ key: String, writtenThrough writer: MemberProcess) {
         guard let reader = random.pick(world.machines).process, reader.isReady else { return }
+        // Forced copies of one directory that start in the same millisecond have one lineage, and are two clusters.
+        guard reader === writer || reader.core.settings.memberID != writer.core.settings.memberID else { return }
         let term = writer.core.history.record.lineage.terms.last
         reader.confirmRead { [self] error in
             guard error == nil, !reader.loop.refusesClients, let term,
