@@ -239,6 +239,21 @@ import Testing
         #expect(member.opened.memberID == own.id)
     }
 
+    /// It was killed after it had acknowledged a write, and before it had written the commit index.
+    @Test(arguments: [[], ["--force-new-cluster"]])
+    func theOnlyVoterKeepsAllThatIsInItsLog(arguments: [String]) throws {
+        let member = try SimulatedMember()
+        try member.elect()
+        let (term, index) = (member.core.term, member.core.log.lastIndex + 1)
+        let put = Requests.put("a", "1").withUnsafeBytes { LogEntry.encode(.put, request: $0, id: index) }
+        try member.opened.log.append([Entry(term: term, index: index, type: .normal, data: put)])
+        try member.opened.log.synchronize()
+        try member.stop()
+        let next = try SimulatedMember(disk: member.disk, arguments: arguments)
+        try next.elect()
+        #expect(try next.contents() == ["a": "1"])
+    }
+
     @Test(arguments: [false, true])
     func aForcedMemberIsAlone(withSnapshot: Bool) throws {
         let member = try SimulatedMember(name: "b", cluster: Self.cluster)
