@@ -203,8 +203,11 @@ def test_the_hash_of_an_earlier_compaction_is_not_taken_for_the_store(cluster_wi
     first.ask("KV.Compact", revision=revision, physical=True)
     for member in cluster.members:
         wait_until(lambda member=member: "finished scheduled compaction" in member.log(), "the compaction")
+    # etcd commits that a moment later, and thereby copies the page with the value.
+    database = odd.data_dir / "member/snap/db"
+    wait_until(lambda: b"finishedCompactRev" in database.read_bytes(), "the compaction's commit")
     assert Report([first.endpoint]).code == 0
-    with (odd.data_dir / "member/snap/db").open("r+b") as file:
+    with database.open("r+b") as file:
         for found in re.finditer(b"the right value", file.read()):
             file.seek(found.start())
             file.write(b"the wrong value")
