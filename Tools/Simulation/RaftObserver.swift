@@ -119,8 +119,19 @@ final class RaftObserver {
         }
     }
 
-    /// The revision that a member's database had at its last start.
-    func startedAt(_ machine: SimulatedMachine) -> Int64 { logs[machine.number]?.revision ?? 1 }
+    /// The oldest revision and the newest state that a cluster may have which is forced from `machine`. What the only voter has
+    /// logged is committed by that alone: it loses nothing, and may have entries that nobody has applied yet.
+    func bounds(ofForcing machine: SimulatedMachine) -> (floor: Int64, newest: KeyValueModel) {
+        func isOnlyVoter(_ state: MembershipModel) -> Bool {
+            state.members.allSatisfy { $0.key == machine.memberID || $0.value.isLearner }
+        }
+        let log = logs[machine.number]
+        var newest = model
+        if isOnlyVoter(memberships[memberships.count - 1].state) {
+            for entry in log?.entries ?? [] where entry.index > committed.count { newest.apply(entry) }
+        }
+        return (memberships.allSatisfy { isOnlyVoter($0.state) } ? model.revision : log?.revision ?? 1, newest)
+    }
 
     /// A repair is about to install a store. Another entry at its index shows that those behind it can never be committed.
     func repairs(_ machine: SimulatedMachine, from place: SnapshotMetadata) {

@@ -33,7 +33,9 @@ struct RecoveryDrill {
             var drill = self
             drill.bump = drill.random.pick([0, 1, 1_000_000])
             let bump = drill.bump
-            drill.rehearse("a backup of m\(process.machine.number)", noting: .backupRestored, floor: floor) { member in
+            let bounds = (floor, world.observer.model)
+            drill.rehearse("a backup of m\(process.machine.number)", noting: .backupRestored, within: bounds) {
+                member in
                 try member.disk.plant(backup, at: "backup", modifiedAt: nil)
                 var restoration = SnapshotRestoration(snapshot: "backup")
                 restoration.chunkSize = 10_000
@@ -53,7 +55,7 @@ struct RecoveryDrill {
         else { return }
         rehearse(
             "a new cluster forced from m\(machine.number)", noting: .newClusterForced,
-            floor: world.observer.startedAt(machine), isRemoved: world.observer.isRemoved(machine.memberID)
+            within: world.observer.bounds(ofForcing: machine), isRemoved: world.observer.isRemoved(machine.memberID)
         ) { member in
             try image.plant(on: member.disk)
             member.configuration.forcesNewCluster = true
@@ -61,7 +63,8 @@ struct RecoveryDrill {
     }
 
     private mutating func rehearse(
-        _ what: String, noting kind: Recorder.Kind, floor: Int64, isRemoved: Bool = false,
+        _ what: String, noting kind: Recorder.Kind, within bounds: (floor: Int64, newest: KeyValueModel),
+        isRemoved: Bool = false,
         prepare: (SweepMember) throws -> Void
     ) {
         do {
@@ -71,7 +74,7 @@ struct RecoveryDrill {
             try prepare(member)
             do {
                 try trial.start()
-                try checkAgainstModel(trial, floor: floor)
+                try check(trial, against: bounds.newest, floor: bounds.floor)
                 member.configuration.forcesNewCluster = false
                 member.stop(random.pick(SweepMember.Stop.allCases), &random)
                 try trial.start()
@@ -86,12 +89,13 @@ struct RecoveryDrill {
         }
     }
 
-    private func checkAgainstModel(_ trial: SweepTrial, floor: Int64) throws {
+    private func check(_ trial: SweepTrial, against model: KeyValueModel, floor: Int64) throws {
         guard let core = trial.member.core else { throw SweepTrial.Refused() }
-        let (store, model) = (core.applier.store, world.observer.model)
+        let store = core.applier.store
         let revision = store.currentRevision - bump
         try trial.require(
-            (floor...model.revision).contains(revision), "it is at revision \(revision), and had \(floor) before")
+            (floor...model.revision).contains(revision),
+            "it is at revision \(revision), not at \(floor) to \(model.revision)")
         try trial.require(
             try store.contents() == model.contents(at: revision), "it has other keys than the model at \(revision)")
         try trial.require(

@@ -82,10 +82,11 @@ extension RestoredLog {
     mutating func forceNewCluster(applied: UInt64) throws(StartError) {
         hardState.commit = min(max(hardState.commit, applied, snapshot.metadata.index), lastIndex)
         // The only voter acknowledges what is on its disk, before it has written the commit index.
-        let committed = Array(entries.prefix { $0.index <= hardState.commit })
-        if Self.members(after: snapshot, committed).voters == [memberID] {
-            let own = entries.dropFirst(committed.count).prefix { $0.type == .normal }
-            hardState.commit = own.last?.index ?? hardState.commit
+        while hardState.commit < lastIndex,
+            Self.members(after: snapshot, entries.filter { $0.index <= hardState.commit }).voters == [memberID]
+        {
+            let change = entries.first { $0.index > hardState.commit && $0.type == .configurationChange }
+            hardState.commit = change?.index ?? lastIndex
         }
         if let first = entries.firstIndex(where: { $0.index > hardState.commit }) {
             notes.append(
