@@ -1,10 +1,16 @@
 """`etcdctl benchmark kubernetes` and Benchmarks/nodes at a tiny size. No test needs the machine to be fast enough for a pass."""
 
 import json
+import re
 import signal
+import socket
+import socketserver
 import subprocess
 import sys
+import threading
 import time
+from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 
@@ -145,6 +151,36 @@ def test_a_pause_fails_the_run_and_drops_no_write(member_with, running, who):
     result = result_of(run)
     assert set(causes(result)) & ({"client"} if who == "client" else {"leases", "writes", "watches"})
     assert sum(period["writes"] for period in result["periods"]) >= 2.2 * RATE
+
+
+def test_a_cluster_that_serves_no_list_fails_the_run(member_with, running):
+    member = member_with().start()
+
+    class Relay(socketserver.StreamRequestHandler):
+        """Passes all of HTTP/2's frames on, but for the requests for a namespace's pods."""
+
+        def handle(self):
+            with socket.create_connection(("127.0.0.1", member.port)) as server, suppress(OSError):
+                threading.Thread(target=self.respond, args=(server,), daemon=True).start()
+                server.sendall(self.rfile.read(24))
+                while header := self.rfile.read(9):
+                    body = self.rfile.read(int.from_bytes(header[:3], "big"))
+                    if not re.search(rb"pods/\d+/\x12..etcdctl-benchmark/pods/\d+0", body, re.S):
+                        server.sendall(header + body)
+                server.shutdown(socket.SHUT_RDWR)
+
+        def respond(self, server):
+            with suppress(OSError):
+                while data := server.recv(1 << 16):
+                    self.request.sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
+        relay.daemon_threads = True
+        threading.Thread(target=relay.serve_forever, daemon=True).start()
+        run = running(SimpleNamespace(endpoint=f"127.0.0.1:{relay.server_address[1]}"), "Playing", "--compactions=1", "--keep")
+        result = result_of(run)
+        relay.shutdown()
+    assert any("the p99 of lists" in str(shortfall) for shortfall in result["shortfalls"]), result
 
 
 def test_three_members_with_tls_through_a_rolling_restart(directory):

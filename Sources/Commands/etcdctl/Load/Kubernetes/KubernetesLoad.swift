@@ -26,6 +26,8 @@ final class KubernetesLoad: Sendable {
         var usage = LoadThread.usage
         /// No write is due after this.
         var end = Double.infinity
+        /// When the list was due that has no response yet.
+        var openList: Double?
 
         /// The number of the lease that the next event gets.
         var currentLease: Int {
@@ -234,17 +236,19 @@ final class KubernetesLoad: Sendable {
         let pods = plan.mix[.pods]
         for second in 0... {
             try await Task.sleep(until: began + .seconds(second))
-            do {
+            state.withLock { $0.openList = Double(second) }
+            try await store.retrying(noting: count) {
                 let number = second % pods.namespaces
                 let pairs = try await store.etcd.list(.prefix(pods.namespace(number))).pairs
-                state.withLock { $0.period.lists.add(now - Double(second)) }
+                state.withLock { state in
+                    state.period.lists.add(now - Double(second))
+                    state.openList = nil
+                }
                 for pair in pairs { _ = try store.values.check(pair, of: pods) }
                 guard pairs.count == pods.count(inNamespace: number) else {
                     throw Shortfall(
                         .correctness, "a list has \(pairs.count) of \(pods.count(inNamespace: number)) pods")
                 }
-            } catch let error as EtcdError {
-                count(error)
             }
         }
     }
@@ -253,10 +257,8 @@ final class KubernetesLoad: Sendable {
     private func countEvents() async throws {
         for number in 0... {
             try await Task.sleep(until: began + Duration.seconds(number * Self.countInterval) / plan.watchers)
-            do {
+            try await store.retrying(noting: count) {
                 _ = try await store.etcd.count(.prefix(plan.mix[.events].prefix))
-            } catch let error as EtcdError {
-                count(error)
             }
         }
     }
@@ -294,6 +296,8 @@ final class KubernetesLoad: Sendable {
     }
 
     private func closePeriod() async {
+        // Or a cluster that serves no list would have none that is late.
+        state.withLock { state in if let due = state.openList { state.period.lists.add(self.now - due) } }
         let fileBytes = await store.fileBytes()
         let (now, usage) = (self.now, LoadThread.usage)
         let period = state.withLock { state in
