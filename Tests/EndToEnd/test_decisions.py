@@ -239,6 +239,24 @@ def test_a_members_own_file_takes_a_snapshot_after_a_crash_and_etcds_defragmenta
     assert WAITS not in member.log() and set_aside(member) == []
 
 
+def test_a_members_own_file_takes_a_snapshot_after_etcd_3_4_has_left_its_term_behind(cluster_with):
+    cluster = cluster_with(OURS, OURS, OURS, snapshot_count=20, snapshot_catchup_entries=5, max_cluster_version="3.4")
+    first, leader, member = cluster.members
+    cluster.move_leader(first)
+    cluster.wait_applied(first.put("deleted").header.revision)
+    cluster.exchange(member, "3.4")
+    cluster.move_leader(leader)
+    cluster.wait_applied(leader.put("in a later term").header.revision)
+    member.stop()
+    leader.ask("KV.DeleteRange", key=b"deleted")
+    for _ in range(60):
+        revision = leader.put("other").header.revision
+    leader.ask("KV.Compact", revision=revision, physical=True)
+    member.kind = OURS
+    member.start()
+    assert WAITS not in member.log() and set_aside(member) == [] and member.get("deleted") is None
+
+
 def test_a_wrong_store_and_its_copy_do_not_outvote_the_right_one(cluster_with):
     cluster = cluster_with(OURS, OURS, OURS, snapshot_count=20, snapshot_catchup_entries=5)
     wrong, right, copy = cluster.members

@@ -1,8 +1,10 @@
+import EtcdApplier
 import EtcdBackend
 import EtcdDisk
 import EtcdMembership
 import EtcdRaft
 import EtcdRaftMessages
+import EtcdStoreV2
 import EtcdWireFormat
 import EtcdWriteAheadLog
 
@@ -89,20 +91,22 @@ package struct RestoredLog {
             // etcd 3.4 stores no term, and its restore stores no new members.
             return backend.term > 0 && voters.union(learners).contains(memberID) ? false : nil
         }
-        return term(at: index).flatMap { [0, $0].contains(backend.term) ? true : nil }
+        guard let logged = term(at: index) else { return nil }
+        // Where etcd 3.4 can run, it may have left the term that another program stored earlier.
+        let admitsVersion34 = (try? Applier.storedVersion(backend)).map { $0 < .clusterRequests } ?? false
+        return (admitsVersion34 ? backend.term <= logged : [0, logged].contains(backend.term)) ? true : nil
     }
 
     /// The members after the snapshot and all entries.
     package var members: (voters: Set<UInt64>, learners: Set<UInt64>) { Self.members(after: snapshot, entries) }
 
-    /// The members after `snapshot` and `entries`, if no change among them is refused.
+    /// The members after `snapshot` and `entries`.
     static func members(
         after snapshot: Snapshot, _ entries: [Entry]
     ) -> (voters: Set<UInt64>, learners: Set<UInt64>) {
         var voters = Set(snapshot.metadata.confState.voters)
         var learners = Set(snapshot.metadata.confState.learners)
-        for entry in entries where entry.type == .configurationChange {
-            guard let change = try? ConfigurationChange(decoding: entry.data), change.nodeID != 0 else { continue }
+        for change in acceptedChanges(after: snapshot, entries) {
             switch change.type {
             case .addNode: voters.insert(change.nodeID)
             case .addLearnerNode: learners.insert(change.nodeID)
@@ -113,6 +117,29 @@ package struct RestoredLog {
             }
         }
         return (voters, learners.subtracting(voters))
+    }
+
+    /// A change is refused only when it is applied, so it stays in the log. Those count of which the files do not tell: after a
+    /// snapshot without members, and from a second learner on, whom a flag may have allowed.
+    private static func acceptedChanges(after snapshot: Snapshot, _ entries: [Entry]) -> [ConfigurationChange] {
+        let changes = entries.filter { $0.type == .configurationChange }
+            .compactMap { try? ConfigurationChange(decoding: $0.data) }.filter { $0.nodeID != 0 }
+        guard !changes.isEmpty else { return [] }
+        var known = snapshot.isEmpty ? Cluster(id: 0) : try? Cluster(id: 0, in: KeyTree(decoding: snapshot.data))
+        return changes.filter { change in
+            guard var cluster = known else { return true }
+            do throws(Cluster.Refusal) {
+                try cluster.validate(change, maximumLearners: 1)
+                _ = try cluster.apply(change)
+            } catch {
+                if error == .tooManyLearners { known = nil }
+                return known == nil
+            }
+            // Raft keeps its last voter.
+            guard !cluster.confState.voters.isEmpty else { return false }
+            known = cluster
+            return true
+        }
     }
 
     /// Appends `added` and the hard state, durably.

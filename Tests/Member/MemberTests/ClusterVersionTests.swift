@@ -240,10 +240,22 @@ import Testing
     }
 
     /// It was killed after it had acknowledged a write, and before it had written the commit index.
-    @Test(arguments: [[], ["--force-new-cluster"]])
-    func theOnlyVoterKeepsAllThatIsInItsLog(arguments: [String]) throws {
+    @Test(arguments: [[], ["--force-new-cluster"]], ["none", "refused addition", "refused removal", "learner"])
+    func theOnlyVoterKeepsAllThatIsInItsLog(arguments: [String], earlierChange: String) throws {
         let member = try SimulatedMember()
         try member.elect()
+        let own = try #require(member.core.applier.cluster.sortedMembers.first)
+        let twin = MemberJSON.encode(Member(id: 9, peerURLs: own.peerURLs))
+        let other = MemberJSON.encode(Member(id: 9, peerURLs: ["http://127.0.0.1:9"]))
+        let changes = [
+            "refused addition": ConfigurationChange(nodeID: 9, context: twin),
+            "refused removal": ConfigurationChange(type: .removeNode, nodeID: own.id),
+            "learner": ConfigurationChange(type: .addLearnerNode, nodeID: 9, context: other),
+        ]
+        if let change = changes[earlierChange] {
+            _ = try member.core.raft.proposeConfigurationChange(change, followedBy: nil)
+            try member.settle()
+        }
         let (term, index) = (member.core.term, member.core.log.lastIndex + 1)
         let put = Requests.put("a", "1").withUnsafeBytes { LogEntry.encode(.put, request: $0, id: index) }
         try member.opened.log.append([Entry(term: term, index: index, type: .normal, data: put)])
