@@ -202,8 +202,7 @@ extension MemberCore {
     private func carryOut(_ change: ConfigurationChange, _ entry: Entry) -> Cluster.Refusal? {
         do throws(Cluster.Refusal) {
             guard entry.index > applier.membersKnownUpTo else { throw .malformed("the change is applied already") }
-            let limit = applier.maximumLearners(for: change, entry: entry, configured: settings.maximumLearners)
-            try applier.cluster.validate(change, maximumLearners: limit)
+            try applier.cluster.validate(change, maximumLearners: settings.maximumLearners)
             try reconfigure(change)
             let effect = try applier.applyConfigurationChange(change, entry: entry).get()
             output.membership.append(effect)

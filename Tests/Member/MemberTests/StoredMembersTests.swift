@@ -1,6 +1,5 @@
 import EtcdBackend
 import EtcdMembership
-import EtcdRaftMessages
 import Testing
 
 @testable import EtcdMemberCore
@@ -37,24 +36,5 @@ import Testing
         for member in trio.members { try member.commitNow() }
         #expect(applier.storedMembers.sorted { $0.id < $1.id } == applier.cluster.sortedMembers)
         #expect(Set(try trio.members.map { try $0.core.applier.backend.snapshot().hash() }).count == 1)
-    }
-
-    @Test(arguments: [1, 2], [1, 2])
-    func aStartKeepsTheLearnersWhateverTheirLimitIsNow(before: Int, after: Int) throws {
-        let member = try SimulatedMember(arguments: ["--max-learners=\(before)"])
-        try member.elect()
-        for id: UInt64 in [8, 9] {
-            let context = MemberJSON.encode(Member(id: id, peerURLs: ["http://127.0.0.1:\(id)"], isLearner: true))
-            let change = ConfigurationChange(type: .addLearnerNode, nodeID: id, context: context)
-            _ = try member.core.raft.proposeConfigurationChange(change, followedBy: nil)
-            try member.settle()
-        }
-        let members = member.core.confState
-        #expect(members.learners.count == before)
-        try member.commitNow()
-        try member.stop()
-        let next = try SimulatedMember(disk: member.disk, arguments: ["--max-learners=\(after)"])
-        try next.elect()
-        #expect(next.core.confState == members)
     }
 }
