@@ -31,6 +31,19 @@ extension Applier {
         }
     }
 
+    /// The limit of learners for `change`. A start replays it, and it must end as it did then, though the flag may have changed
+    /// since, and older patches of etcd do not count a learner that was updated. Else this member would count other voters.
+    package func maximumLearners(for change: ConfigurationChange, entry: Entry, configured: Int) -> Int {
+        func isStored(_ id: UInt64) -> Bool {
+            let key = Array(Identity.text(id).utf8)
+            return [BackendBucket.members, .membersRemoved].contains { (try? backend.get($0, key)) != nil }
+        }
+        // The list of another cluster tells nothing.
+        guard change.type == .addLearnerNode, isStored(memberID) else { return configured }
+        if isStored(change.nodeID) { return .max }
+        return isNew(entry) ? configured : min(configured, Cluster.defaultMaximumLearners)
+    }
+
     /// The members that the backend lists. After a start they are known before the log is replayed, which ``cluster``
     /// needs.
     package var storedMembers: [Member] {

@@ -202,7 +202,11 @@ extension MemberCore {
     private func carryOut(_ change: ConfigurationChange, _ entry: Entry) -> Cluster.Refusal? {
         do throws(Cluster.Refusal) {
             guard entry.index > applier.membersKnownUpTo else { throw .malformed("the change is applied already") }
-            try applier.cluster.validate(change, maximumLearners: settings.maximumLearners)
+            var limit = settings.maximumLearners
+            if change.type == .addLearnerNode, !isAddedAgain(change.nodeID, after: entry.index) {
+                limit = applier.maximumLearners(for: change, entry: entry, configured: limit)
+            }
+            try applier.cluster.validate(change, maximumLearners: limit)
             try reconfigure(change)
             let effect = try applier.applyConfigurationChange(change, entry: entry).get()
             output.membership.append(effect)
@@ -212,6 +216,19 @@ extension MemberCore {
             endChange()
             applier.noteApplied(entry)
             return error
+        }
+    }
+
+    /// Additions of one URL in one second have the same ID, and the database does not tell which of them it has stored.
+    private func isAddedAgain(_ id: UInt64, after index: UInt64) -> Bool {
+        guard index < log.lastIndex else { return false }
+        guard let later = try? log.entries(index + 1..<log.lastIndex + 1, maximumSize: .max) else { return true }
+        return later.contains { entry in
+            guard entry.type == .configurationChange, let change = try? ConfigurationChange(decoding: entry.data),
+                change.nodeID == id, [.addNode, .addLearnerNode].contains(change.type)
+            else { return false }
+            // A promotion has no URLs.
+            return MemberJSON.member(change.context)?.peerURLs.isEmpty == false
         }
     }
 

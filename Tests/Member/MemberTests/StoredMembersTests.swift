@@ -1,5 +1,6 @@
 import EtcdBackend
 import EtcdMembership
+import EtcdRaftMessages
 import Testing
 
 @testable import EtcdMemberCore
@@ -36,5 +37,26 @@ import Testing
         for member in trio.members { try member.commitNow() }
         #expect(applier.storedMembers.sorted { $0.id < $1.id } == applier.cluster.sortedMembers)
         #expect(Set(try trio.members.map { try $0.core.applier.backend.snapshot().hash() }).count == 1)
+    }
+
+    @Test(arguments: [(1, 1, true), (1, 2, false), (2, 1, false)])
+    func aStartKeepsTheLearnersWhateverTheirLimitIsNow(before: Int, after: Int, isAddedAgain: Bool) throws {
+        let member = try SimulatedMember(arguments: ["--max-learners=\(before)"])
+        try member.elect()
+        var changes: [(ConfigurationChangeType, UInt64)] = [(.addLearnerNode, 8), (.addLearnerNode, 9)]
+        if isAddedAgain { changes += [(.removeNode, 9), (.removeNode, 8), (.addLearnerNode, 9)] }
+        for (type, id) in changes {
+            let context = MemberJSON.encode(Member(id: id, peerURLs: ["http://127.0.0.1:\(id)"], isLearner: true))
+            let change = ConfigurationChange(type: type, nodeID: id, context: context)
+            _ = try member.core.raft.proposeConfigurationChange(change, followedBy: nil)
+            try member.settle()
+        }
+        let members = member.core.confState
+        #expect(members.learners.count == before)
+        try member.commitNow()
+        try member.stop()
+        let next = try SimulatedMember(disk: member.disk, arguments: ["--max-learners=\(after)"])
+        try next.elect()
+        #expect(next.core.confState == members)
     }
 }
