@@ -23,6 +23,8 @@ from harness.waiting import halt, wait_until
 
 # Taking history away would disturb the others.
 ALONE = "CompactionScenarios"
+# A call has five seconds. With all scenarios at once, the debug build alone needs most of them on a busy machine.
+AT_ONCE = 6
 
 pytestmark = pytest.mark.debug_build
 
@@ -32,6 +34,7 @@ def scenarios(endpoints: list[str], *selection: str, before: Sequence[str] = (),
     assert settings.SCENARIOS.exists(), "build the scenarios first: Scripts/debug build --product swift-etcdPackageTests"
     environment = clean_environment() | {"ETCD_ENDPOINTS": ",".join(endpoints), "NO_COLOR": "1"} | variables
     environment["PATH"] = os.environ["PATH"]
+    environment["SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH"] = str(AT_ONCE)
     return subprocess.Popen(
         [*before, settings.SCENARIOS, "--testing-library", "swift-testing", *selection], env=environment,
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
@@ -48,11 +51,11 @@ def finish(run: subprocess.Popen[str], timeout: float = 300) -> str:
     return said
 
 
-# All scenarios start at once, and have five seconds for each call. That is too little beside two more runs or a busy disk.
 @pytest.mark.xdist_group("scenarios")
 @pytest.mark.parametrize("kind", [OURS, "3.4", "3.5"])
 def test_all_scenarios(kind: str, directory: Path):
-    cluster = Cluster(directory, [kind] * 3, unsafe_no_fsync=True)
+    # An election loses proposals. This is the longest timeout that still allows the scenarios' leases of five seconds.
+    cluster = Cluster(directory, [kind] * 3, unsafe_no_fsync=True, election_timeout=3000)
     try:
         cluster.start()
         finish(scenarios(cluster.endpoints(), "--filter", "^ClientScenarioTests", "--skip", ALONE, ETCDCTL=settings.ETCDCTL))
