@@ -31,8 +31,7 @@ extension Applier {
         }
     }
 
-    /// The limit of learners for `change`. A start replays it, and it must end as it did then, though the flag may have changed
-    /// since, and older patches of etcd do not count a learner that was updated. Else this member would count other voters.
+    /// The limit of learners under which `change` ends as the stored members show, if a start replays it.
     package func maximumLearners(for change: ConfigurationChange, entry: Entry, configured: Int) -> Int {
         func isStored(_ id: UInt64) -> Bool {
             let key = Array(Identity.text(id).utf8)

@@ -100,13 +100,25 @@ package struct RestoredLog {
     /// The members after the snapshot and all entries.
     package var members: (voters: Set<UInt64>, learners: Set<UInt64>) { Self.members(after: snapshot, entries) }
 
-    /// The members after `snapshot` and `entries`.
+    /// The members after `snapshot` and `entries`. The log does not tell whether a second learner was allowed, so those of both
+    /// outcomes count.
     static func members(
         after snapshot: Snapshot, _ entries: [Entry]
     ) -> (voters: Set<UInt64>, learners: Set<UInt64>) {
+        let changes = entries.filter { $0.type == .configurationChange }
+            .compactMap { try? ConfigurationChange(decoding: $0.data) }.filter { $0.nodeID != 0 }
+        let strict = members(after: snapshot, changes, maximumLearners: Cluster.defaultMaximumLearners)
+        let unlimited = members(after: snapshot, changes, maximumLearners: .max)
+        let voters = strict.voters.union(unlimited.voters)
+        return (voters, strict.learners.union(unlimited.learners).subtracting(voters))
+    }
+
+    private static func members(
+        after snapshot: Snapshot, _ changes: [ConfigurationChange], maximumLearners: Int
+    ) -> (voters: Set<UInt64>, learners: Set<UInt64>) {
         var voters = Set(snapshot.metadata.confState.voters)
         var learners = Set(snapshot.metadata.confState.learners)
-        for change in acceptedChanges(after: snapshot, entries) {
+        for change in accepted(changes, after: snapshot, maximumLearners: maximumLearners) {
             switch change.type {
             case .addNode: voters.insert(change.nodeID)
             case .addLearnerNode: learners.insert(change.nodeID)
@@ -116,24 +128,22 @@ package struct RestoredLog {
             case .updateNode: break
             }
         }
-        return (voters, learners.subtracting(voters))
+        return (voters, learners)
     }
 
-    /// A change is refused only when it is applied, so it stays in the log. Those count of which the files do not tell: after a
-    /// snapshot without members, and from a second learner on, whom a flag may have allowed.
-    private static func acceptedChanges(after snapshot: Snapshot, _ entries: [Entry]) -> [ConfigurationChange] {
-        let changes = entries.filter { $0.type == .configurationChange }
-            .compactMap { try? ConfigurationChange(decoding: $0.data) }.filter { $0.nodeID != 0 }
+    /// A change is refused only when it is applied, so it stays in the log. After a snapshot without members all count.
+    private static func accepted(
+        _ changes: [ConfigurationChange], after snapshot: Snapshot, maximumLearners: Int
+    ) -> [ConfigurationChange] {
         guard !changes.isEmpty else { return [] }
         var known = snapshot.isEmpty ? Cluster(id: 0) : try? Cluster(id: 0, in: KeyTree(decoding: snapshot.data))
         return changes.filter { change in
             guard var cluster = known else { return true }
             do throws(Cluster.Refusal) {
-                try cluster.validate(change, maximumLearners: 1)
+                try cluster.validate(change, maximumLearners: maximumLearners)
                 _ = try cluster.apply(change)
             } catch {
-                if error == .tooManyLearners { known = nil }
-                return known == nil
+                return false
             }
             // Raft keeps its last voter.
             guard !cluster.confState.voters.isEmpty else { return false }

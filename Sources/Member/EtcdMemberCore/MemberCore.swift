@@ -113,6 +113,7 @@ package final class MemberCore {
     var leaseChanges = PendingLeaseChanges()
     var forwardedChanges = ForwardedChanges()
     var corrections = PatchCorrections()
+    var learners = LearnerOutcomes()
     /// The index of the last empty entry that was applied.
     var lastEmptyIndex: UInt64 = 0
     var handovers: [LeadershipHandover] = []

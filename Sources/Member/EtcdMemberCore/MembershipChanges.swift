@@ -189,7 +189,8 @@ extension MemberCore {
     func applyConfigurationChange(_ entry: Entry, now: Int64) {
         let change = (try? ConfigurationChange(decoding: entry.data)) ?? ConfigurationChange()
         let before = applier.cluster.members[change.nodeID]
-        let refusal = carryOut(change, entry)
+        let refusal = carryOut(learners.meaning(of: change, in: applier.cluster), entry)
+        if refusal == .tooManyLearners { learners.noteRefusal(of: change) }
         noteOlderPatches(change, before, isRefused: refusal != nil, now: now)
         guard membershipChanges.finish(change.id) else { return }
         let members = applier.cluster.sortedMembers
@@ -202,11 +203,7 @@ extension MemberCore {
     private func carryOut(_ change: ConfigurationChange, _ entry: Entry) -> Cluster.Refusal? {
         do throws(Cluster.Refusal) {
             guard entry.index > applier.membersKnownUpTo else { throw .malformed("the change is applied already") }
-            var limit = settings.maximumLearners
-            if change.type == .addLearnerNode, !isAddedAgain(change.nodeID, after: entry.index) {
-                limit = applier.maximumLearners(for: change, entry: entry, configured: limit)
-            }
-            try applier.cluster.validate(change, maximumLearners: limit)
+            try applier.cluster.validate(change, maximumLearners: maximumLearners(for: change, entry))
             try reconfigure(change)
             let effect = try applier.applyConfigurationChange(change, entry: entry).get()
             output.membership.append(effect)
@@ -216,19 +213,6 @@ extension MemberCore {
             endChange()
             applier.noteApplied(entry)
             return error
-        }
-    }
-
-    /// Additions of one URL in one second have the same ID, and the database does not tell which of them it has stored.
-    private func isAddedAgain(_ id: UInt64, after index: UInt64) -> Bool {
-        guard index < log.lastIndex else { return false }
-        guard let later = try? log.entries(index + 1..<log.lastIndex + 1, maximumSize: .max) else { return true }
-        return later.contains { entry in
-            guard entry.type == .configurationChange, let change = try? ConfigurationChange(decoding: entry.data),
-                change.nodeID == id, [.addNode, .addLearnerNode].contains(change.type)
-            else { return false }
-            // A promotion has no URLs.
-            return MemberJSON.member(change.context)?.peerURLs.isEmpty == false
         }
     }
 

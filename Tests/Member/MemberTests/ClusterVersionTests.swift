@@ -240,7 +240,7 @@ import Testing
     }
 
     /// It was killed after it had acknowledged a write, and before it had written the commit index.
-    @Test(arguments: [[], ["--force-new-cluster"]], ["none", "refused addition", "refused removal", "learner"])
+    @Test(arguments: [[], ["--force-new-cluster"]], ["none", "refused addition", "refused removal", "learner", "all"])
     func theOnlyVoterKeepsAllThatIsInItsLog(arguments: [String], earlierChange: String) throws {
         let member = try SimulatedMember()
         try member.elect()
@@ -252,7 +252,12 @@ import Testing
             "refused removal": ConfigurationChange(type: .removeNode, nodeID: own.id),
             "learner": ConfigurationChange(type: .addLearnerNode, nodeID: 9, context: other),
         ]
-        if let change = changes[earlierChange] {
+        let third = MemberJSON.encode(Member(id: 10, peerURLs: ["http://127.0.0.1:10"], isLearner: true))
+        let all = [
+            changes["learner"], ConfigurationChange(type: .addLearnerNode, nodeID: 10, context: third),
+            ConfigurationChange(nodeID: 11, context: twin),
+        ]
+        for case let change? in earlierChange == "all" ? all : [changes[earlierChange]] {
             _ = try member.core.raft.proposeConfigurationChange(change, followedBy: nil)
             try member.settle()
         }

@@ -59,4 +59,28 @@ import Testing
         try next.elect()
         #expect(next.core.confState == members)
     }
+
+    /// Its cluster has accepted the learners 8 and 9.
+    @Test(arguments: [false, true], [false, true])
+    func aMemberWithALowerLimitCountsTheVotersOfItsCluster(isListed: Bool, isPromoted: Bool) throws {
+        let member = try SimulatedMember()
+        try member.elect()
+        let learners = [8, 9].map { Member(id: $0, peerURLs: ["http://127.0.0.1:\($0)"], isLearner: true) }
+        if isListed { member.core.learners.listed = learners }
+        var changes = learners.map {
+            ConfigurationChange(type: .addLearnerNode, nodeID: $0.id, context: MemberJSON.encode($0))
+        }
+        // etcd logs the promotion of an unknown ID, too.
+        changes += (isPromoted ? [77, 9] : [77]).map {
+            ConfigurationChange(type: .addNode, nodeID: $0, context: MemberJSON.promotion(of: $0))
+        }
+        for change in changes {
+            _ = try member.core.raft.proposeConfigurationChange(change, followedBy: nil)
+            try member.settle()
+        }
+        let state = member.core.confState
+        #expect(Set(state.voters).subtracting([member.id]) == (isPromoted ? [9] : []))
+        #expect(Set(state.learners) == (isListed && !isPromoted ? [8, 9] : [8]))
+        #expect(member.core.applier.cluster.confState == state)
+    }
 }

@@ -1,0 +1,63 @@
+import EtcdMembership
+import EtcdRaftMessages
+
+/// What a member knows of how its cluster judged the additions of learners.
+///
+/// The log does not say that: each member judges when it applies the entry, by its own `--max-learners`, and older patches of etcd do
+/// not count a learner that was updated. A member that judged otherwise would count other voters after the promotion. So the flag
+/// decides only where nothing shows the cluster's outcome.
+struct LearnerOutcomes {
+    /// Far more than an operator's attempts between an addition and its promotion.
+    private static let remembered = 256
+
+    /// The members that the cluster listed when this one joined it.
+    var listed: [Member] = []
+    /// The last learners that were over this member's limit.
+    private var refused: [Member] = []
+
+    mutating func noteRefusal(of change: ConfigurationChange) {
+        guard var member = MemberJSON.member(change.context) else { return }
+        member.id = change.nodeID
+        refused = refused.suffix(Self.remembered - 1) + [member]
+    }
+
+    /// `change`, or the addition of a voter if it promotes a learner that only this member has refused. No client learns the ID of
+    /// one that its cluster has refused.
+    func meaning(of change: ConfigurationChange, in cluster: Cluster) -> ConfigurationChange {
+        guard change.type == .addNode, cluster.members[change.nodeID] == nil, !change.addsMember,
+            let learner = refused.last(where: { $0.id == change.nodeID })
+        else { return change }
+        var voter = listed.first { $0.id == learner.id } ?? learner
+        voter.isLearner = false
+        return ConfigurationChange(id: change.id, type: .addNode, nodeID: voter.id, context: MemberJSON.encode(voter))
+    }
+}
+
+extension MemberCore {
+    /// The limit of learners under which `change` ends as it did in the cluster.
+    func maximumLearners(for change: ConfigurationChange, _ entry: Entry) -> Int {
+        guard change.type == .addLearnerNode, !isAddedAgain(change.nodeID, after: entry.index) else {
+            return settings.maximumLearners
+        }
+        if learners.listed.contains(where: { $0.id == change.nodeID && $0.isLearner }) { return .max }
+        return applier.maximumLearners(for: change, entry: entry, configured: settings.maximumLearners)
+    }
+
+    /// Additions of one URL in one second have the same ID, and a list of members does not tell which of them it has.
+    private func isAddedAgain(_ id: UInt64, after index: UInt64) -> Bool {
+        guard index < log.lastIndex else { return false }
+        guard let later = try? log.entries(index + 1..<log.lastIndex + 1, maximumSize: .max) else { return true }
+        return later.contains { entry in
+            guard entry.type == .configurationChange, let change = try? ConfigurationChange(decoding: entry.data)
+            else { return false }
+            return change.nodeID == id && change.addsMember
+        }
+    }
+}
+
+extension ConfigurationChange {
+    /// A promotion has the type of an addition, and no URLs.
+    fileprivate var addsMember: Bool {
+        [.addNode, .addLearnerNode].contains(type) && MemberJSON.member(context)?.peerURLs.isEmpty == false
+    }
+}
