@@ -28,6 +28,9 @@ struct Comparisons {
     var dispute = Dispute([])
     /// New checksums vouch for earlier damage too, and a copy of that would outvote the member that is right.
     private(set) var isUnverified = false
+    /// See ``Integrity/Facts/isRewritten``, as of the start.
+    private var isRewritten = false
+    private var isOutvoted = false
     /// Whether this member has the flags for etcd's checks.
     let raisesAlarms: Bool
     /// False while differences in keys are only told, and left to those checks, which only a leader makes.
@@ -66,10 +69,14 @@ struct Comparisons {
         guard case .idle = state else { invariantFailure("comparisons start once") }
         dispute = earlier
         revision = facts.position.revision
-        isUnverified = judges && !facts.isConfirmed && revision > 1 && !facts.otherVoters.isEmpty
+        isRewritten = facts.isRewritten
+        isUnverified = judges && !facts.isConfirmed && revision > 1 && (isRewritten || !facts.otherVoters.isEmpty)
         if dispute.refusesClients { out.note(.refusesClients(true)) }
         rest(facts, &out)
     }
+
+    /// Whether the file may be anybody's, and its first comparison has not ended well yet.
+    var isOnTrial: Bool { isRewritten && (isUnverified || dispute.isOpen || isOutvoted) }
 
     mutating func take(_ ticket: Ticket, _ result: Integrity.Result, _ facts: Integrity.Facts, _ out: inout Outbox) {
         guard !facts.isDamaged else { return }
@@ -107,7 +114,7 @@ struct Comparisons {
     }
 
     private mutating func rest(_ facts: Integrity.Facts, _ out: inout Outbox) {
-        state = .pausing(out.order(.pause(facts.pause)))
+        state = .pausing(out.order(.pause(isRewritten && isUnverified ? facts.pause / Self.lead : facts.pause)))
     }
 
     /// The only voter is its own majority, unless another history counts it as a member. That happens to the first member
@@ -140,8 +147,10 @@ struct Comparisons {
         if raisesAlarms, let leaderChecks, judges == leaderChecks {
             (judges, wholeIsDue) = (!leaderChecks, .min)
         }
-        // A voter that needs a snapshot has nothing to compare before it gets one.
-        if poll.reports.values.allSatisfy({ $0.index < facts.firstIndex - 1 }) { isUnverified = false }
+        // A voter that needs a snapshot has nothing to compare before it gets one. Without a leader, the voters may yet come.
+        if facts.leader != 0, poll.reports.values.allSatisfy({ $0.index < facts.firstIndex - 1 }) {
+            isUnverified = false
+        }
         let verdict = conclude(comparison, facts, &out)
         guard verdict != .outvoted || !isJudged(poll) else { return state = .idle }
         undecided = verdict == .agreed ? 0 : undecided + 1
@@ -270,6 +279,7 @@ struct Comparisons {
                 beyondKeys: isWhole || !dispute.isOpen ? poll.differsBeyondKeys : nil, now: facts.now, &out)
         }
         guard verdict == .outvoted else { return verdict }
+        isOutvoted = true
         let what =
             switch differing.first.flatMap(poll.vote) {
             case .otherHistory: "first keys or log entries"

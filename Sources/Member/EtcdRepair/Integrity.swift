@@ -31,6 +31,8 @@ package struct Integrity {
         /// ``OwnHistory/generation``.
         package var generation = 0
         package var isDamaged = false
+        /// ``HistoryRecord/isRewritten``.
+        package var isRewritten = false
         /// The first entry that can be sent. A member that is further behind needs a snapshot.
         package var firstIndex: UInt64 = 1
         /// Where the log ends.
@@ -124,6 +126,7 @@ package struct Integrity {
     private var bases: [(id: UInt64, confirmation: BaseConfirmation)] = []
     private var out = Outbox()
     private var isStopped = false
+    private var serves = false
     package private(set) var isReady = false
 
     package init(_ settings: CorruptionChecks) {
@@ -155,7 +158,7 @@ package struct Integrity {
         return out.take()
     }
 
-    /// The member serves from now on.
+    /// The member has all that was committed before its start.
     package mutating func becomeReady() -> [Action] {
         invariant(!isReady, "a member becomes ready once")
         isReady = true
@@ -166,6 +169,13 @@ package struct Integrity {
             checks.append(HashCheck(.compactions, every: settings.compactionsMilliseconds, &out))
         }
         return out.take()
+    }
+
+    /// True once. A file that may be anybody's is compared before it is served, if there is a member that can compare it.
+    package mutating func beginsToServe(isOnlyVoter: @autoclosure () -> Bool) -> Bool {
+        guard !serves, isReady, !comparisons.isOnTrial || isOnlyVoter() else { return false }
+        serves = true
+        return true
     }
 
     /// The member is about to stop: it judges nothing more. What others wait for goes on.

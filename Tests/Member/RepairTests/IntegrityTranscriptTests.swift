@@ -37,10 +37,11 @@ private struct Scene {
 
     init(
         _ peers: Peer..., lineage: Lineage = Lineage(".a"), leader: UInt64 = 2, opponents: Set<UInt64> = [],
-        beyondKeys: Bool = false, period: Int64 = 0
+        beyondKeys: Bool = false, period: Int64 = 0, isRewritten: Bool = false
     ) {
         self.peers = peers
         facts.leader = leader
+        (facts.isRewritten, facts.position.isConfirmed) = (isRewritten, !isRewritten)
         facts.position.lineage = lineage
         facts.otherVoters = peers.indices.map { UInt64($0 + 2) }
         facts.otherMembers = facts.otherVoters
@@ -143,6 +144,9 @@ private struct Scene {
             }
             if let line { lines.append("\(facts.now / 1_000): \(line)") }
         }
+        if integrity.beginsToServe(isOnlyVoter: false), facts.isRewritten {
+            lines.append("\(facts.now / 1_000): begin to serve")
+        }
     }
 }
 
@@ -151,6 +155,18 @@ private struct Scene {
         var (outvoted, right) = (Scene(.ours(hash: 8), .ours(hash: 8)), Scene(.ours(hash: 8), .ours(hash: 7)))
         #expect(outvoted.pass(seconds: 60) == ["2: stop"])
         #expect(right.pass(seconds: 60) == [])
+    }
+
+    @Test func aFileThatMayBeAnybodysIsComparedBeforeItIsServed() {
+        func transcript(_ second: Scene.Peer, _ third: Scene.Peer, leader: UInt64 = 2) -> [String] {
+            var scene = Scene(second, third, leader: leader, isRewritten: true)
+            return scene.pass(seconds: 60)
+        }
+        #expect(transcript(.ours(hash: 7), .ours(hash: 7)) == ["1: confirm", "1: begin to serve"])
+        #expect(transcript(.ours(hash: 8), .ours(hash: 8)) == ["1: stop"])
+        #expect(transcript(.ours(hash: 8), .down) == ["1: dispute [2]", "6: refuse clients"])
+        #expect(transcript(.etcd(hash: 7), .etcd(hash: 7)) == ["1: begin to serve"])
+        #expect(transcript(.down, .down, leader: 0) == [])
     }
 
     @Test func aCompactionDuringTheHashesOpensNoDispute() {

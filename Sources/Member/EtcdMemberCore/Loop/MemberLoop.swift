@@ -335,14 +335,15 @@ package final class MemberLoop {
         run { leases.send(&$0) }
         run { logged.follow(output.outcomes, &$0) }
         run { storeV2.follow(output.membership, &$0) }
-        pending.becomesReady = publication.becomesReady(core, after: output) && core.fitsItsCluster()
+        let isCaughtUp = publication.becomesReady(core, after: output) && core.fitsItsCluster()
         if let damage = core.damage { endAfterHandover(EndReason(damage)) }
         readForFollowers()
         noteDisk(output.diskNotices)
         if autopilot.isEnabled { runAutopilot(after: output.counts) }
         if output.wantsCommit { schedule.want() }
         if versions.note(core, &pending.notes) { wantsTurn = true }
-        if pending.becomesReady { carryOut(integrity.becomeReady()) }
+        if isCaughtUp { carryOut(integrity.becomeReady()) }
+        pending.becomesReady = integrity.beginsToServe(isOnlyVoter: core.isOnlyVoter)
         // A callback may make new requests of the core.
         if !pending.callbacks.isEmpty { wantsTurn = true }
         swap(&pending.applied, &output)

@@ -108,6 +108,7 @@ extension MemberCore {
         facts.compactedRevision = applier.store.compactedRevision
         facts.generation = history.generation
         facts.isDamaged = isDamaged
+        facts.isRewritten = history.record.isRewritten
         facts.firstIndex = firstAvailableIndex
         facts.lastIndex = raft.basicStatus.lastIndex
         facts.receivers = Set(transfers.underWay.keys)
