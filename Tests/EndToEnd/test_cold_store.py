@@ -2,10 +2,12 @@
 
 import contextlib
 import random
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from harness import slow_reads
+from harness.api import Failure
 from harness.cluster import OURS, Cluster
 from harness.waiting import wait_until
 
@@ -135,3 +137,29 @@ def test_watchers_that_wait_for_previous_values_hold_up_no_list(cold):
     for stream in streams:
         assert {event.prev_kv.value for event in stream.events(updates)} == {VALUE}
         stream.close()
+
+
+@pytest.mark.parametrize("method", ["KV.Range", "KV.RangeStream"])
+def test_lists_whose_beginning_is_cached_hold_up_no_other(cold, method):
+    cluster, disk = cold
+    member = cluster.members[0]
+    disk.slow_down(0, 0)
+    slow_reads.uncache(member.process.pid, member.data_dir / "member/snap/db")
+    disk.slow_down(0.05, 0.05)
+    # Just written, and so cached: more keys than are asked about before a list begins.
+    for first in range(0, 300, 100):
+        member.ask("KV.Txn", success=[{"request_put": {"key": b"new/%d" % number}} for number in range(first, first + 100)])
+    for number in range(10):
+        member.get(f"page/{number}")
+
+    before = disk.reads
+    # More than any member has readers.
+    with ThreadPoolExecutor(33) as threads:
+        lists = [threads.submit(member.client.call, method, key=b"new/", range_end=b"other0", timeout=120) for _ in range(33)]
+        wait_until(lambda: disk.reads > before + 20, "reads for the lists")
+        before = disk.reads
+        assert len(member.ask("KV.Range", **prefix("new")).kvs) == 300
+        reads = disk.reads - before
+        disk.slow_down(0, 0)
+    assert reads < 40
+    assert not any(isinstance(one.result(), Failure) for one in lists)

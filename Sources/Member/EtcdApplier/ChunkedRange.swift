@@ -137,6 +137,32 @@ package final class ChunkedRange: @unchecked Sendable {
             prefix: prefix)
     }
 
+    /// Whether the next `limit` bytes of pairs of `ranges` need ``DiskReads/many``. The beginning of a range says nothing about its end.
+    package static func waitForDisk(_ ranges: [ChunkedRange], inNext limit: Int) -> Bool {
+        var (bytes, missing) = (0, 0)
+        func fits(_ size: Int, isCached: Bool) -> Bool {
+            if !isCached { missing += 1 }
+            bytes += size
+            return bytes < limit && missing <= DiskReads.mostFew
+        }
+        for range in ranges where range.view.isCold && bytes < limit && missing <= DiskReads.mostFew {
+            range.visitUnwritten(while: fits)
+        }
+        return missing > DiskReads.mostFew
+    }
+
+    private func visitUnwritten(while fits: (_ size: Int, _ isCached: Bool) -> Bool) {
+        if let candidates {
+            _ = candidates[nextCandidate...].allSatisfy { fits($0.size, view.isCached($0.revision)) }
+        } else if !request.keysOnly, unwritten > 0 {
+            var left = unwritten
+            try? visitKeys(from: writtenTo) { key throws(EtcdError) in
+                left -= 1
+                return fits(WireSize.alwaysBytes(2, key.encodedCount), view.isCached(key)) && left > 0
+            }
+        }
+    }
+
     /// Appends pairs to `chunk` as long as it stays within `limit` bytes; an empty chunk gets at least one. Returns
     /// false when there are no more. Call it only after ``prepare()`` has returned true.
     package func write(to chunk: inout WireWriter, until limit: Int) throws(EtcdError) -> Bool {

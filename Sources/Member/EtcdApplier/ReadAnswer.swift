@@ -128,6 +128,11 @@ package final class ReadAnswer: @unchecked Sendable {
         return chunk
     }
 
+    /// Whether the next chunk of `limit` bytes needs ``DiskReads/many``.
+    package func waitsForDisk(inNext limit: Int) -> Bool {
+        ChunkedRange.waitForDisk(ranges, inNext: limit)
+    }
+
     /// A little fewer pairs than the store asks of the disk together.
     private static let pairsPerDiskStep = 12
 

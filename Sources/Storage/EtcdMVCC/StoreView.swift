@@ -249,6 +249,11 @@ public final class StoreView: Sendable {
         backend.isCached(RevisionKey(main: pair.modRevision, sub: pair.subRevision))
     }
 
+    /// The same for the put at `revision`.
+    package func isCached(_ revision: Revision) -> Bool {
+        backend.isCached(RevisionKey(main: revision.main, sub: revision.sub))
+    }
+
     /// The length of the key-value that `key` has at `revision`, if reading it would wait for the disk.
     package func coldCount(of key: [UInt8], at revision: Int64) -> Int? {
         guard isCold, let state = state(of: key, at: revision), !backend.isCached(state.revisionKey) else { return nil }

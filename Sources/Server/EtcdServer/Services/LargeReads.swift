@@ -72,7 +72,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
 
     private let call: UnaryCall
     private let reads: LargeReads
-    private let diskReads: DiskReads
+    private var diskReads: DiskReads
     private var threads: NIOThreadPool { reads.threads(for: diskReads) }
     private var claim: SharedBudget.Claim?
     private let confirm: @Sendable () throws(EtcdError) -> Void
@@ -134,16 +134,22 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         of answer: ReadAnswer, after begun: [UInt8] = [],
         _ body: @escaping @Sendable (Result<[UInt8], any Error>) -> Void
     ) {
+        func continueLater(after chunk: [UInt8]) {
+            threads.submit { [self] _ in
+                if !isOver.load(ordering: .relaxed) { makeChunk(of: answer, after: chunk, body) }
+            }
+        }
+        if diskReads != .many, answer.waitsForDisk(inNext: LargeReads.chunkBytes) {
+            diskReads = .many
+            return continueLater(after: begun)
+        }
         let result: Result<[UInt8], any Error>
         do {
             var chunk = begun
             if diskReads == .many {
                 let end = Clock.nanoseconds + Self.turn
                 while try !answer.extend(&chunk, until: LargeReads.chunkBytes) {
-                    if Clock.nanoseconds < end { continue }
-                    return threads.submit { [self, chunk] _ in
-                        if !isOver.load(ordering: .relaxed) { makeChunk(of: answer, after: chunk, body) }
-                    }
+                    if Clock.nanoseconds >= end { return continueLater(after: chunk) }
                 }
             } else {
                 chunk = try answer.nextChunk(LargeReads.chunkBytes)

@@ -98,50 +98,52 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         let known = range
         var header = service.header
         header.revision = source.view.currentRevision
-        service.large.threads(for: diskReads).submit { [self, header] _ in
+        service.large.threads(for: diskReads).submit { [self, header, diskReads] _ in
             let result = Result {
                 let range = try known ?? ChunkedRange(source.request, on: source.view)
-                return (range, try Self.chunk(of: range, header, claim))
+                return (range, try Self.step(of: range, header, claim, diskReads))
             }
             call.eventLoop.execute { [self] in take(result) }
         }
     }
 
-    private struct Chunk {
+    private enum Step {
+        case measured
+        case waitsForDisk
         /// A `RangeStreamResponse`, in parts.
-        var message: [[UInt8]]
-        var isLast: Bool
+        case chunk([[UInt8]], isLast: Bool)
     }
 
-    /// The next chunk, or nil after a step that only prepared for it.
-    private static func chunk(
-        of range: ChunkedRange, _ header: ResponseHeader, _ claim: SharedBudget.Claim
-    ) throws(EtcdError) -> Chunk? {
+    private static func step(
+        of range: ChunkedRange, _ header: ResponseHeader, _ claim: SharedBudget.Claim, _ diskReads: DiskReads
+    ) throws(EtcdError) -> Step {
         let isPrepared = try range.prepare()
         claim.resize(to: max(bytesPerChunk, range.longestPair) + range.mostHeldBytes)
-        if !isPrepared { return nil }
+        if !isPrepared { return .measured }
+        if diskReads != .many, ChunkedRange.waitForDisk([range], inNext: bytesPerChunk) { return .waitsForDisk }
         var writer = WireWriter(capacity: min(bytesPerChunk, range.length))
         let hasMore = try range.write(to: &writer, until: bytesPerChunk)
         let pairs = writer.bytes
         if hasMore {
-            return Chunk(message: [KeyValueResponse.streamPieceHead(length: pairs.count), pairs], isLast: false)
+            return .chunk([KeyValueResponse.streamPieceHead(length: pairs.count), pairs], isLast: false)
         }
         let end = RangeResponseWriter(header: nil).finish(more: range.more, count: range.count).bytes
         let head = KeyValueResponse.streamPieceHead(length: pairs.count + end.count, header: header)
-        return Chunk(message: [head, pairs, end], isLast: true)
+        return .chunk([head, pairs, end], isLast: true)
     }
 
-    private func take(_ result: Result<(ChunkedRange, Chunk?), any Error>) {
+    private func take(_ result: Result<(ChunkedRange, Step), any Error>) {
         isReading = false
         guard !isOver else { return }
         do {
-            let chunk: Chunk?
-            (range, chunk) = try result.get()
+            let step: Step
+            (range, step) = try result.get()
             try service.batchers.authority.confirm(checked)
-            guard let chunk else { return readNext() }
+            if case .waitsForDisk = step { diskReads = .many }
+            guard case .chunk(let message, let isLast) = step else { return readNext() }
             progress?.note()
-            call.send(parts: chunk.message)
-            if chunk.isLast { finish(.ok) } else { readNext() }
+            call.send(parts: message)
+            if isLast { finish(.ok) } else { readNext() }
         } catch let error as EtcdError {
             finish(Status(error))
         } catch {
