@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import slow_reads
+from harness import metrics, slow_reads
+from harness.api import api
 from harness.cluster import GO, OURS
 from harness.waiting import thread_files, wait_until
 from test_repair import database, reconnect
@@ -72,6 +73,42 @@ def test_a_compaction_of_every_second_change_hardly_grows_the_file(cluster_with,
     member.ask("KV.Compact", revision=2, physical=True)
     before = member.ask("Maintenance.Status").dbSize
     assert compact(member) < 1.15 * before
+
+
+def test_a_compaction_waits_for_a_reader_that_keeps_its_pages(cluster_with):
+    (member,) = cluster_with(OURS).members
+    write(member, range(10_000))
+    write(member, range(0, 10_000, 2))
+    member.ask("KV.Compact", revision=2, physical=True)
+    before = member.ask("Maintenance.Status").dbSize
+
+    def commits() -> float:
+        return metrics.scrape(f"http://{member.endpoint}")["etcd_disk_backend_commit_duration_seconds"].count
+
+    pieces = member.client.method("Maintenance.Snapshot")(api().messages.SnapshotRequest())
+    next(pieces)
+    member.ask("KV.Compact", revision=member.put("last").header.revision)
+    # Each of these commits would move a 32nd of the file.
+    for _ in range(20):
+        seen = commits()
+        member.put("last")
+        wait_until(lambda seen=seen: commits() > seen, "a commit")
+    pieces.cancel()
+    assert compact(member) < 1.15 * before
+    assert member.ask("Maintenance.Status").dbSizeInUse < 0.9 * before
+
+
+def test_a_compaction_just_under_the_quota_raises_no_alarm(cluster_with):
+    (member,) = cluster_with(OURS).members
+    write(member, range(30_000), size=550)
+    write(member, range(0, 30_000, 2), size=550)
+    member.ask("KV.Compact", revision=2, physical=True)
+    member.options["quota-backend-bytes"] = int(member.ask("Maintenance.Status").dbSize / 0.98)
+    member.stop()
+    member.start()
+    compact(member)
+    member.put("after")
+    assert not member.ask("Maintenance.Alarm").alarms
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="it takes another process's pages")

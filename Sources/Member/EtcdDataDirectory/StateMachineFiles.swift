@@ -38,6 +38,7 @@ package struct StateMachineFiles: Sendable {
     package let snapshots: SnapshotDirectory
     private let database: String
     private let leases: LeaseConfiguration
+    private let quota: Int
     private let memberID: UInt64
     private let clusterID: UInt64
     package var thresholds = StoreThresholds()
@@ -53,6 +54,7 @@ package struct StateMachineFiles: Sendable {
         self.database = database
         self.memberID = memberID
         self.clusterID = clusterID
+        quota = Int(clamping: configuration.quotaBackendBytes)
         var leases = LeaseConfiguration()
         leases.minimumTTL = LeaseConfiguration.minimumTTL(
             electionTicks: configuration.electionMilliseconds / configuration.heartbeatMilliseconds,
@@ -74,6 +76,7 @@ package struct StateMachineFiles: Sendable {
             restoring: backend, saved: saved.index, leases: leases, publisher: publisher, cluster: cluster,
             keyTree: keyTree, memberID: memberID)
         applier.backend.dropLimits = thresholds.drops
+        applier.backend.dropLimits.quota = quota
         backend.snapshotCheck = { [weak store = applier.store] in
             let view = store?.view()
             return { snapshot in

@@ -92,9 +92,11 @@ package struct BackendSchedule<Waiter> {
     /// When a commit becomes due by time alone; `Int64.max` if none will.
     package func deadline(of core: MemberCore) -> Int64 {
         guard mayBegin(core) else { return .max }
-        return min(
-            core.applier.backend.pendingOperations > 0 ? dueAt : .max,
-            core.applier.store.compactionAwaitsCommit ? restedAt : .max)
+        let backend = core.applier.backend
+        let forWrites = backend.pendingOperations > 0 ? dueAt : .max
+        guard core.applier.store.compactionAwaitsCommit else { return forWrites }
+        // Nothing tells of the end of a view, which another thread releases.
+        return min(forWrites, backend.dropsWaitForReader ? dueAt : restedAt)
     }
 
     /// Nothing may be written to a database that is being replaced, and a half-applied entry must not be committed.

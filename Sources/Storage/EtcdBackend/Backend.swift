@@ -78,6 +78,7 @@ public final class Backend {
     /// Compacted changes, in ascending order, of which each commit removes as many as ``dropLimits`` allow.
     package private(set) var offeredDrops: [RevisionKey] = []
     package var dropLimits = DropLimits()
+    private var dropGrowth = DropGrowth()
 
     let disk: any Disk
     let options: BackendOptions
@@ -334,16 +335,22 @@ public final class Backend {
     /// Whether a job has been handed out that ``finishCommit(_:)`` has not finished.
     public var isCommitting: Bool { frozen != nil }
 
+    /// Whether ``offeredDrops`` go no faster than new writes, until an old view is released.
+    package var dropsWaitForReader: Bool { dropGrowth.exceeds(dropShare, oldestRead: database.oldestRead) }
+
+    private var dropShare: Int { dropLimits.share(fileSize: fileSize, sizeInUse: sizeInUse) }
+
     /// Closes the active generation and returns the job that writes it; nil when nothing is pending, another job is not
     /// finished, or an entry has been written in part (``isWithinEntry``).
     public func freezeCommit() -> CommitJob? {
-        guard frozen == nil, !active.isEmpty || !offeredDrops.isEmpty, !isWithinEntry else { return nil }
+        let share = offeredDrops.isEmpty || dropsWaitForReader ? 0 : dropShare
+        guard frozen == nil, !active.isEmpty || share > 0, !isWithinEntry else { return nil }
         let generation = active.frozen(dropsAreKnown: removesKnownChanges)
         active = Generation()
         frozen = generation
         return CommitJob(
             generation: generation, offered: offeredDrops,
-            budget: dropLimits.budget(fileSize: fileSize, newBytes: generation.bytes), current: current, path: path)
+            budget: dropLimits.budget(share: share, newBytes: generation.bytes), current: current, path: path)
     }
 
     /// Finishes a job that has run. Views made from now on read its writes from the file.
@@ -353,6 +360,7 @@ public final class Backend {
             invariantFailure("a commit is finished after its job has run without an error")
         }
         if !offeredDrops.isEmpty {
+            dropGrowth.note(outcome.fileSize - fileSize - (frozen?.bytes ?? 0), oldestRead: database.oldestRead)
             offeredDrops = Array(offeredDrops.dropFirst(job.takenDrops.load(ordering: .acquiring)))
         }
         file = outcome.view

@@ -8,13 +8,37 @@ package struct DropLimits: Sendable {
     package var rewrittenBytes = (256 << 10)...(8 << 20)
     /// The drops that wait for a commit: three times the writes that make one due, so that a compaction outruns them.
     package var count = 3 * BackendOptions.defaultBatchLimit
+    /// The member's quota; 0 or less for none.
+    package var quota = 0
 
     package init() {}
 
-    /// A commit of many `newBytes` takes as many old ones, or a compaction would never end on a slow disk.
-    func budget(fileSize: Int, newBytes: Int) -> DropBudget {
+    /// The bytes that one commit may move. Near the quota it takes the free pages, or a small part of the room that is left.
+    func share(fileSize: Int, sizeInUse: Int) -> Int {
         let share = min(max(fileSize / 32, rewrittenBytes.lowerBound), rewrittenBytes.upperBound)
-        return DropBudget(rewritten: max(share, newBytes), read: 4 * max(rewrittenBytes.upperBound, newBytes))
+        guard quota > fileSize else { return share }
+        return min(share, max((quota - fileSize) / 4, (fileSize - sizeInUse) / 2, 1))
+    }
+
+    /// A commit of many `newBytes` takes as many old ones, or a compaction would never end on a slow disk.
+    func budget(share: Int, newBytes: Int) -> DropBudget {
+        DropBudget(rewritten: max(share, newBytes), read: 4 * max(rewrittenBytes.upperBound, newBytes))
+    }
+}
+
+/// How much drops have grown the file since the oldest reader became that. It keeps the pages that they free, so without a pause a
+/// compaction beside a slow list or snapshot would copy all that it moves.
+struct DropGrowth {
+    private var reader: UInt64?
+    private var bytes = 0
+
+    mutating func note(_ grown: Int, oldestRead: UInt64?) {
+        (reader, bytes) = (oldestRead, (oldestRead == reader ? bytes : 0) + max(0, grown))
+    }
+
+    /// The reader of the last state has ended by the next commit, and so delays nothing.
+    func exceeds(_ share: Int, oldestRead: @autoclosure () -> UInt64?) -> Bool {
+        bytes >= 2 * share && reader != nil && oldestRead() == reader
     }
 }
 
@@ -26,7 +50,7 @@ struct DropBudget: Sendable {
     let rewritten: Int
     let read: Int
 
-    /// Removes the first of `drops`, at least one, and returns how many.
+    /// Removes the first of `drops` and returns how many: at least one, unless nothing may be rewritten.
     func spend(on drops: [RevisionKey], in bucket: WritableBucket) throws(BoltError) -> Int {
         let (fetching, before) = (bucket.fetching, bucket.unfoldedLeaves)
         for (done, drop) in drops.enumerated() {

@@ -234,6 +234,9 @@ public final class Database: @unchecked Sendable {
     /// The number of open read transactions.
     public var openReads: Int { shared.withLock { $0.readers.values.reduce(0, +) } }
 
+    /// The state of the oldest open read transaction. Its pages are not used again before it ends.
+    package var oldestRead: UInt64? { shared.withLock { $0.readers.keys.min() } }
+
     /// The newest committed state. Never waits for the writer. Throws `closed`.
     public func beginRead() throws(BoltError) -> ReadTransaction {
         try shared.withLock { (shared) throws(BoltError) in
