@@ -341,6 +341,29 @@ def test_a_difference_in_users_is_found(cluster_with):
     assert "leases, users or roles" in member.log()
 
 
+@pytest.mark.parametrize("way", ["joins", "has lost its db"])
+def test_a_member_that_replays_the_log_under_another_limit_of_learners_gets_the_clusters_voters(cluster_with, way):
+    cluster = cluster_with(OURS, OURS, strict_reconfig_check=False)
+    leader = cluster.leader()
+    first = leader.ask("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:1"], isLearner=True).member.ID
+    assert "too many learner" in leader.call("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:2"], isLearner=True).details
+    leader.ask("Cluster.MemberRemove", ID=first)
+    member = cluster.add(OURS, start=False)
+    if way == "has lost its db":
+        member.start()
+        member.stop()
+        database(member).unlink()
+    member.options["max-learners"] = 2
+    member.launch()
+
+    def listed(asked) -> list[int] | None:
+        response = asked.call("Cluster.MemberList", timeout=2.0)
+        return None if isinstance(response, Failure) else sorted(found.ID for found in response.members)
+
+    wait_until(lambda: listed(member) == listed(leader), "the cluster's list")
+    assert ("voters or learners" in member.log()) == (way == "has lost its db")
+
+
 def test_a_difference_in_auth_revisions_is_found(cluster_with):
     """Members would refuse different writes. A mixed cluster of etcd 3.4 and 3.5 can end so."""
     cluster = cluster_with("3.5", "3.5", "3.5", bcrypt_cost=4)

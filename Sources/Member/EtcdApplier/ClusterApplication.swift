@@ -69,7 +69,7 @@ extension Applier {
     }
 
     /// Whether the backend lacks what `entry` changes.
-    func isNew(_ entry: Entry) -> Bool { entry.index > backend.consistentIndex }
+    package func isNew(_ entry: Entry) -> Bool { entry.index > backend.consistentIndex }
 
     private func publish(_ attributes: PublishedAttributes, for id: UInt64, _ entry: Entry) {
         guard let member = cluster.publish(attributes, for: id) else { return }

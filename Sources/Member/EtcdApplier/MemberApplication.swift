@@ -31,16 +31,10 @@ extension Applier {
         }
     }
 
-    /// The limit of learners under which `change` ends as the stored members show, if a start replays it.
-    package func maximumLearners(for change: ConfigurationChange, entry: Entry, configured: Int) -> Int {
-        func isStored(_ id: UInt64) -> Bool {
-            let key = Array(Identity.text(id).utf8)
-            return [BackendBucket.members, .membersRemoved].contains { (try? backend.get($0, key)) != nil }
-        }
-        // The list of another cluster tells nothing.
-        guard change.type == .addLearnerNode, isStored(memberID) else { return configured }
-        if isStored(change.nodeID) { return .max }
-        return isNew(entry) ? configured : min(configured, Cluster.defaultMaximumLearners)
+    /// The members that the backend lists, and those that it knows as removed.
+    package var storedMemberIDs: Set<UInt64> {
+        let records = [BackendBucket.members, .membersRemoved].flatMap { (try? backend.all($0)) ?? [] }
+        return Set(records.compactMap { UInt64(String(decoding: $0.key, as: UTF8.self), radix: 16) })
     }
 
     /// The members that the backend lists. After a start they are known before the log is replayed, which ``cluster``

@@ -5,13 +5,13 @@ import EtcdRaftMessages
 ///
 /// The log does not say that: each member judges when it applies the entry, by its own `--max-learners`, and older patches of etcd do
 /// not count a learner that was updated. A member that judged otherwise would count other voters after the promotion. So the flag
-/// decides only where nothing shows the cluster's outcome.
+/// decides only where nothing shows the cluster's outcome, and members compare the result like their stores.
 struct LearnerOutcomes {
     /// Far more than an operator's attempts between an addition and its promotion.
     private static let remembered = 256
 
     /// The members that the cluster listed when this one joined it.
-    var listed: [Member] = []
+    var listed: Set<UInt64> = []
     /// The last learners that were over this member's limit.
     private var refused: [Member] = []
 
@@ -25,9 +25,8 @@ struct LearnerOutcomes {
     /// one that its cluster has refused.
     func meaning(of change: ConfigurationChange, in cluster: Cluster) -> ConfigurationChange {
         guard change.type == .addNode, cluster.members[change.nodeID] == nil, !change.addsMember,
-            let learner = refused.last(where: { $0.id == change.nodeID })
+            var voter = refused.last(where: { $0.id == change.nodeID })
         else { return change }
-        var voter = listed.first { $0.id == learner.id } ?? learner
         voter.isLearner = false
         return ConfigurationChange(id: change.id, type: .addNode, nodeID: voter.id, context: MemberJSON.encode(voter))
     }
@@ -39,8 +38,13 @@ extension MemberCore {
         guard change.type == .addLearnerNode, !isAddedAgain(change.nodeID, after: entry.index) else {
             return settings.maximumLearners
         }
-        if learners.listed.contains(where: { $0.id == change.nodeID && $0.isLearner }) { return .max }
-        return applier.maximumLearners(for: change, entry: entry, configured: settings.maximumLearners)
+        let stored = applier.storedMemberIDs
+        // The list of another cluster tells nothing.
+        let isOwnList = stored.contains(settings.memberID)
+        if learners.listed.contains(change.nodeID) || isOwnList && stored.contains(change.nodeID) { return .max }
+        // A list that was made after the entry lacks the learner, so today's flag must not let it in.
+        let hasLaterList = isOwnList ? !applier.isNew(entry) : !learners.listed.isEmpty
+        return min(settings.maximumLearners, hasLaterList ? Cluster.defaultMaximumLearners : .max)
     }
 
     /// Additions of one URL in one second have the same ID, and a list of members does not tell which of them it has.

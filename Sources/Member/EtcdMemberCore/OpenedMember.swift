@@ -58,7 +58,7 @@ package struct OpenedMember {
         core.start = (
             directory.restored.hardState.commit, directory.restored.members.voters == [directory.restored.memberID]
         )
-        core.learners.listed = directory.restored.firstPeers
+        core.learners.listed = Set(directory.restored.firstPeers.map(\.id))
         // Raft has the entries now, and frees them when it can.
         directory.restored.entries = []
         return OpenedMember(core: core, directory: directory)

@@ -284,6 +284,7 @@ struct Comparisons {
             switch differing.first.flatMap(poll.vote) {
             case .otherHistory: "first keys or log entries"
             case .otherRecords: "leases, users or roles"
+            case .otherMembers: "voters or learners"
             default: "keys"
             }
         let members = differing.map(Identity.text).joined(separator: ", ")

@@ -8,6 +8,8 @@ package struct HistoryReport: Codable, Equatable, Sendable {
     package var digest: HistoryDigest?
     /// The hash of its leases, users and roles after the entry that was asked about, if it still knows that.
     package var records: UInt64?
+    /// The same for its voters and learners.
+    package var members: UInt64?
     /// Nil from an earlier release.
     package var lineage: Lineage?
     /// See ``HistoryRecord/confirmedRevision``. Nil from an earlier release.
@@ -23,7 +25,7 @@ package struct HistoryReport: Codable, Equatable, Sendable {
 
     /// Earlier builds hashed `records` without the auth revision, and must not be contradicted for that.
     private enum CodingKeys: String, CodingKey {
-        case index, revision, digest, lineage, isConfirmed, member, opponents, passwords, raisesAlarms
+        case index, revision, digest, lineage, isConfirmed, member, members, opponents, passwords, raisesAlarms
         case records = "records2"
     }
 
@@ -48,11 +50,12 @@ package struct HistoryReport: Codable, Equatable, Sendable {
         case otherRevision(Int64, index: UInt64)
         case otherKeys(HistoryDigest)
         case otherRecords(UInt64)
+        case otherMembers(UInt64)
 
         /// Whether etcd's own checks could miss this difference, since their hash covers only keys.
         var isBeyondKeys: Bool {
             switch self {
-            case .otherHistory, .otherRecords: true
+            case .otherHistory, .otherRecords, .otherMembers: true
             case .same, .otherRevision, .otherKeys: false
             }
         }
@@ -88,6 +91,7 @@ package struct HistoryReport: Codable, Equatable, Sendable {
             return .otherRevision(other.revision, index: other.index)
         }
         if let records, let theirs = other.records, theirs != records { return .otherRecords(theirs) }
+        if let members, let theirs = other.members, theirs != members { return .otherMembers(theirs) }
         return theirs == nil || other.index < index ? nil : .same
     }
 }

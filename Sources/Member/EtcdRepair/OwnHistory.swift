@@ -1,3 +1,4 @@
+import EtcdChecksum
 import EtcdDataDirectory
 import EtcdInvariants
 import EtcdMembership
@@ -8,6 +9,8 @@ package struct OwnHistory {
     /// The changes of leases, users and roles that are remembered at least. Others ask half a second later, and a member takes some
     /// 50,000 grants a second.
     private static let rememberedChanges = 32_768
+    /// Each change of the members waits for the one before.
+    private static let rememberedMembers = 256
     /// Raft installs one snapshot at a time, and a few may arrive meanwhile.
     private static let rememberedLabels = 4
 
@@ -17,6 +20,8 @@ package struct OwnHistory {
     package private(set) var generation = 0
     /// The hash of leases, users and roles from each index on, in order.
     private var records: [(index: UInt64, digest: UInt64)]
+    /// The same for the voters and learners, which are known only as far as the log is applied.
+    private var members: [(index: UInt64, digest: UInt64)] = []
     private var labels: [Lineage] = []
     /// The leader that has shown another history.
     private var stranger: (id: UInt64, term: UInt64)?
@@ -38,6 +43,16 @@ package struct OwnHistory {
 
     /// The hash of leases, users and roles after the entry at `index`, which is applied. Nil if that is forgotten.
     package func records(at index: UInt64) -> UInt64? { records.last { $0.index <= index }?.digest }
+
+    /// Raft has these members from the entry at `index` on.
+    package mutating func note(_ state: ConfState, at index: UInt64) {
+        guard index > members.last?.index ?? 0 else { return }
+        let digest = CRC32C.update(0, Array("\(state.voters.sorted()) \(state.learners.sorted())".utf8))
+        members = members.suffix(Self.rememberedMembers - 1) + [(index, UInt64(digest))]
+    }
+
+    /// The hash of the voters and learners after the entry at `index`, which is applied. Nil if that is not known.
+    package func members(at index: UInt64) -> UInt64? { members.last { $0.index <= index }?.digest }
 
     /// Whether Raft may have `message`. It would mix two histories wherever their indexes and terms happen to match. So pre-votes and
     /// probes carry their sender's lineage, and one that contradicts this member's is not heard; which of the two stops is for their
@@ -122,6 +137,7 @@ package struct OwnHistory {
         invariant(applied >= index, "a leader's database is behind its snapshot")
         record = HistoryRecord(labels.last { $0.through == index } ?? record.lineage.at(index))
         records = [(applied, digest)]
+        members = []
         stranger = nil
         generation += 1
     }

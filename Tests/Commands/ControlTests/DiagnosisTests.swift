@@ -135,6 +135,9 @@ private func changed<Value>(_ value: Value, _ change: (inout Value) -> Void) -> 
         Case("a lone member", [], exit: 0) { $0 = .healthy(1) },
         Case("four voters", ["note quorum"], exit: 0) { $0 = .healthy(4) },
         Case("a dead member", ["warning members 3", "warning quorum"], exit: 1, commands: [replaceC]) { $0.kill(3) },
+        Case("a member lists fewer members", ["critical members"], exit: 2) {
+            $0.endpoints[2].members = $0.endpoints[2].members?.map { Array($0.dropFirst()) }
+        },
         Case("a member that only its peers reach", [], exit: 3) { $0.hide(3) },
         Case("a leader out of reach, and no metrics", [], exit: 3) {
             $0.hide(1)

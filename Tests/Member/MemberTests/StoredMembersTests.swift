@@ -66,7 +66,7 @@ import Testing
         let member = try SimulatedMember()
         try member.elect()
         let learners = [8, 9].map { Member(id: $0, peerURLs: ["http://127.0.0.1:\($0)"], isLearner: true) }
-        if isListed { member.core.learners.listed = learners }
+        if isListed { member.core.learners.listed = [8, 9] }
         var changes = learners.map {
             ConfigurationChange(type: .addLearnerNode, nodeID: $0.id, context: MemberJSON.encode($0))
         }
@@ -79,8 +79,8 @@ import Testing
             try member.settle()
         }
         let state = member.core.confState
-        #expect(Set(state.voters).subtracting([member.id]) == (isPromoted ? [9] : []))
+        #expect(Set(state.voters).subtracting([member.core.settings.memberID]) == (isPromoted ? [9] : []))
         #expect(Set(state.learners) == (isListed && !isPromoted ? [8, 9] : [8]))
-        #expect(member.core.applier.cluster.confState == state)
+        #expect(member.core.applier.cluster.sortedMembers.filter(\.isLearner).map(\.id) == state.learners.sorted())
     }
 }

@@ -30,6 +30,7 @@ private struct Scene {
     var peersRaiseAlarms: Bool?
     var peersPasswords: UInt64?
     var peersRecords: UInt64?
+    var peersMembers: UInt64?
     var facts = Integrity.Facts(memberID: 1, position: HistoryReport(index: 10, revision: 5, isConfirmed: true))
     private var integrity: Integrity
     private var due: [(time: Int64, ticket: Ticket, work: Integrity.Work)] = []
@@ -104,6 +105,7 @@ private struct Scene {
                 index: 10, revision: 5, digest: digest, lineage: lineage, isConfirmed: isConfirmed)
             (report.opponents, report.raisesAlarms) = (peersOpponents, peersRaiseAlarms)
             (report.passwords, report.records) = (peersPasswords, peersRecords)
+            report.members = peersMembers
             return .history(report)
         case .hash(let member, _, _):
             switch peers[Int(member - 2)] {
@@ -167,6 +169,13 @@ private struct Scene {
         #expect(transcript(.ours(hash: 8), .down) == ["1: dispute [2]", "6: refuse clients"])
         #expect(transcript(.etcd(hash: 7), .etcd(hash: 7)) == ["1: begin to serve"])
         #expect(transcript(.down, .down, leader: 0) == [])
+    }
+
+    @Test(arguments: [(1, []), (nil, []), (2, ["2: stop"])] as [(UInt64?, [String])])
+    func membersCountTheSameVoters(theirs: UInt64?, expected: [String]) {
+        var scene = Scene(.ours(hash: 7), .ours(hash: 7))
+        (scene.facts.position.members, scene.peersMembers) = (1, theirs)
+        #expect(scene.pass(seconds: 60) == expected)
     }
 
     @Test func aCompactionDuringTheHashesOpensNoDispute() {

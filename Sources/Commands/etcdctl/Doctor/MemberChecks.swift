@@ -16,7 +16,20 @@ extension Examination {
         for member in view.members where view.isListed || member.isUnderRepair || member.awaitsDecision {
             examine(member)
         }
+        lists()
         conclude("All respond: \(Self.names(view.members)).")
+    }
+
+    /// Members with different lists count different quorums.
+    private mutating func lists() {
+        let lists = ClusterView.currentLists(of: view.endpoints)
+        guard lists.count > 1 else { return }
+        let sides = lists.map { ids, urls in "\(ids) at \(urls.joined(separator: ", "))" }
+        add(
+            .critical,
+            "The lists of members differ: \(sides.sorted().joined(separator: "; ")). A member with a wrong list can acknowledge "
+                + "writes without a quorum. Stop those that differ from the majority, and give all the same --max-learners."
+        )
     }
 
     private func isUnderRepair(_ endpoint: EndpointFacts) -> Bool {

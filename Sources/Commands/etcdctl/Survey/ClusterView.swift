@@ -43,6 +43,15 @@ struct ClusterView {
         return endpoints.filter { $0.members?.value != nil }.max { rank($0) < rank($1) }?.members?.value
     }
 
+    /// The URLs by the members that they list after a linearizable read.
+    static func currentLists(of endpoints: [EndpointFacts]) -> [String: [String]] {
+        endpoints.reduce(into: [:]) { lists, endpoint in
+            guard endpoint.read?.value != nil, let members = endpoint.members?.value else { return }
+            let ids = members.map { NumberText.hex($0.id) + ($0.isLearner ? " (learner)" : "") }
+            lists[ids.sorted().joined(separator: ", "), default: []].append(endpoint.url)
+        }
+    }
+
     var voters: [MemberView] { members.filter { !$0.listed.isLearner } }
     var leader: MemberView? { members.filter { $0.state?.isLeader == true }.max { $0.term < $1.term } }
 

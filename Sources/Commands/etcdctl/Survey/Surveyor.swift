@@ -41,7 +41,12 @@ struct Surveyor: Sendable {
         let silent = view.members.filter { $0.status == nil && !$0.isUnderRepair }.prefix(Self.mostAdvertised)
         let peerURLs = silent.flatMap { member in member.listed.peerURLs.prefix(1).map { (id: member.id, url: $0) } }
         async let atPeerURLs = each(peerURLs) { ($0.id, await peerPort(at: $0.url)) }
-        facts.endpoints = await each(view.endpoints) { await examine($0, committed: committed) } + view.strangers
+        var examined = await each(view.endpoints) { await examine($0, committed: committed) }
+        // The members may have been changed between two responses.
+        if ClusterView.currentLists(of: examined).count > 1 {
+            examined = await each(examined) { await examine($0, committed: committed) }
+        }
+        facts.endpoints = examined + view.strangers
         for (id, port) in await atPeerURLs { facts.peerPorts[id] = port }
         let ours = facts.metrics.filter { $0.value.value.map { $0.isSwiftEtcd || $0.isUnderRepair } ?? false }
         facts.standings = await each(ours.keys.sorted()) { url in
