@@ -31,6 +31,8 @@ struct Comparisons {
     /// See ``Integrity/Facts/isRewritten``, as of the start.
     private var isRewritten = false
     private var isOutvoted = false
+    /// Whether a voter has the same whole store. Clients need not wait for the others, one of which may be frozen.
+    private var hasMatched = false
     /// Whether this member has the flags for etcd's checks.
     let raisesAlarms: Bool
     /// False while differences in keys are only told, and left to those checks, which only a leader makes.
@@ -70,13 +72,13 @@ struct Comparisons {
         dispute = earlier
         revision = facts.position.revision
         isRewritten = facts.isRewritten
-        isUnverified = judges && !facts.isConfirmed && revision > 1 && (isRewritten || !facts.otherVoters.isEmpty)
+        isUnverified = judges && !facts.isConfirmed && (isRewritten || revision > 1 && !facts.otherVoters.isEmpty)
         if dispute.refusesClients { out.note(.refusesClients(true)) }
         rest(facts, &out)
     }
 
     /// Whether the file may be anybody's, and its first comparison has not ended well yet.
-    var isOnTrial: Bool { isRewritten && (isUnverified || dispute.isOpen || isOutvoted) }
+    var isOnTrial: Bool { isRewritten && (isUnverified && !hasMatched || dispute.isOpen || isOutvoted) }
 
     mutating func take(_ ticket: Ticket, _ result: Integrity.Result, _ facts: Integrity.Facts, _ out: inout Outbox) {
         guard !facts.isDamaged else { return }
@@ -89,6 +91,7 @@ struct Comparisons {
         if whole?.take(ticket, result, facts, &out) == true, let finished = whole.take() {
             return finish(whole: finished, facts, &out)
         }
+        if isOnTrial, let poll = whole?.poll, !poll.agreeing.isEmpty, poll.differing.isEmpty { hasMatched = true }
         switch state {
         case .pausing(ticket):
             dispute.follow(facts, &out)
@@ -105,6 +108,9 @@ struct Comparisons {
                 at: earlier, after: revision, timeout: Self.timeout, preferred: [facts.leader] + agreeing,
                 asksEtcd: false, facts, &out)
             state = .comparing(comparison, earlier)
+            if isOnTrial, whole == nil, wholeFailures == 0, facts.leader != 0 {
+                compareWhole(at: earlier, first: nil, facts, &out)
+            }
         case .comparing(var comparison, let earlier):
             guard comparison.take(ticket, result, facts, &out) else { return state = .comparing(comparison, earlier) }
             finish(new: comparison, at: earlier, facts, &out)
@@ -177,14 +183,18 @@ struct Comparisons {
         // Members of etcd never answer, and the whole store is not read for them.
         let isDue = (facts.now >= wholeIsDue || lacksLineage) && !poll.reports.isEmpty || dispute.isOpen
         if whole == nil, isDue, facts.now >= wholeMayBegin {
-            wholeIsDue = facts.now + Self.day
-            whole = Comparison(
-                at: earlier, after: nil, keysAlone: comparesKeysAlone, timeout: facts.wholeTimeout,
-                preferred: (teacher.map { [$0.member] } ?? []) + [facts.leader] + agreeing,
-                asksEtcd: dispute.isOpen,
-                facts, &out)
+            compareWhole(at: earlier, first: teacher?.member, facts, &out)
         }
         rest(facts, &out)
+    }
+
+    private mutating func compareWhole(
+        at earlier: Integrity.Facts, first: UInt64?, _ facts: Integrity.Facts, _ out: inout Outbox
+    ) {
+        wholeIsDue = facts.now + Self.day
+        whole = Comparison(
+            at: earlier, after: nil, keysAlone: comparesKeysAlone, timeout: facts.wholeTimeout,
+            preferred: [first, facts.leader].compactMap(\.self) + agreeing, asksEtcd: dispute.isOpen, facts, &out)
     }
 
     private mutating func finish(whole comparison: Comparison, _ facts: Integrity.Facts, _ out: inout Outbox) {

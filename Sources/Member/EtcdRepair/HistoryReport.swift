@@ -86,10 +86,9 @@ package struct HistoryReport: Codable, Equatable, Sendable {
         if let theirs = other.wellFormedLineage, lineage?.contradicts(theirs) == true { return .otherHistory(theirs) }
         let theirs = other.digest.flatMap { $0.base == digest?.base ? $0 : nil }
         if let theirs, theirs != digest { return .otherKeys(theirs) }
-        // Only the order counts here: a restored store has many revisions at its first index, and a member that joins it has none.
-        if other.index >= index && other.revision < revision || other.index <= index && other.revision > revision {
-            return .otherRevision(other.revision, index: other.index)
-        }
+        // A restored store has many revisions at its first index, and a member that joins it has none.
+        let isJoining = revision == 1 && index < other.index || other.revision == 1 && other.index < index
+        if !isJoining, !fits(other) { return .otherRevision(other.revision, index: other.index) }
         if let records, let theirs = other.records, theirs != records { return .otherRecords(theirs) }
         if let members, let theirs = other.members, theirs != members { return .otherMembers(theirs) }
         return theirs == nil || other.index < index ? nil : .same

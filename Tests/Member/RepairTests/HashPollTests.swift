@@ -34,7 +34,9 @@ import Testing
             (Self.report(9, 4, hash: nil), nil), (Self.report(9, 5), nil), (Self.report(hash: 8, base: 2), nil),
             // One of the two has left out an entry.
             (Self.report(10, 4, hash: nil), .otherRevision(4, index: 10)),
-            (Self.report(10, 6), .otherRevision(6, index: 10)), (Self.report(12, 100), .same),
+            (Self.report(10, 6), .otherRevision(6, index: 10)),
+            // It has compacted what was asked about, and two entries cannot make so many revisions.
+            (Self.report(12, 100, hash: nil), .otherRevision(100, index: 12)),
             // It joins a store that was restored.
             (Self.report(9, 1, hash: nil), nil),
         ]
