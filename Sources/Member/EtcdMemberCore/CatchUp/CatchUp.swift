@@ -12,8 +12,16 @@ extension MemberCore {
             let entries = try? log.entries(log.firstIndex..<index + 1, maximumSize: .max)
         else { return }
         archive.add(entries, previousTerm: term)
-        archive.limit(to: applier.backend.fileSize, keepingAfter: transfers.neededFrom)
+        archive.limit(to: maximumBacklog, keepingAfter: transfers.neededFrom)
         archive.forget(through: min(applier.clusterForms.lastUnreadable, transfers.neededFrom))
+    }
+
+    /// More would cost more than a snapshot, or could fill the quota of a follower that does not wait for its compactions, as etcd
+    /// does not. Pages may be a third empty.
+    private var maximumBacklog: Int {
+        let backend = applier.backend
+        guard quota.bytes > 0 else { return backend.fileSize }
+        return min(backend.fileSize, max(0, Int(quota.bytes) - backend.sizeInUse) / 3 * 2)
     }
 
     /// The order to remove old files now.
