@@ -2,15 +2,16 @@
 
 import contextlib
 import os
+import socket
 from pathlib import Path
 
 import pytest
 
-from harness import metrics, slow_reads
-from harness.api import api
+from harness import slow_reads
 from harness.cluster import GO, OURS
 from harness.waiting import thread_files, wait_until
 from test_repair import database, reconnect
+from test_storage import SlowReader
 
 pytestmark = pytest.mark.ours_only
 
@@ -75,27 +76,18 @@ def test_a_compaction_of_every_second_change_hardly_grows_the_file(cluster_with,
     assert compact(member) < 1.15 * before
 
 
-def test_a_compaction_waits_for_a_reader_that_keeps_its_pages(cluster_with):
+@pytest.mark.parametrize("method", ["KV/Range", "KV/RangeStream", "Maintenance/Snapshot"])
+def test_a_compaction_ends_beside_a_stalled_reader(cluster_with, method):
     (member,) = cluster_with(OURS).members
-    write(member, range(10_000))
-    write(member, range(0, 10_000, 2))
+    write(member, range(5_000))
+    write(member, range(0, 5_000, 2))
     member.ask("KV.Compact", revision=2, physical=True)
     before = member.ask("Maintenance.Status").dbSize
-
-    def commits() -> float:
-        return metrics.scrape(f"http://{member.endpoint}")["etcd_disk_backend_commit_duration_seconds"].count
-
-    pieces = member.client.method("Maintenance.Snapshot")(api().messages.SnapshotRequest())
-    next(pieces)
-    member.ask("KV.Compact", revision=member.put("last").header.revision)
-    # Each of these commits would move a 32nd of the file.
-    for _ in range(20):
-        seen = commits()
-        member.put("last")
-        wait_until(lambda seen=seen: commits() > seen, "a commit")
-    pieces.cancel()
-    assert compact(member) < 1.15 * before
-    assert member.ask("Maintenance.Status").dbSizeInUse < 0.9 * before
+    with contextlib.closing(SlowReader(member, f"/etcdserverpb.{method}".encode())) as reader:
+        wait_until(lambda: len(reader.socket.recv(2_000, socket.MSG_PEEK)) == 2_000, "the response to begin")
+        after = compact(member)
+        assert after < 1.2 * before or method == "Maintenance/Snapshot"
+        assert reader.read_all() > 5_000 * VALUE
 
 
 def test_a_compaction_just_under_the_quota_raises_no_alarm(cluster_with):

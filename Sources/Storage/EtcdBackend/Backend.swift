@@ -335,7 +335,7 @@ public final class Backend {
     /// Whether a job has been handed out that ``finishCommit(_:)`` has not finished.
     public var isCommitting: Bool { frozen != nil }
 
-    /// Whether ``offeredDrops`` go no faster than new writes, until an old view is released.
+    /// Whether ``offeredDrops`` go no faster than new writes for now, since an old view keeps their pages.
     package var dropsWaitForReader: Bool { dropGrowth.exceeds(dropShare, oldestRead: database.oldestRead) }
 
     private var dropShare: Int { dropLimits.share(fileSize: fileSize, sizeInUse: sizeInUse) }
@@ -343,8 +343,10 @@ public final class Backend {
     /// Closes the active generation and returns the job that writes it; nil when nothing is pending, another job is not
     /// finished, or an entry has been written in part (``isWithinEntry``).
     public func freezeCommit() -> CommitJob? {
+        guard frozen == nil, !isWithinEntry else { return nil }
         let share = offeredDrops.isEmpty || dropsWaitForReader ? 0 : dropShare
-        guard frozen == nil, !active.isEmpty || share > 0, !isWithinEntry else { return nil }
+        if share == 0, !offeredDrops.isEmpty { dropGrowth.notePause() }
+        guard !active.isEmpty || share > 0 else { return nil }
         let generation = active.frozen(dropsAreKnown: removesKnownChanges)
         active = Generation()
         frozen = generation

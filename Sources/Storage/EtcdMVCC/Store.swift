@@ -305,7 +305,7 @@ public final class Store {
         invariant(!isWriting || before != nil, "a view is taken between transactions, or within a long one")
         return StoreView(
             index: before ?? index.snapshot(), backend: backend.view(), currentRevision: currentRevision,
-            compactedRevision: compactedRevision)
+            compactedRevision: compactedRevision, isCompacting: compaction != nil)
     }
 
     /// Makes the current state the one that readers get. It is called once per applied batch, and after each finished

@@ -10,11 +10,17 @@ public final class StoreView: Sendable {
     public let currentRevision: Int64
     /// Revisions below this one cannot be read; -1 when the store was never compacted.
     public let compactedRevision: Int64
+    /// Whether that compaction has yet to remove changes from the file.
+    package let isCompacting: Bool
 
     private let index: IndexSnapshot
     private let backend: BackendView
 
-    init(index: IndexSnapshot, backend: BackendView, currentRevision: Int64, compactedRevision: Int64) {
+    init(
+        index: IndexSnapshot, backend: BackendView, currentRevision: Int64, compactedRevision: Int64,
+        isCompacting: Bool = false
+    ) {
+        self.isCompacting = isCompacting
         self.index = index
         self.backend = backend
         self.currentRevision = currentRevision

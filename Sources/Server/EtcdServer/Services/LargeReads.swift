@@ -82,6 +82,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private let isOver = Atomic<Bool>(false)
     private var answer: ReadAnswer?
     private var progress: ResponseTimeout?
+    private var readAhead: ReadAhead?
     private var isReading = false
 
     init(
@@ -109,7 +110,12 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
             if isOver.load(ordering: .relaxed) { return }
             do throws(EtcdError) {
                 let answer: ReadAnswer
-                if let begun = self.answer { answer = begun } else { answer = try make(reads.publisher.latest()) }
+                if let begun = self.answer {
+                    answer = begun
+                } else {
+                    let view = reads.publisher.latest()
+                    (answer, readAhead) = (try make(view), ReadAhead(view, reads))
+                }
                 self.answer = answer
                 let isPrepared = try answer.prepare()
                 guard hasMemory(for: answer) else { return }
@@ -200,7 +206,10 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     }
 
     private func readNext() {
-        guard !isReading, !isOver.load(ordering: .relaxed), call.isWritable, let answer else { return }
+        guard !isReading, !isOver.load(ordering: .relaxed), let answer, let readAhead else { return }
+        guard call.isWritable || readAhead.isOn else {
+            return readAhead.wait(on: call.eventLoop, bytes: answer.unwritten) { [weak self] in self?.readNext() }
+        }
         isReading = true
         threads.submit { [self] _ in makeChunk(of: answer) { [self] chunk in take(chunk, of: answer) } }
     }

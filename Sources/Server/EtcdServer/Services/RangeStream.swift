@@ -21,6 +21,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     private var hasRequest = false
     private var claim: SharedBudget.Claim?
     private var progress: ResponseTimeout?
+    private var readAhead: ReadAhead?
     private var source: (request: RangeRequest, view: StoreView)?
     private var range: ChunkedRange?
     /// The auth revision at which the caller was permitted to read; nil while permissions are not checked.
@@ -84,6 +85,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
             return finish(Status(error))
         }
         source = (request, view)
+        readAhead = ReadAhead(view, service.large)
         diskReads = DiskReads(request, on: view)
         progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts, link: call.followLink()) { [weak self] in
             self?.end()
@@ -93,7 +95,11 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     }
 
     private func readNext() {
-        guard !isReading, !isOver, call.isWritable, let source, let claim else { return }
+        guard !isReading, !isOver, let source, let claim, let readAhead else { return }
+        guard call.isWritable || readAhead.isOn else {
+            let bytes = range?.length ?? service.large.memory.limit
+            return readAhead.wait(on: call.eventLoop, bytes: bytes) { [weak self] in self?.readNext() }
+        }
         isReading = true
         let known = range
         var header = service.header
