@@ -170,7 +170,6 @@ package final class MemberCore {
         watchdog = DiskWatchdog(electionTicks: settings.electionTicks)
         standstill = Standstill(electionTicks: settings.electionTicks)
         commitWatchdog = CommitWatchdog(electionTicks: settings.electionTicks)
-        noteMembers(at: snapshot.index)
         prepareApplier()
     }
 

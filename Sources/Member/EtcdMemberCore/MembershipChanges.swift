@@ -191,7 +191,7 @@ extension MemberCore {
         let before = applier.cluster.members[change.nodeID]
         let refusal = carryOut(learners.meaning(of: change, in: applier.cluster), entry)
         if refusal == .tooManyLearners { learners.noteRefusal(of: change) }
-        noteMembers(at: entry.index)
+        history.note(confState, at: entry.index)
         noteOlderPatches(change, before, isRefused: refusal != nil, now: now)
         guard membershipChanges.finish(change.id) else { return }
         let members = applier.cluster.sortedMembers

@@ -45,7 +45,7 @@ extension MemberCore {
         snapshotIndex = place.index
         savedSnapshotIndex = place.index
         confState = place.confState
-        noteMembers(at: place.index)
+        history.note(confState, at: place.index)
         lastAppliedTerm = place.term
         bytesSinceSnapshot = 0
         // From now on, the leader's file decides whether these compactions are finished.

@@ -31,7 +31,7 @@ struct Comparisons {
     /// See ``Integrity/Facts/isRewritten``, as of the start.
     private var isRewritten = false
     private var isOutvoted = false
-    /// Whether a voter has the same whole store. Clients need not wait for the others, one of which may be frozen.
+    /// Whether a majority or a confirmed voter has the same whole store. Clients need not wait for the others, one of which may be frozen.
     private var hasMatched = false
     /// Whether this member has the flags for etcd's checks.
     let raisesAlarms: Bool
@@ -91,7 +91,10 @@ struct Comparisons {
         if whole?.take(ticket, result, facts, &out) == true, let finished = whole.take() {
             return finish(whole: finished, facts, &out)
         }
-        if isOnTrial, let poll = whole?.poll, !poll.agreeing.isEmpty, poll.differing.isEmpty { hasMatched = true }
+        if isOnTrial, let poll = whole?.poll, poll.differing.isEmpty {
+            let isConfirmed = poll.agreeing.contains { poll.reports[$0]?.isConfirmed == true }
+            hasMatched = isConfirmed || poll.verdict == .agreed
+        }
         switch state {
         case .pausing(ticket):
             dispute.follow(facts, &out)

@@ -20,8 +20,9 @@ package struct OwnHistory {
     package private(set) var generation = 0
     /// The hash of leases, users and roles from each index on, in order.
     private var records: [(index: UInt64, digest: UInt64)]
-    /// The same for the voters and learners, which are known only as far as the log is applied.
+    /// The same for the voters and learners, from where the member has caught up. A replay may have guessed the lists before that.
     private var members: [(index: UInt64, digest: UInt64)] = []
+    private var hasCaughtUp = false
     private var labels: [Lineage] = []
     /// The leader that has shown another history.
     private var stranger: (id: UInt64, term: UInt64)?
@@ -45,8 +46,9 @@ package struct OwnHistory {
     package func records(at index: UInt64) -> UInt64? { records.last { $0.index <= index }?.digest }
 
     /// Raft has these members from the entry at `index` on.
-    package mutating func note(_ state: ConfState, at index: UInt64) {
-        guard index > members.last?.index ?? 0 else { return }
+    package mutating func note(_ state: ConfState, at index: UInt64, catchesUp: Bool = false) {
+        hasCaughtUp = hasCaughtUp || catchesUp
+        guard hasCaughtUp else { return }
         let digest = CRC32C.update(0, Array("\(state.voters.sorted()) \(state.learners.sorted())".utf8))
         members = members.suffix(Self.rememberedMembers - 1) + [(index, UInt64(digest))]
     }

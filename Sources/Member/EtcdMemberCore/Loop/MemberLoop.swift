@@ -342,7 +342,10 @@ package final class MemberLoop {
         if autopilot.isEnabled { runAutopilot(after: output.counts) }
         if output.wantsCommit { schedule.want() }
         if versions.note(core, &pending.notes) { wantsTurn = true }
-        if isCaughtUp { carryOut(integrity.becomeReady()) }
+        if isCaughtUp {
+            core.history.note(core.confState, at: core.appliedIndex, catchesUp: true)
+            carryOut(integrity.becomeReady())
+        }
         pending.becomesReady = integrity.beginsToServe(isOnlyVoter: core.isOnlyVoter)
         // A callback may make new requests of the core.
         if !pending.callbacks.isEmpty { wantsTurn = true }

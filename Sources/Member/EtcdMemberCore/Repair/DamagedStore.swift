@@ -92,12 +92,12 @@ extension MemberCore {
             records: asked ?? index <= index ? history.records(at: asked ?? index) : nil,
             lineage: history.record.lineage, isConfirmed: history.record.isConfirmed)
         report.passwords = recordsDigest.passwords
-        if asked ?? index <= appliedIndex { report.members = history.members(at: asked ?? index) }
+        // A snapshot without members has got them from a database, which may be further on.
+        if case let place = asked ?? index, applier.membersKnownUpTo <= place, place <= appliedIndex {
+            report.members = history.members(at: place)
+        }
         return report
     }
-
-    /// A snapshot without members has got them from a database, which may be further on.
-    func noteMembers(at index: UInt64) { history.note(confState, at: max(index, applier.membersKnownUpTo)) }
 
     func integrityFacts(now: Int64, pause: Int64) -> Integrity.Facts {
         let others = applier.cluster.sortedMembers.filter { $0.id != settings.memberID }
