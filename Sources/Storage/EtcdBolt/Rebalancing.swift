@@ -149,9 +149,11 @@ extension WritableBucket {
         return page.isLeaf && page.byteCount > scope.pageSize
     }
 
-    /// bbolt's rule: at most a quarter page, or too few entries to be a node of its kind.
+    /// bbolt's rule: at most a quarter page, or too few entries to be a node of its kind. A leaf's only entry counts as too few only
+    /// if another like it fits on the page.
     private func isSmall(_ node: Node) -> Bool {
-        node.size <= scope.pageSize / 4 || node.entries.count < (node.isLeaf ? 1 : 2)
+        let isLone = node.isLeaf && node.entries.count == 1
+        return node.size <= scope.pageSize / (isLone ? 2 : 4) || node.entries.count < (node.isLeaf ? 1 : 2)
     }
 
     private func drop(_ child: Node, from parent: Node, at index: Int) throws(BoltError) {
