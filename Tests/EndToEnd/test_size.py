@@ -76,8 +76,10 @@ def test_a_compaction_of_every_second_change_hardly_grows_the_file(cluster_with,
     assert compact(member) < 1.15 * before
 
 
-@pytest.mark.parametrize("method", ["KV/Range", "KV/RangeStream", "Maintenance/Snapshot"])
-def test_a_compaction_ends_beside_a_stalled_reader(cluster_with, method):
+@pytest.mark.parametrize(("method", "later"), [
+    ("KV/Range", 0), ("KV/Range", 1), ("KV/RangeStream", 0), ("KV/RangeStream", 1), ("Maintenance/Snapshot", 1)])
+def test_a_compaction_ends_beside_a_stalled_reader(cluster_with, method, later):
+    """It is at the reader's revision, or a `later` one."""
     (member,) = cluster_with(OURS).members
     write(member, range(5_000))
     write(member, range(0, 5_000, 2))
@@ -85,7 +87,8 @@ def test_a_compaction_ends_beside_a_stalled_reader(cluster_with, method):
     before = member.ask("Maintenance.Status").dbSize
     with contextlib.closing(SlowReader(member, f"/etcdserverpb.{method}".encode())) as reader:
         wait_until(lambda: len(reader.socket.recv(2_000, socket.MSG_PEEK)) == 2_000, "the response to begin")
-        after = compact(member)
+        member.ask("KV.Compact", revision=member.put("k004999").header.revision - 1 + later, physical=True)
+        after = member.ask("Maintenance.Status").dbSize
         assert after < 1.2 * before or method == "Maintenance/Snapshot"
         assert reader.read_all() > 5_000 * VALUE
 

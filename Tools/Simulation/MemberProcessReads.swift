@@ -87,6 +87,7 @@ extension MemberProcess {
 
     private func write(_ answer: ReadAnswer, after written: [UInt8], _ reply: @escaping (Reply) -> Void) {
         do throws(EtcdError) {
+            if random.one(in: 3) { _ = answer.move(to: core.applier.store.publisher.latest()) }
             let written = written + (try answer.nextChunk(1 + random.below(600)))
             guard answer.unwritten == 0 else { return afterStep { [self] in write(answer, after: written, reply) } }
             world.recorder.note(.readInChunks, machine.number, UInt64(written.count))

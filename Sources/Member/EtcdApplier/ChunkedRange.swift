@@ -3,7 +3,7 @@ import EtcdBackend
 import EtcdMVCC
 import EtcdWireFormat
 
-/// Reads the pairs of a range from one view in chunks. They are measured first, from the index alone, and then written,
+/// Reads the pairs of a range at one revision in chunks. They are measured first, from the index alone, and then written,
 /// so that little of a large range is in memory at a time and each pair is read once.
 ///
 /// For a range in key order it holds the next key, and 8 bytes for each leased pair when values are not wanted. For a
@@ -13,7 +13,8 @@ package final class ChunkedRange: @unchecked Sendable {
     static let pairsPerStep = 8_192
 
     private let request: RangeRequest
-    private let view: StoreView
+    private var view: StoreView
+    private let revision: Int64
     private let end: [UInt8]
     /// How many pairs the whole range has, whatever the limit and the filters leave of it.
     package let count: Int64
@@ -54,6 +55,7 @@ package final class ChunkedRange: @unchecked Sendable {
     package init(_ request: RangeRequest, on view: StoreView) throws(EtcdError) {
         self.request = request
         self.view = view
+        revision = request.revision > 0 ? request.revision : view.currentRevision
         // One key is the range up to the next possible key.
         end = request.end ?? request.key + [0]
         seenTo = request.key
@@ -89,6 +91,19 @@ package final class ChunkedRange: @unchecked Sendable {
     /// How many pairs are not written yet, once ``prepare()`` has returned true.
     var unwrittenPairs: Int { candidates.map { $0.count - nextCandidate } ?? unwritten }
 
+    /// Whether ``prepare()`` has returned true.
+    package private(set) var isPrepared = false
+    /// The bytes of pairs that are not written yet, once that is so.
+    package private(set) var unwrittenBytes = 0
+
+    /// Reads the rest from a `newer` view, unless its revision is compacted there. Returns whether it does.
+    package func move(to newer: StoreView) -> Bool {
+        let hasRevision = newer.compactedRevision <= revision && revision <= newer.currentRevision
+        guard hasRevision || isPrepared && unwrittenPairs == 0 else { return false }
+        (view, place) = (newer, RevisionPlace())
+        return true
+    }
+
     /// The most that ``heldBytes`` can become.
     package var mostHeldBytes: Int {
         let sorted = candidates == nil ? 0 : MemoryLayout<Candidate>.stride
@@ -120,6 +135,7 @@ package final class ChunkedRange: @unchecked Sendable {
         }
         if unseen > 0 { return false }
         try sortCandidates()
+        if !exchange(&isPrepared, with: true) { unwrittenBytes = length }
         return true
     }
 
@@ -166,6 +182,8 @@ package final class ChunkedRange: @unchecked Sendable {
     /// Appends pairs to `chunk` as long as it stays within `limit` bytes; an empty chunk gets at least one. Returns
     /// false when there are no more. Call it only after ``prepare()`` has returned true.
     package func write(to chunk: inout WireWriter, until limit: Int) throws(EtcdError) -> Bool {
+        let before = chunk.bytes.count
+        defer { unwrittenBytes -= chunk.bytes.count - before }
         if let candidates {
             // A place remembers what it has verified, and the client may have taken long over the last chunk.
             place = RevisionPlace()
@@ -195,7 +213,7 @@ package final class ChunkedRange: @unchecked Sendable {
             }
         } else {
             do throws(StoreError) {
-                try view.scan(from: writtenTo, to: end, revision: request.revision) { pair in
+                try view.scan(from: writtenTo, to: end, revision: revision) { pair in
                     let size = WireSize.alwaysBytes(2, pair.encoded.count)
                     guard take(size, chunk.bytes.count, limit) else {
                         next = [UInt8](pair.key)
@@ -262,7 +280,7 @@ package final class ChunkedRange: @unchecked Sendable {
     ) throws(EtcdError) {
         var failure: EtcdError?
         do throws(StoreError) {
-            try view.scanKeys(from: key, to: end, revision: request.revision) { key in
+            try view.scanKeys(from: key, to: end, revision: revision) { key in
                 do throws(EtcdError) {
                     return try visit(key)
                 } catch {

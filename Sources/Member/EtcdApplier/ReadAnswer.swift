@@ -128,6 +128,9 @@ package final class ReadAnswer: @unchecked Sendable {
         return chunk
     }
 
+    /// See ``ChunkedRange/move(to:)``.
+    package func move(to newer: StoreView) -> Bool { ranges.allSatisfy { $0.move(to: newer) } }
+
     /// Whether the next chunk of `limit` bytes needs ``DiskReads/many``.
     package func waitsForDisk(inNext limit: Int) -> Bool {
         ChunkedRange.waitForDisk(ranges, inNext: limit)

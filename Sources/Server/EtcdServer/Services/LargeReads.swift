@@ -82,7 +82,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     private let isOver = Atomic<Bool>(false)
     private var answer: ReadAnswer?
     private var progress: ResponseTimeout?
-    private var readAhead: ReadAhead?
+    private var release: ViewRelease?
     private var isReading = false
 
     init(
@@ -114,7 +114,8 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
                     answer = begun
                 } else {
                     let view = reads.publisher.latest()
-                    (answer, readAhead) = (try make(view), ReadAhead(view, reads))
+                    answer = try make(view)
+                    release = ViewRelease(view, reads, connection: call.connectionNumber)
                 }
                 self.answer = answer
                 let isPrepared = try answer.prepare()
@@ -206,10 +207,13 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
     }
 
     private func readNext() {
-        guard !isReading, !isOver.load(ordering: .relaxed), let answer, let readAhead else { return }
-        guard call.isWritable || readAhead.isOn else {
-            return readAhead.wait(on: call.eventLoop, bytes: answer.unwritten) { [weak self] in self?.readNext() }
+        guard !isReading, !isOver.load(ordering: .relaxed), let answer, let release else { return }
+        let isDue = release.admitsChunk(
+            isWritable: call.isWritable, bytes: answer.unwritten, on: call.eventLoop, move: answer.move
+        ) { [weak self] in
+            self?.readNext()
         }
+        guard isDue else { return }
         isReading = true
         threads.submit { [self] _ in makeChunk(of: answer) { [self] chunk in take(chunk, of: answer) } }
     }
@@ -238,6 +242,7 @@ private final class UnaryRead: StreamHandler, @unchecked Sendable {
         isOver.store(true, ordering: .relaxed)
         progress?.end()
         progress = nil
+        release = nil
         answer = nil
     }
 

@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdApplier
 import EtcdAuth
+import EtcdInvariants
 import EtcdMVCC
 import EtcdRPC
 import EtcdWireFormat
@@ -21,8 +22,10 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     private var hasRequest = false
     private var claim: SharedBudget.Claim?
     private var progress: ResponseTimeout?
-    private var readAhead: ReadAhead?
+    private var release: ViewRelease?
+    /// Until the first step has made the `range`.
     private var source: (request: RangeRequest, view: StoreView)?
+    private var revision: Int64 = 0
     private var range: ChunkedRange?
     /// The auth revision at which the caller was permitted to read; nil while permissions are not checked.
     private var checked: UInt64?
@@ -84,8 +87,8 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         } catch {
             return finish(Status(error))
         }
-        source = (request, view)
-        readAhead = ReadAhead(view, service.large)
+        (source, revision) = ((request, view), view.currentRevision)
+        release = ViewRelease(view, service.large, connection: call.connectionNumber)
         diskReads = DiskReads(request, on: view)
         progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts, link: call.followLink()) { [weak self] in
             self?.end()
@@ -95,18 +98,26 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     }
 
     private func readNext() {
-        guard !isReading, !isOver, let source, let claim, let readAhead else { return }
-        guard call.isWritable || readAhead.isOn else {
-            let bytes = range?.length ?? service.large.memory.limit
-            return readAhead.wait(on: call.eventLoop, bytes: bytes) { [weak self] in self?.readNext() }
+        guard !isReading, !isOver, let claim, let release else { return }
+        if let range, range.isPrepared {
+            let isDue = release.admitsChunk(
+                isWritable: call.isWritable, bytes: range.unwrittenBytes, on: call.eventLoop, move: range.move
+            ) { [weak self] in
+                self?.readNext()
+            }
+            guard isDue else { return }
+        } else if !call.isWritable {
+            return
         }
         isReading = true
-        let known = range
+        let (known, source) = (range, source.take())
         var header = service.header
-        header.revision = source.view.currentRevision
+        header.revision = revision
         service.large.threads(for: diskReads).submit { [self, header, diskReads] _ in
             let result = Result {
-                let range = try known ?? ChunkedRange(source.request, on: source.view)
+                guard let range = try known ?? source.map({ try ChunkedRange($0.request, on: $0.view) }) else {
+                    invariantFailure("a stream reads without a range")
+                }
                 return (range, try Self.step(of: range, header, claim, diskReads))
             }
             call.eventLoop.execute { [self] in take(result) }
@@ -168,6 +179,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         progress?.end()
         progress = nil
         range = nil
+        release = nil
         source = nil
         claim = nil
     }

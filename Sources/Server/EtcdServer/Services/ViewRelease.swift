@@ -1,0 +1,56 @@
+import EtcdMVCC
+import EtcdRPC
+import NIOCore
+
+/// Gets a chunked read off its view once a compaction frees pages of that. The file would grow towards its quota instead, for as
+/// long as the client takes.
+///
+/// The read goes on in the newest view. If its revision is compacted there, the rest of its response is queued at once, as etcd
+/// always does. Confined to the call's event loop from the first chunk on.
+final class ViewRelease: @unchecked Sendable {
+    /// Well within the time for which a compaction waits for a reader.
+    private static let interval = TimeAmount.milliseconds(100)
+
+    private let reads: LargeReads
+    private let connection: UInt64
+    /// A later compaction frees pages of the view.
+    private var compactedRevision: Int64
+    private var isWaiting = false
+    /// For the chunks that are not queued yet.
+    private var reserved: SharedBudget.Claim?
+
+    init(_ view: StoreView, _ reads: LargeReads, connection: UInt64) {
+        (self.reads, self.connection) = (reads, connection)
+        compactedRevision = Self.finishedCompaction(in: view)
+    }
+
+    private static func finishedCompaction(in view: StoreView) -> Int64 {
+        view.isCompacting ? .min : view.compactedRevision
+    }
+
+    /// Whether to make the next chunk now. If not, `resume` is called later, unless this is released before.
+    /// - Parameters:
+    ///   - bytes: what is left of the response.
+    ///   - move: returns whether the read could go on in the given view.
+    func admitsChunk(
+        isWritable: Bool, bytes: Int, on eventLoop: any EventLoop, move: (StoreView) -> Bool,
+        resume: @escaping @Sendable () -> Void
+    ) -> Bool {
+        reserved?.resize(to: bytes)
+        if reserved == nil, case let view = reads.publisher.latest(), view.compactedRevision > compactedRevision {
+            if move(view) {
+                compactedRevision = Self.finishedCompaction(in: view)
+            } else if reads.memory.budget.used + bytes <= reads.memory.limit / 4 {
+                // At half of the budget other reads would wait.
+                reserved = reads.memory.budget.take(bytes, for: connection)
+            }
+        }
+        if isWritable || reserved != nil { return true }
+        guard !exchange(&isWaiting, with: true) else { return false }
+        eventLoop.scheduleTask(in: Self.interval) { [weak self] in
+            self?.isWaiting = false
+            resume()
+        }
+        return false
+    }
+}
