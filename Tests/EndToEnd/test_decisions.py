@@ -342,26 +342,25 @@ def test_a_difference_in_users_is_found(cluster_with):
 
 
 @pytest.mark.parametrize("way", ["joins", "has lost its db"])
-def test_a_member_that_replays_the_log_under_another_limit_of_learners_gets_the_clusters_voters(cluster_with, way):
+def test_a_member_that_replays_the_log_under_another_limit_of_learners_counts_the_same_voters_or_stops(cluster_with, way):
     cluster = cluster_with(OURS, OURS, strict_reconfig_check=False)
     leader = cluster.leader()
     first = leader.ask("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:1"], isLearner=True).member.ID
     assert "too many learner" in leader.call("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:2"], isLearner=True).details
     leader.ask("Cluster.MemberRemove", ID=first)
     member = cluster.add(OURS, start=False)
+    member.options["max-learners"] = 2 if way == "joins" else 1
+    member.start()
+    # A member that took the second learner refuses this voter for its URL.
+    voter = leader.ask("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:2"]).member.ID
+    member.put("applied")
+    assert voter in [found.ID for found in member.ask("Cluster.MemberList").members]
     if way == "has lost its db":
-        member.start()
         member.stop()
         database(member).unlink()
-    member.options["max-learners"] = 2
-    member.launch()
-
-    def listed(asked) -> list[int] | None:
-        response = asked.call("Cluster.MemberList", timeout=2.0)
-        return None if isinstance(response, Failure) else sorted(found.ID for found in response.members)
-
-    wait_until(lambda: listed(member) == listed(leader), "the cluster's list")
-    assert ("voters or learners" in member.log()) == (way == "has lost its db")
+        member.options["max-learners"] = 2
+        member.launch()
+        wait_until(lambda: "its voters at revision" in member.log(), "the member to find the difference")
 
 
 def test_a_difference_in_auth_revisions_is_found(cluster_with):

@@ -279,8 +279,10 @@ struct Comparisons {
         }
         out.note(.compared(verdict, revision: comparison.span.through, differing: differing))
         if verdict != .outvoted, poll.own.index >= disputedIndex, isWhole || !dispute.needsWholeStore {
-            // A member that has restarted since that place no longer knows its records there, and agrees in keys alone.
-            let witnesses = agreeing.filter { !dispute.isBeyondKeys || poll.reports[$0]?.records != nil }
+            // A member that has restarted since that place no longer knows its records and voters there, and agrees in keys alone.
+            let witnesses = agreeing.filter {
+                !dispute.isBeyondKeys || poll.own.isBeyondKeys && poll.reports[$0]?.isBeyondKeys == true
+            }
             dispute.drop(
                 verdict == .agreed && witnesses.count >= poll.needed ? dispute.opponents : Set(witnesses), &out)
         }
@@ -297,7 +299,7 @@ struct Comparisons {
             switch differing.first.flatMap(poll.vote) {
             case .otherHistory: "first keys or log entries"
             case .otherRecords: "leases, users or roles"
-            case .otherMembers: "voters or learners"
+            case .otherMembers: "voters"
             default: "keys"
             }
         let members = differing.map(Identity.text).joined(separator: ", ")

@@ -8,7 +8,7 @@ package struct HistoryReport: Codable, Equatable, Sendable {
     package var digest: HistoryDigest?
     /// The hash of its leases, users and roles after the entry that was asked about, if it still knows that.
     package var records: UInt64?
-    /// The same for its voters and learners.
+    /// The same for its voters. Other learners change no quorum, and are left to `doctor`.
     package var members: UInt64?
     /// Nil from an earlier release.
     package var lineage: Lineage?
@@ -78,6 +78,9 @@ package struct HistoryReport: Codable, Equatable, Sendable {
         guard index <= other.index else { return other.fits(self) }
         return revision <= other.revision && UInt64(bitPattern: other.revision &- revision) <= other.index - index
     }
+
+    /// Whether it tells all that is compared besides keys.
+    var isBeyondKeys: Bool { records != nil && members != nil }
 
     var wellFormedLineage: Lineage? { lineage?.isWellFormed == true ? lineage : nil }
 

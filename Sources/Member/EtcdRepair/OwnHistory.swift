@@ -20,7 +20,7 @@ package struct OwnHistory {
     package private(set) var generation = 0
     /// The hash of leases, users and roles from each index on, in order.
     private var records: [(index: UInt64, digest: UInt64)]
-    /// The same for the voters and learners, from where the member has caught up. A replay may have guessed the lists before that.
+    /// The same for the voters, from where the member has caught up. A replay may have guessed the lists before that.
     private var members: [(index: UInt64, digest: UInt64)] = []
     private var hasCaughtUp = false
     private var labels: [Lineage] = []
@@ -49,11 +49,11 @@ package struct OwnHistory {
     package mutating func note(_ state: ConfState, at index: UInt64, catchesUp: Bool = false) {
         hasCaughtUp = hasCaughtUp || catchesUp
         guard hasCaughtUp else { return }
-        let digest = CRC32C.update(0, Array("\(state.voters.sorted()) \(state.learners.sorted())".utf8))
+        let digest = CRC32C.update(0, Array("\(state.voters.sorted())".utf8))
         members = members.suffix(Self.rememberedMembers - 1) + [(index, UInt64(digest))]
     }
 
-    /// The hash of the voters and learners after the entry at `index`, which is applied. Nil if that is not known.
+    /// The hash of the voters after the entry at `index`, which is applied. Nil if that is not known.
     package func members(at index: UInt64) -> UInt64? { members.last { $0.index <= index }?.digest }
 
     /// Whether Raft may have `message`. It would mix two histories wherever their indexes and terms happen to match. So pre-votes and

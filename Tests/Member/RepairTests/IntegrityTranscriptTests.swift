@@ -234,11 +234,15 @@ private struct Scene {
         #expect(restarted.pass(seconds: 600) == ["0: refuse clients"])
     }
 
-    @Test func membersThatDoNotKnowTheirUsersAtAPlaceEndNoDisputeAboutThem() {
+    @Test func membersThatDoNotKnowTheirUsersOrVotersAtAPlaceEndNoDisputeAboutThem() {
         var scene = Scene(.ours(hash: 7), .ours(hash: 7), opponents: [2], beyondKeys: true)
-        scene.facts.position.records = 1
+        (scene.facts.position.records, scene.peersMembers) = (1, 1)
         #expect(scene.pass(seconds: 60) == ["0: refuse clients"])
         scene.peersRecords = 1
+        #expect(scene.pass(seconds: 60) == [])
+        (scene.facts.position.members, scene.peersMembers) = (1, nil)
+        #expect(scene.pass(seconds: 60) == [])
+        scene.peersMembers = 1
         #expect(scene.pass(seconds: 10).last?.hasSuffix("serve clients") == true)
     }
 
