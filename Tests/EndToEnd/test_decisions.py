@@ -342,7 +342,7 @@ def test_a_difference_in_users_is_found(cluster_with):
 
 
 @pytest.mark.parametrize("way", ["joins", "has lost its db"])
-def test_a_member_that_replays_the_log_under_another_limit_of_learners_counts_the_same_voters_or_stops(cluster_with, way):
+def test_a_member_that_replays_the_log_under_another_limit_of_learners_counts_the_same_voters_or_says_so(cluster_with, way):
     cluster = cluster_with(OURS, OURS, strict_reconfig_check=False)
     leader = cluster.leader()
     first = leader.ask("Cluster.MemberAdd", peerURLs=["http://127.0.0.1:1"], isLearner=True).member.ID
@@ -360,7 +360,7 @@ def test_a_member_that_replays_the_log_under_another_limit_of_learners_counts_th
         database(member).unlink()
         member.options["max-learners"] = 2
         member.launch()
-        wait_until(lambda: "its voters at revision" in member.log(), "the member to find the difference")
+        wait_until(lambda: "counts other voters" in member.log(), "the member to find the difference")
 
 
 def test_a_difference_in_auth_revisions_is_found(cluster_with):

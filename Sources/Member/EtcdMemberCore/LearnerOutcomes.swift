@@ -5,7 +5,7 @@ import EtcdRaftMessages
 ///
 /// The log does not say that: each member judges when it applies the entry, by its own `--max-learners`, and older patches of etcd do
 /// not count a learner that was updated. A member that judged otherwise would count other voters after the promotion. So the flag
-/// decides only where nothing shows the cluster's outcome, and members compare the result like their stores.
+/// decides only where nothing shows the cluster's outcome, and members compare the result.
 struct LearnerOutcomes {
     /// Far more than an operator's attempts between an addition and its promotion.
     private static let remembered = 256
@@ -35,26 +35,27 @@ struct LearnerOutcomes {
 extension MemberCore {
     /// The limit of learners under which `change` ends as it did in the cluster.
     func maximumLearners(for change: ConfigurationChange, _ entry: Entry) -> Int {
-        guard change.type == .addLearnerNode, !isAddedAgain(change.nodeID, after: entry.index) else {
-            return settings.maximumLearners
-        }
+        guard change.type == .addLearnerNode else { return settings.maximumLearners }
         let stored = applier.storedMemberIDs
         // The list of another cluster tells nothing.
         let isOwnList = stored.contains(settings.memberID)
-        if learners.listed.contains(change.nodeID) || isOwnList && stored.contains(change.nodeID) { return .max }
+        let isListed = learners.listed.contains(change.nodeID) || isOwnList && stored.contains(change.nodeID)
+        if isListed, !mayBeAddedLater(change.nodeID, after: entry.index) { return .max }
         // A list that was made after the entry lacks the learner, so today's flag must not let it in.
         let hasLaterList = isOwnList ? !applier.isNew(entry) : !learners.listed.isEmpty
         return min(settings.maximumLearners, hasLaterList ? Cluster.defaultMaximumLearners : .max)
     }
 
-    /// Additions of one URL in one second have the same ID, and a list of members does not tell which of them it has.
-    private func isAddedAgain(_ id: UInt64, after index: UInt64) -> Bool {
-        guard index < log.lastIndex else { return false }
+    /// Additions of one URL in one second have the same ID, so a listed member may come from a later one. A learner cannot come
+    /// from the addition of a voter.
+    private func mayBeAddedLater(_ id: UInt64, after index: UInt64) -> Bool {
+        let stored = applier.storedMembers.first { $0.id == id }
+        guard index < log.lastIndex, stored != nil || learners.listed.contains(id) else { return false }
         guard let later = try? log.entries(index + 1..<log.lastIndex + 1, maximumSize: .max) else { return true }
         return later.contains { entry in
             guard entry.type == .configurationChange, let change = try? ConfigurationChange(decoding: entry.data)
             else { return false }
-            return change.nodeID == id && change.addsMember
+            return change.nodeID == id && change.addsMember && !(stored?.isLearner == true && change.type == .addNode)
         }
     }
 }

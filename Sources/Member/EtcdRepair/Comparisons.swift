@@ -152,6 +152,7 @@ struct Comparisons {
     ) {
         let poll = comparison.poll
         comparePasswords(poll, &out)
+        compareVoters(poll, &out)
         let leaderChecks = facts.isLeader ? true : poll.reports[facts.leader]?.raisesAlarms
         if raisesAlarms, let leaderChecks, judges == leaderChecks {
             (judges, wholeIsDue) = (!leaderChecks, .min)
@@ -233,6 +234,14 @@ struct Comparisons {
         if passwords.times == 2 { out.note(.otherPasswords(than: member)) }
     }
 
+    /// A difference is only told: what a majority is depends on the lists that differ, and a member that stopped
+    /// could take the others' quorum with it.
+    private func compareVoters(_ poll: HashPoll, _ out: inout Outbox) {
+        guard let own = poll.own.members else { return }
+        let others = poll.agreeing.filter { poll.reports[$0]?.members ?? own != own }
+        if !others.isEmpty { out.note(.otherVoters(than: others)) }
+    }
+
     /// Whose lineage to take if the stores are equal. A member that does not know its origin takes any that has one. Otherwise it takes
     /// the leader's if that could not repair it, so that all end with one.
     private func lineageSource(
@@ -279,10 +288,8 @@ struct Comparisons {
         }
         out.note(.compared(verdict, revision: comparison.span.through, differing: differing))
         if verdict != .outvoted, poll.own.index >= disputedIndex, isWhole || !dispute.needsWholeStore {
-            // A member that has restarted since that place no longer knows its records and voters there, and agrees in keys alone.
-            let witnesses = agreeing.filter {
-                !dispute.isBeyondKeys || poll.own.isBeyondKeys && poll.reports[$0]?.isBeyondKeys == true
-            }
+            // A member that has restarted since that place no longer knows its records there, and agrees in keys alone.
+            let witnesses = agreeing.filter { !dispute.isBeyondKeys || poll.reports[$0]?.records != nil }
             dispute.drop(
                 verdict == .agreed && witnesses.count >= poll.needed ? dispute.opponents : Set(witnesses), &out)
         }
@@ -299,7 +306,6 @@ struct Comparisons {
             switch differing.first.flatMap(poll.vote) {
             case .otherHistory: "first keys or log entries"
             case .otherRecords: "leases, users or roles"
-            case .otherMembers: "voters"
             default: "keys"
             }
         let members = differing.map(Identity.text).joined(separator: ", ")

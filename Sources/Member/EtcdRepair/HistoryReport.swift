@@ -50,12 +50,11 @@ package struct HistoryReport: Codable, Equatable, Sendable {
         case otherRevision(Int64, index: UInt64)
         case otherKeys(HistoryDigest)
         case otherRecords(UInt64)
-        case otherMembers(UInt64)
 
         /// Whether etcd's own checks could miss this difference, since their hash covers only keys.
         var isBeyondKeys: Bool {
             switch self {
-            case .otherHistory, .otherRecords, .otherMembers: true
+            case .otherHistory, .otherRecords: true
             case .same, .otherRevision, .otherKeys: false
             }
         }
@@ -79,9 +78,6 @@ package struct HistoryReport: Codable, Equatable, Sendable {
         return revision <= other.revision && UInt64(bitPattern: other.revision &- revision) <= other.index - index
     }
 
-    /// Whether it tells all that is compared besides keys.
-    var isBeyondKeys: Bool { records != nil && members != nil }
-
     var wellFormedLineage: Lineage? { lineage?.isWellFormed == true ? lineage : nil }
 
     /// Nil if `other` shows nothing: it lags, or has compacted elsewhere.
@@ -93,7 +89,6 @@ package struct HistoryReport: Codable, Equatable, Sendable {
         let isJoining = revision == 1 && index < other.index || other.revision == 1 && other.index < index
         if !isJoining, !fits(other) { return .otherRevision(other.revision, index: other.index) }
         if let records, let theirs = other.records, theirs != records { return .otherRecords(theirs) }
-        if let members, let theirs = other.members, theirs != members { return .otherMembers(theirs) }
         return theirs == nil || other.index < index ? nil : .same
     }
 }

@@ -114,6 +114,8 @@ package struct Integrity {
         case otherKeys(revision: Int64, than: [UInt64])
         /// This member has the same users as another, with other password hashes.
         case otherPasswords(than: UInt64)
+        /// These members have the same store, and count other voters.
+        case otherVoters(than: [UInt64])
         /// This leader sends its store to a member that repairs itself.
         case donates(to: UInt64)
         case check(HashCheckNote)

@@ -39,12 +39,14 @@ import Testing
         #expect(Set(try trio.members.map { try $0.core.applier.backend.snapshot().hash() }).count == 1)
     }
 
-    @Test(arguments: [(1, 1, true), (1, 2, false), (2, 1, false)])
-    func aStartKeepsTheLearnersWhateverTheirLimitIsNow(before: Int, after: Int, isAddedAgain: Bool) throws {
+    @Test(arguments: [(1, 1), (1, 2), (2, 1), (2, 2)], ["nothing", "a learner", "a voter"])
+    func aStartKeepsTheMembersWhateverTheLimitOfLearnersIsNow(limits: (Int, Int), addedAgain: String) throws {
+        let (before, after) = limits
         let member = try SimulatedMember(arguments: ["--max-learners=\(before)"])
         try member.elect()
         var changes: [(ConfigurationChangeType, UInt64)] = [(.addLearnerNode, 8), (.addLearnerNode, 9)]
-        if isAddedAgain { changes += [(.removeNode, 9), (.removeNode, 8), (.addLearnerNode, 9)] }
+        if addedAgain == "a learner" { changes += [(.removeNode, 9), (.removeNode, 8), (.addLearnerNode, 9)] }
+        if addedAgain == "a voter" { changes += [(.addNode, 9)] }
         for (type, id) in changes {
             let context = MemberJSON.encode(Member(id: id, peerURLs: ["http://127.0.0.1:\(id)"], isLearner: true))
             let change = ConfigurationChange(type: type, nodeID: id, context: context)
@@ -52,7 +54,7 @@ import Testing
             try member.settle()
         }
         let members = member.core.confState
-        #expect(members.learners.count == before)
+        #expect(members.learners.count == (addedAgain == "a learner" ? 2 - before : before))
         try member.commitNow()
         try member.stop()
         let next = try SimulatedMember(disk: member.disk, arguments: ["--max-learners=\(after)"])

@@ -131,6 +131,7 @@ private struct Scene {
             case .note(.refusesClients(let refuses)): line = refuses ? "refuse clients" : "serve clients"
             case .note(.otherKeys(_, let members)):
                 if !exchange(&hasToldOfKeys, with: true) { line = "other keys than \(members)" }
+            case .note(.otherVoters(let members)): line = "other voters than \(members)"
             case .note(.otherPasswords(let member)): line = "other passwords than \(member)"
             case .adopt(let lineage):
                 facts.position.lineage?.adopt(lineage)
@@ -174,11 +175,11 @@ private struct Scene {
         #expect(transcript(.down, .down, leader: 0) == [])
     }
 
-    @Test(arguments: [(1, []), (nil, []), (2, ["2: stop"])] as [(UInt64?, [String])])
-    func membersCountTheSameVoters(theirs: UInt64?, expected: [String]) {
+    @Test(arguments: [(1, []), (nil, []), (2, ["2: other voters than [2]"])] as [(UInt64?, [String])])
+    func aDifferenceInVotersIsTold(theirs: UInt64?, expected: [String]) {
         var scene = Scene(.ours(hash: 7), .ours(hash: 7))
         (scene.facts.position.members, scene.peersMembers) = (1, theirs)
-        #expect(scene.pass(seconds: 60) == expected)
+        #expect(scene.pass(seconds: 3) == expected)
     }
 
     @Test func aCompactionDuringTheHashesOpensNoDispute() {
@@ -234,15 +235,11 @@ private struct Scene {
         #expect(restarted.pass(seconds: 600) == ["0: refuse clients"])
     }
 
-    @Test func membersThatDoNotKnowTheirUsersOrVotersAtAPlaceEndNoDisputeAboutThem() {
+    @Test func membersThatDoNotKnowTheirUsersAtAPlaceEndNoDisputeAboutThem() {
         var scene = Scene(.ours(hash: 7), .ours(hash: 7), opponents: [2], beyondKeys: true)
-        (scene.facts.position.records, scene.peersMembers) = (1, 1)
+        scene.facts.position.records = 1
         #expect(scene.pass(seconds: 60) == ["0: refuse clients"])
         scene.peersRecords = 1
-        #expect(scene.pass(seconds: 60) == [])
-        (scene.facts.position.members, scene.peersMembers) = (1, nil)
-        #expect(scene.pass(seconds: 60) == [])
-        scene.peersMembers = 1
         #expect(scene.pass(seconds: 10).last?.hasSuffix("serve clients") == true)
     }
 

@@ -102,6 +102,14 @@ extension MemberThread {
                     "advice":
                         "it serves until the leader's corruption check raises the alarm; `etcdctl doctor` shows both sides",
                 ])
+        case .otherVoters(let differing):
+            running.peers.warn(
+                "this member counts other voters than other members, so writes may be acknowledged without a quorum",
+                about: "",
+                [
+                    "remote-peer-ids": .array(differing.map { .string(Identity.text($0)) }),
+                    "advice": "`etcdctl doctor` shows the lists; all members need the same --max-learners",
+                ])
         case .otherPasswords(let member):
             logger.warning(
                 "this member's stored passwords differ from another member's",
