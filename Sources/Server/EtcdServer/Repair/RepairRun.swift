@@ -222,7 +222,9 @@ struct RepairRun {
                 call.respond(HTTPResponse(status: 200, text: "{\"health\":\"true\",\"reason\":\"\"}"))
             case "/health":
                 call.respond(.plain(status: 503, "{\"health\":\"false\",\"reason\":\"DATABASE DAMAGED\"}\n"))
-            default: call.respond(.plain(status: 503, "[-]data_corruption failed: the database is damaged\n"))
+            default:
+                let reason = "the database is damaged, or differs from the cluster's"
+                call.respond(.plain(status: 503, "[-]data_corruption failed: \(reason)\n"))
             }
         }
     }
