@@ -34,7 +34,7 @@ extension History {
     static let heading = "swift-etcd history 1"
 
     /// Lines longer than this are refused: no operation that a test makes comes near.
-    static let longestLine = 1 << 20
+    static let maximumLine = 1 << 20
 
     /// Reads the text. Throws `HistoryTextError`.
     package init(text: String) throws {
@@ -42,7 +42,7 @@ extension History {
         var isFirst = true
         for (number, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
             var words = HistoryLine(line: number + 1, line)
-            if line.utf8.count > Self.longestLine { throw words.error("longer than \(Self.longestLine) bytes") }
+            if line.utf8.count > Self.maximumLine { throw words.error("longer than \(Self.maximumLine) bytes") }
             if isFirst {
                 guard line == Self.heading else { throw words.error("the first line is not \"\(Self.heading)\"") }
                 isFirst = false

@@ -26,7 +26,7 @@ final class SharedStreamClient: SimulatedClient {
         init(_ process: MemberProcess) { self.process = process }
     }
 
-    private static let mostWatches = 8
+    private static let maximumWatches = 8
     private static let ranges = [
         ("a", "e"), ("b10", "b30"), ("b20", ""), (BulkClient.key(45), ""), ("l", "m"), ("r", "s"), ("r1", ""),
         ("x", "\0"),
@@ -58,7 +58,7 @@ final class SharedStreamClient: SimulatedClient {
         let opened = Session(process)
         opened.id = process.openWatchStream { [self] in arrive($0, opened) }
         session = opened
-        for _ in 0..<random.below(Self.mostWatches) { create(opened) }
+        for _ in 0..<random.below(Self.maximumWatches) { create(opened) }
     }
 
     private func act(_ session: Session) {
@@ -77,7 +77,7 @@ final class SharedStreamClient: SimulatedClient {
             let id = random.pick(session.watches.keys.sorted())
             session.watches[id]?.isCanceling = true
             process.cancelWatch(id, on: session.id)
-        default: if session.watches.count < Self.mostWatches { create(session) }
+        default: if session.watches.count < Self.maximumWatches { create(session) }
         }
     }
 

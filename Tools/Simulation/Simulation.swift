@@ -125,10 +125,10 @@ package struct Simulation {
         faults.end()
         world.backup?.heal()
         let healed = world.simulator.now
-        let elects = { runUntil(SimulationSettings.longestElection) { world.leader != nil } }
+        let elects = { runUntil(SimulationSettings.maximumElection) { world.leader != nil } }
         // The operator may have had to stop the leader meanwhile.
         let isLed = elects() || world.injuries.hasIntervened && elects()
-        requireProgress(isLed, "no leader \(SimulationSettings.longestElection / 1_000) ms after everything healed")
+        requireProgress(isLed, "no leader \(SimulationSettings.maximumElection / 1_000) ms after everything healed")
         return world.simulator.now - healed
     }
 
@@ -158,7 +158,7 @@ package struct Simulation {
             return world.observer.model.leases.isEmpty && world.observer.model.alarms.isEmpty
         }
         // At the slowest drawn pace, one compaction can take most of the time.
-        let isQuiet = runUntil(SimulationSettings.longestSettling, isAtRest) || runUntil(compacting, isAtRest)
+        let isQuiet = runUntil(SimulationSettings.maximumSettling, isAtRest) || runUntil(compacting, isAtRest)
         requireProgress(isQuiet, "the cluster does not come to rest: \(restlessness(last))")
     }
 

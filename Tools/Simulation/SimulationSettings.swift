@@ -25,9 +25,9 @@ package struct SimulationSettings: Sendable {
     static let electionTimeout: Int64 = 1_000_000
     /// How long the cluster may take to have a leader once nothing is broken any more. A split vote costs up to two
     /// election timeouts more, and may follow another; with this many in a row something is wrong.
-    static let longestElection = 10 * electionTimeout
+    static let maximumElection = 10 * electionTimeout
     /// How long the cluster may take to finish what is under way once it has a leader, in microseconds.
-    static let longestSettling: Int64 = 30_000_000
+    static let maximumSettling: Int64 = 30_000_000
 
     /// Whether the runs are those of ``ClientSimulation``, which has no other settings.
     package var isOfClients = false

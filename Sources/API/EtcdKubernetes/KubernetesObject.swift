@@ -3,7 +3,7 @@ package struct KubernetesObject: Equatable, Sendable {
     private static let magic = Array("k8s\0".utf8)
     private static let cborMagic: [UInt8] = [0xD9, 0xD9, 0xF7]
     /// The provider and the name of its key are within so many bytes of an encrypted value's start.
-    private static let longestEncryptionPrefix = 256
+    private static let maximumEncryptionPrefix = 256
 
     package private(set) var document: Document
 
@@ -61,7 +61,7 @@ package struct KubernetesObject: Equatable, Sendable {
     /// The provider, its version and the key's name, such as `aescbc:v1:key1`, if the API server has encrypted the value.
     package static func encryption(of value: [UInt8]) -> [UInt8]? {
         guard value.starts(with: "k8s:enc:".utf8) else { return nil }
-        let parts = value.prefix(longestEncryptionPrefix).split(separator: UInt8(ascii: ":"))
+        let parts = value.prefix(maximumEncryptionPrefix).split(separator: UInt8(ascii: ":"))
         return Array(parts.dropFirst(2).prefix(3).joined(separator: [UInt8(ascii: ":")]))
     }
 

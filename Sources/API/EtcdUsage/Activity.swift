@@ -21,10 +21,10 @@ package struct Activity: Hashable, Sendable {
 /// Finds the busiest of any number of names in bounded memory. When it is full, it forgets the less busy half. So no
 /// count is too high, and that of a name which is always in the busier half is exact.
 package struct ActivityTally: Sendable {
-    /// With `longestName`, about a megabyte.
+    /// With `maximumName`, about a megabyte.
     package static let capacity = 4_096
     /// More than a terminal's line.
-    package static let longestName = 256
+    package static let maximumName = 256
 
     private var counts: [[UInt8]: Activity] = [:]
 
@@ -35,7 +35,7 @@ package struct ActivityTally: Sendable {
             let median = counts.values.map(\.operations).sorted()[counts.count / 2]
             counts = counts.filter { $0.value.operations > median }
         }
-        counts[Array(name.prefix(Self.longestName)), default: Activity()] += activity
+        counts[Array(name.prefix(Self.maximumName)), default: Activity()] += activity
     }
 
     /// Counts for the key's folder: that of its row, or the one that holds the key if it has a row of its own.

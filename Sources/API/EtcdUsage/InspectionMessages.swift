@@ -189,7 +189,7 @@ package struct ReadableRanges: Sendable {
 /// The response of `Activity`.
 package struct ActivitySample: Sendable {
     /// The names of each kind in a response: more than a screen shows, so that the members' samples add up well.
-    package static let mostNames = 256
+    package static let maximumNames = 256
 
     package var prefixes = ActivityTally()
     package var users = ActivityTally()
@@ -216,7 +216,7 @@ package struct ActivitySample: Sendable {
     package var encoded: [UInt8] {
         var writer = WireWriter()
         for (field, tally) in [(1, prefixes), (2, users)] {
-            for (name, activity) in tally.busiest(Self.mostNames) {
+            for (name, activity) in tally.busiest(Self.maximumNames) {
                 var inner = WireWriter()
                 inner.bytes(1, name)
                 inner.int64(2, Int64(activity.reads))

@@ -81,8 +81,8 @@ package struct Inspector: Sendable {
         var request = InspectionRequest()
         request.grouping = grouping
         request.milliseconds = Int(time / .milliseconds(1))
-        let patient = Inspector(etcd.timingOut(after: time + timeout))
-        return try await patient.ask(.activity, request).map(ActivitySample.init(decoding:))
+        let extended = Inspector(etcd.timingOut(after: time + timeout))
+        return try await extended.ask(.activity, request).map(ActivitySample.init(decoding:))
     }
 
     /// The changes of readable keys in the whole cluster during `time`, as a watch sees them.

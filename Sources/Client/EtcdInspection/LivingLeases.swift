@@ -3,7 +3,7 @@ import EtcdClient
 /// Which leases a cluster still has. Many keys share one, so the answers are remembered.
 package struct LivingLeases: Sendable {
     /// A few megabytes.
-    private static let mostKnown = 100_000
+    private static let maximumKnown = 100_000
 
     private let etcd: Etcd
     private var known: [Etcd.LeaseID: Bool] = [:]
@@ -15,7 +15,7 @@ package struct LivingLeases: Sendable {
     package mutating func isGone(_ lease: Etcd.LeaseID?) async throws -> Bool {
         guard let lease else { return false }
         if let isGone = known[lease] { return isGone }
-        if known.count >= Self.mostKnown { known = [:] }
+        if known.count >= Self.maximumKnown { known = [:] }
         let isGone = try await etcd.leaseStatus(lease).remaining == nil
         known[lease] = isGone
         return isGone
@@ -25,7 +25,7 @@ package struct LivingLeases: Sendable {
     package mutating func isRefused(_ lease: Etcd.LeaseID?, for key: [UInt8]) async -> Bool {
         guard let lease else { return false }
         if let isRefused = refusals[lease] { return isRefused }
-        if refusals.count >= Self.mostKnown { refusals = [:] }
+        if refusals.count >= Self.maximumKnown { refusals = [:] }
         let isRefused = await isDenied(.put(key, "", lease: lease))
         if isRefused, await isDenied(.put(key, "")) { return false }
         refusals[lease] = isRefused

@@ -7,7 +7,7 @@ package struct ReplayStalledError: Error, CustomStringConvertible {
 
 extension Inspector {
     /// How long a replay waits for a response that must come.
-    private static let patience = Duration.seconds(60)
+    private static let timeout = Duration.seconds(60)
     /// Three of the periods in which upstream etcd serves its unsynced watchers.
     private static let pause = Duration.milliseconds(300)
     /// How long it waits for one that may never come.
@@ -26,7 +26,7 @@ extension Inspector {
             do {
                 let watch = try await etcd.watch(.key(keys.start), from: 1)
                 // Another member may serve the watch, and not have compacted yet.
-                while let batch = try await Self.nextBatch(of: watch, within: Self.patience) {
+                while let batch = try await Self.nextBatch(of: watch, within: Self.timeout) {
                     guard batch.events.isEmpty else { throw EtcdError.compacted }
                 }
                 throw ReplayStalledError()
@@ -66,11 +66,11 @@ extension Inspector {
         }
         let reading = Duration.seconds(last - compacted) / Self.revisionsPerSecond
         // Upstream etcd's proxy answers no progress request, whatever its members' version.
-        let (short, long) = trustsProgress ? (Self.doubt, Self.patience) : (Self.pause, Self.doubt)
+        let (short, long) = trustsProgress ? (Self.doubt, Self.timeout) : (Self.pause, Self.doubt)
         do {
             if try await follow(keys, within: reading + (mayWiden() ? short : long)) { return true }
             guard mayWiden() else { return false }
-            return try await follow(.all, within: Self.patience)
+            return try await follow(.all, within: Self.timeout)
         } catch is Etcd.WatchCompactedError {
             throw EtcdError.compacted
         }

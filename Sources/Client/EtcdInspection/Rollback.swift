@@ -50,14 +50,14 @@ package struct RollbackWriter: Sendable {
     /// etcd's default `--max-txn-ops`.
     private var mostSteps = 128
     /// Below etcd's default limit of 1.5 MiB. Both limits are lowered when a member refuses.
-    private var mostBytes = 1 << 20
+    private var maximumBytes = 1 << 20
     /// The transactions that were written, or may have been.
     package private(set) var possibleWrites = 0
 
     package init(_ etcd: Etcd) { self.etcd = etcd }
 
     /// Whether so many steps and bytes go into one transaction.
-    package func fits(steps: Int, bytes: Int) -> Bool { steps <= 1 || steps <= mostSteps && bytes <= mostBytes }
+    package func fits(steps: Int, bytes: Int) -> Bool { steps <= 1 || steps <= mostSteps && bytes <= maximumBytes }
 
     /// The outcome of each step. If it throws, any of them may have been written, unless ``possibleWrites`` is as before.
     package mutating func write(_ steps: ArraySlice<RollbackStep>) async throws -> [Outcome] {
@@ -79,7 +79,7 @@ package struct RollbackWriter: Sendable {
                 mostSteps = steps.count / 2
             } catch let error as EtcdError where error.isAboutSize {
                 if steps.count == 1 { return [.tooLarge] }
-                mostBytes = bytes / 2
+                maximumBytes = bytes / 2
             }
         }
         let middle = steps.startIndex + steps.count / 2

@@ -21,9 +21,9 @@ package final class ConsoleServer: Sendable {
     private typealias Writer = NIOAsyncChannelOutboundWriter<HTTPPart<HTTPResponseHead, ByteBuffer>>
 
     /// A browser opens six.
-    private static let mostConnections = 128
+    private static let maximumConnections = 128
     /// A value of 10 MiB, the most that etcd recommends allowing, in base64.
-    private static let longestBody = 14 << 20
+    private static let maximumBody = 14 << 20
     /// How long a connection may take to send its next request.
     private static let requestTimeout = TimeAmount.seconds(60)
 
@@ -70,7 +70,7 @@ package final class ConsoleServer: Sendable {
     package func serve(_ calls: @escaping Calls) async throws {
         try await listener.executeThenClose { clients in
             for try await client in clients {
-                let isWelcome = connections.add(1, ordering: .relaxed).newValue <= Self.mostConnections
+                let isWelcome = connections.add(1, ordering: .relaxed).newValue <= Self.maximumConnections
                 let work = Task {
                     defer { connections.subtract(1, ordering: .relaxed) }
                     try await client.executeThenClose { requests, writer in
@@ -99,7 +99,7 @@ package final class ConsoleServer: Sendable {
                 // Only the bodies of admitted calls are kept.
                 guard case .call = verdict else { continue }
                 body += chunk.readableBytesView
-                guard body.count > Self.longestBody else { continue }
+                guard body.count > Self.maximumBody else { continue }
                 verdict = .refusal(.payloadTooLarge, ConsoleFailure(.request, "the value is too large for the console"))
             case .end:
                 timeout.cancel()

@@ -204,7 +204,7 @@ struct Etcd {
         defer { close(descriptor) }
         var bytes: [UInt8] = []
         var chunk = [UInt8](repeating: 0, count: 64 * 1024)
-        while bytes.count <= MemberConfiguration.longestFile {
+        while bytes.count <= MemberConfiguration.maximumFile {
             let count = read(descriptor, &chunk, chunk.count)
             if count < 0 { return failure() }
             if count == 0 { break }

@@ -124,7 +124,7 @@ enum StoredKeys {
             guard target == .newest else { throw CommandFailure(.badArguments, "give only one of --rev and --at-time") }
             target = .revision(Int64(invocation[ExportOptions.revision]))
         }
-        let archive = try BackupCommands.patientArchive(invocation)
+        let archive = try BackupCommands.retryingArchive(invocation)
         try await BackupCommands.interruptibly(archive) { check in
             let checkRoom = BackupCommands.sparingScratch(invocation, check)
             var restoration = try BackupCommands.restoration(of: target, in: archive, invocation)

@@ -159,12 +159,12 @@ package final class ChunkedRange: @unchecked Sendable {
         func fits(_ size: Int, isCached: Bool) -> Bool {
             if !isCached { missing += 1 }
             bytes += size
-            return bytes < limit && missing <= DiskReads.mostFew
+            return bytes < limit && missing <= DiskReads.fewPages
         }
-        for range in ranges where range.view.isCold && bytes < limit && missing <= DiskReads.mostFew {
+        for range in ranges where range.view.isCold && bytes < limit && missing <= DiskReads.fewPages {
             range.visitUnwritten(while: fits)
         }
-        return missing > DiskReads.mostFew
+        return missing > DiskReads.fewPages
     }
 
     private func visitUnwritten(while fits: (_ size: Int, _ isCached: Bool) -> Bool) {

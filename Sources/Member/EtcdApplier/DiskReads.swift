@@ -8,7 +8,7 @@ package enum DiskReads: Sendable {
     case many
 
     /// As many as the gets of a small transaction need: a fraction of a second on a slow disk.
-    static let mostFew = 8
+    static let fewPages = 8
     /// Asking costs a system call for each pair. Ranges that run on an event loop have no more than this.
     package static let pairsAsked = 256
 
@@ -28,7 +28,7 @@ package enum DiskReads: Sendable {
         }
         var count = Count(view: view)
         ask(&count)
-        self = count.missing == 0 ? .zero : count.missing <= Self.mostFew ? .few : .many
+        self = count.missing == 0 ? .zero : count.missing <= Self.fewPages ? .few : .many
     }
 
     private struct Count {
@@ -54,13 +54,13 @@ package enum DiskReads: Sendable {
 
         private mutating func add(_ key: [UInt8], _ end: [UInt8], at revision: Int64 = 0, limit: Int = .max) {
             var (missing, left) = (missing, min(limit, unasked))
-            guard left > 0, missing <= DiskReads.mostFew else { return }
+            guard left > 0, missing <= DiskReads.fewPages else { return }
             let (view, most) = (view, left)
             // A range that the store refuses reads nothing.
             try? view.scanKeys(from: key, to: end.isEmpty ? key + [0] : end, revision: revision) { pair in
                 if !view.isCached(pair) { missing += 1 }
                 left -= 1
-                return left > 0 && missing <= DiskReads.mostFew
+                return left > 0 && missing <= DiskReads.fewPages
             }
             (self.missing, unasked) = (missing, unasked - (most - left))
         }

@@ -7,14 +7,14 @@ package enum UsageQuery {
     /// is held for long.
     package static let stepRevisions = 65_536
     /// With these limits a response stays near half a megabyte, plus its last name.
-    private static let mostRows = 8_192
+    private static let maximumRows = 8_192
     private static let nameBytes = 384 << 10
 
     /// The first page of the request's range.
     package static func run(
         _ request: InspectionRequest, on view: StoreView, step: Int = stepRevisions
     ) throws(StoreError) -> UsagePage {
-        let rows = request.limit > 0 ? min(request.limit, mostRows) : mostRows
+        let rows = request.limit > 0 ? min(request.limit, maximumRows) : maximumRows
         var tally = UsageTally(request.grouping, rows: rows, nameBytes: nameBytes)
         var (left, next) = (step, [UInt8]?.none)
         let end = request.rangeEnd.isEmpty ? request.key + [0] : request.rangeEnd

@@ -107,7 +107,7 @@ package struct MemberConfiguration: Sendable {
     }
 
     /// The longest configuration file, in bytes. A longer one is refused.
-    package static let longestFile = FileReading.longest
+    package static let maximumFile = FileReading.longest
 
     /// What the command line asks for.
     package enum Request: Sendable {
@@ -157,7 +157,7 @@ package struct MemberConfiguration: Sendable {
     }
 
     /// etcd's limit on the election timeout.
-    private static let longestElectionMilliseconds = 50_000
+    private static let maximumElectionMilliseconds = 50_000
     /// etcd's default quota: 2 GiB.
     private static let defaultQuotaBytes: Int64 = 2 << 30
 
@@ -292,10 +292,10 @@ package struct MemberConfiguration: Sendable {
                 "--election-timeout[\(election)ms] should be at least as 5 times as --heartbeat-interval[\(heartbeat)ms]"
             )
         }
-        if election > Self.longestElectionMilliseconds {
+        if election > Self.maximumElectionMilliseconds {
             settings.note(
                 "--election-timeout[\(election)ms] is too long, and should be set less than "
-                    + "\(Self.longestElectionMilliseconds)ms")
+                    + "\(Self.maximumElectionMilliseconds)ms")
         }
     }
 

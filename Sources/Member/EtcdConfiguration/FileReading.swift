@@ -74,7 +74,7 @@ struct FileReading {
     }
 
     /// More keys than any configuration has. The limit is for mappings that merge others repeatedly.
-    private static let mostKeys = 10_000
+    private static let maximumKeys = 10_000
 
     /// The keys of `mapping`, with those that `<<` merges from others. The mapping's own keys take precedence, and then
     /// the first of the merged ones.
@@ -112,9 +112,9 @@ struct FileReading {
     }
 
     private func read(_ mapping: [YAMLNode.Pair], path: [String]) {
-        var rest = Self.mostKeys
+        var rest = Self.maximumKeys
         let pairs = merged(mapping, &rest)
-        if rest <= 0 { settings.note("\(file): more than \(Self.mostKeys) keys") }
+        if rest <= 0 { settings.note("\(file): more than \(Self.maximumKeys) keys") }
         for (keyNode, value) in pairs {
             let line = keyNode.line
             guard let name = keyNode.text else {

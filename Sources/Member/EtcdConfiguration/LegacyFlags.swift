@@ -59,7 +59,7 @@ package struct ProxyV2Settings: Equatable, Sendable {
     }
 
     /// Thirty years: longer times would overflow as nanoseconds.
-    private static let longestMilliseconds: UInt64 = 1_000_000_000_000
+    private static let maximumMilliseconds: UInt64 = 1_000_000_000_000
 
     package var mode: Mode
     /// Whether a new member becomes a proxy when the cluster of its v2 discovery is full.
@@ -77,7 +77,7 @@ package struct ProxyV2Settings: Equatable, Sendable {
         let isUnused = settings.file != nil && mode == .off && !discovers
         func time(_ name: String) -> Int64 {
             if isUnused && settings.text(name).hasPrefix("-") { return 0 }
-            return Int64(min(settings.number(name), Self.longestMilliseconds))
+            return Int64(min(settings.number(name), Self.maximumMilliseconds))
         }
         isFallback = !isUnused && settings.choice("discovery-fallback") == "proxy" && discovers
         failureWaitMilliseconds = time("proxy-failure-wait")

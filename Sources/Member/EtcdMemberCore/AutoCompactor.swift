@@ -5,7 +5,7 @@ import EtcdConfiguration
 /// Pure: the owner passes in the time and the store's revision, and carries out the compactions.
 package struct AutoCompactor: Sendable {
     /// As in etcd, the periodic mode compacts once per window, or every hour if the window is longer.
-    private static let longestInterval: Int64 = 3_600_000
+    private static let maximumInterval: Int64 = 3_600_000
     /// The revision is sampled this often between two compactions; with fewer samples the window would be coarse.
     private static let samplesPerInterval: Int64 = 10
     /// How often the revision mode checks whether to compact, in milliseconds.
@@ -37,7 +37,7 @@ package struct AutoCompactor: Sendable {
         case .off: return nil
         case .revision: interval = checkInterval
         case .periodic(let window):
-            interval = max(1, min(window, Self.longestInterval) / Self.samplesPerInterval)
+            interval = max(1, min(window, Self.maximumInterval) / Self.samplesPerInterval)
         }
         guard let look = nextLook else {
             nextLook = now + interval
@@ -55,7 +55,7 @@ package struct AutoCompactor: Sendable {
             // The newest sample that is a whole window old; those before it will never be needed.
             guard let index = samples.lastIndex(where: { $0.time <= now - window }) else { return nil }
             samples.removeFirst(index)
-            if let compactedAt, now - compactedAt < min(window, Self.longestInterval) { return nil }
+            if let compactedAt, now - compactedAt < min(window, Self.maximumInterval) { return nil }
             target = samples[0].revision
         }
         guard isLeader, target > 0, target > lastCompacted else { return nil }

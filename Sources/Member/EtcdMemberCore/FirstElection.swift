@@ -2,7 +2,7 @@
 /// them leads, there is nothing to wait for (etcd's initial election tick advance).
 package struct FirstElection: Sendable {
     /// How long after the start the wait may be shortened, in milliseconds: etcd's dial timeout.
-    package static let longestWait: Int64 = 5_000
+    package static let maximumWait: Int64 = 5_000
 
     private var isUndecided: Bool
     private let startedAt: Int64
@@ -19,7 +19,7 @@ package struct FirstElection: Sendable {
         now: Int64, hasLeader: Bool, others: [UInt64], isConnected: (UInt64) -> Bool
     ) -> Bool {
         guard isUndecided else { return false }
-        if hasLeader || others.isEmpty || now > startedAt + Self.longestWait {
+        if hasLeader || others.isEmpty || now > startedAt + Self.maximumWait {
             isUndecided = false
             return false
         }

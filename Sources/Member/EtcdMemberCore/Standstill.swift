@@ -47,8 +47,8 @@ struct Standstill {
         let free = Self.bits(of: voters.keys) { ahead[$0] != nil || writing[$0] == nil }
         let able = ahead.keys.map { ((reach[$0] ?? .max) & free).nonzeroBitCount }.max() ?? 0
         // After a stall that all have shared, the follower's time says little about its disk.
-        let patience = min(
+        let timeoutTicks = min(
             DiskWatchdog.outpacedFactor * ticks.before, DiskWatchdog.maximumElectionDelay * electionTicks)
-        isReached = able > voters.count / 2 && ticks.since >= max(electionTicks, patience)
+        isReached = able > voters.count / 2 && ticks.since >= max(electionTicks, timeoutTicks)
     }
 }

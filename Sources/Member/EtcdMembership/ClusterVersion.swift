@@ -26,11 +26,11 @@ package struct ClusterVersion: Comparable, Hashable, Sendable, CustomStringConve
     /// From this version on, in every patch release, a learner stays a learner when its URLs change.
     package static let updatesOfURLsAlone = ClusterVersion(3, 7)
 
-    private static let longestText = 64
+    private static let maximumText = 64
 
     /// Reads `3.4.23`, whatever its patch and labels; with `isLenient` also `3.4`, as people write it.
     package init?(_ text: String, isLenient: Bool = false) {
-        guard text.utf8.count <= Self.longestText else { return nil }
+        guard text.utf8.count <= Self.maximumText else { return nil }
         // Labels follow the patch, as in 3.6.0-rc.1+git.
         let core = text.prefix { $0 != "-" && $0 != "+" }
         let parts = core.split(separator: ".", omittingEmptySubsequences: false)

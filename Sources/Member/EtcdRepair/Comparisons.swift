@@ -289,9 +289,10 @@ struct Comparisons {
         out.note(.compared(verdict, revision: comparison.span.through, differing: differing))
         if verdict != .outvoted, poll.own.index >= disputedIndex, isWhole || !dispute.needsWholeStore {
             // A member that has restarted since that place no longer knows its records there, and agrees in keys alone.
-            let witnesses = agreeing.filter { !dispute.isBeyondKeys || poll.reports[$0]?.records != nil }
+            let agreeingVoters = agreeing.filter { !dispute.isBeyondKeys || poll.reports[$0]?.records != nil }
             dispute.drop(
-                verdict == .agreed && witnesses.count >= poll.needed ? dispute.opponents : Set(witnesses), &out)
+                verdict == .agreed && agreeingVoters.count >= poll.needed ? dispute.opponents : Set(agreeingVoters),
+                &out)
         }
         if verdict == .undecided, !differing.isEmpty {
             if !dispute.opponents.isSuperset(of: differing) { disputedIndex = max(disputedIndex, poll.own.index) }

@@ -42,7 +42,7 @@ package struct ChunkEncoder {
 
     /// The most chunks that are sent as they are after one that did not compress. The run doubles up to this, so that encrypted
     /// values cost a thirtieth of their compression's time.
-    private static let longestRun = 32
+    private static let maximumRun = 32
 
     private let transfer: UInt64
     private let compression: ChunkCompression?
@@ -88,7 +88,7 @@ package struct ChunkEncoder {
         }
         // Less than an eighth is not worth the time of both ends.
         let compressed = compression?.compress(chunk, chunk.count * 7 / 8)
-        run = compressed == nil ? min(max(1, 2 * run), Self.longestRun) : 0
+        run = compressed == nil ? min(max(1, 2 * run), Self.maximumRun) : 0
         leftOfRun = run
         return compressed
     }

@@ -39,8 +39,8 @@ struct Directory: Sendable {
 
     // MARK: The balanced tree. Its depth is at most a few times the logarithm of its size, so recursion is safe.
 
-    private static let mostSkew = 3
-    private static let mostSkewOfRotated = 2
+    private static let maximumSkew = 3
+    private static let maximumSkewOfRotated = 2
 
     /// Less than 0 when `left` comes first, 0 when they are equal.
     private static func order(_ left: ArraySlice<UInt8>, _ right: [UInt8]) -> Int {
@@ -91,15 +91,15 @@ struct Directory: Sendable {
 
     /// A balanced branch of these parts. One side may have one node too many or too few.
     private static func balanced(_ left: Branch?, _ node: Node, _ right: Branch?) -> Branch {
-        if let right, weight(right) > mostSkew * weight(left) {
-            if let inner = right.left, weight(inner) >= mostSkewOfRotated * weight(right.right) {
+        if let right, weight(right) > maximumSkew * weight(left) {
+            if let inner = right.left, weight(inner) >= maximumSkewOfRotated * weight(right.right) {
                 return Branch(
                     Branch(left, node, inner.left), inner.node, Branch(inner.right, right.node, right.right))
             }
             return Branch(Branch(left, node, right.left), right.node, right.right)
         }
-        if let left, weight(left) > mostSkew * weight(right) {
-            if let inner = left.right, weight(inner) >= mostSkewOfRotated * weight(left.left) {
+        if let left, weight(left) > maximumSkew * weight(right) {
+            if let inner = left.right, weight(inner) >= maximumSkewOfRotated * weight(left.left) {
                 return Branch(
                     Branch(left.left, left.node, inner.left), inner.node, Branch(inner.right, node, right))
             }

@@ -20,7 +20,7 @@ package final class KeyTree {
     var image: [UInt8]?
 
     /// The greatest index that a store may begin with: it leaves more indexes than a cluster can use.
-    static let greatestIndex: UInt64 = .max / 2
+    static let maximumIndex: UInt64 = .max / 2
 
     /// Where the cluster's members are kept.
     package static let clusterPath = Array("/0".utf8)

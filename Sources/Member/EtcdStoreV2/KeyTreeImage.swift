@@ -154,7 +154,7 @@ private struct ImageReader {
             case "WatcherHub": try reader.readHub()
             case "CurrentIndex":
                 reader.index = try reader.scanner.number()
-                guard reader.index <= KeyTree.greatestIndex else {
+                guard reader.index <= KeyTree.maximumIndex else {
                     throw reader.scanner.malformed("index out of range")
                 }
             case "Stats":

@@ -1,7 +1,7 @@
 /// A domain name in lower case, as on the wire but without the root's empty label (RFC 1035, 3.1; RFC 4343). A name relative to
 /// a zone has the same form.
 package struct DNSName: Hashable, Sendable, CustomStringConvertible {
-    static let longestLabel = 63
+    static let maximumLabel = 63
     /// 255 with the root's label.
     static let longest = 254
 
@@ -15,7 +15,7 @@ package struct DNSName: Hashable, Sendable, CustomStringConvertible {
     package init?(labels: some Sequence<some Collection<UInt8>>) {
         bytes = []
         for label in labels {
-            guard (1...Self.longestLabel).contains(label.count), bytes.count + label.count < Self.longest
+            guard (1...Self.maximumLabel).contains(label.count), bytes.count + label.count < Self.longest
             else { return nil }
             bytes.append(UInt8(label.count))
             for byte in label { bytes.append(Self.lowered(byte)) }

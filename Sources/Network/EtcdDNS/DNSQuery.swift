@@ -145,7 +145,7 @@ package struct DNSQuery: Sendable {
                     return true
                 }
                 try skip(length)
-                guard length <= DNSName.longestLabel, place - start <= DNSName.longest else { throw Malformed() }
+                guard length <= DNSName.maximumLabel, place - start <= DNSName.longest else { throw Malformed() }
             }
         }
 

@@ -28,7 +28,7 @@ package struct IPAddress: Hashable, Sendable {
     /// A host name of one label: `ip-10-0-0-7`, or `ip-fd00-0-0-0-0-0-0-7`.
     package var name: DNSName {
         var bytes: [UInt8] = [0, UInt8(ascii: "i"), UInt8(ascii: "p")]
-        bytes.reserveCapacity(Self.longestName)
+        bytes.reserveCapacity(Self.maximumName)
         for index in 0..<(isVersion6 ? 8 : 4) {
             let part =
                 isVersion6 ? (index < 4 ? high : low) >> (48 - index % 4 * 16) & 0xFFFF : low >> (24 - index * 8) & 0xFF
@@ -40,7 +40,7 @@ package struct IPAddress: Hashable, Sendable {
     }
 
     /// The bytes of the longest ``name``.
-    package static let longestName = 43
+    package static let maximumName = 43
 
     /// The address whose ``name`` this is.
     package init?(name: DNSName) {

@@ -29,10 +29,10 @@ package enum DNSAnswer {
 
     private static let headerBytes = 12
     /// Pointers lead backwards, so no name needs more of them than it has labels.
-    private static let mostLabels = 128
-    private static let longestName = 255
+    private static let maximumLabels = 128
+    private static let maximumName = 255
     /// A limit, because the target of each record is looked up, one after the other.
-    private static let mostRecords = 1_000
+    private static let maximumRecords = 1_000
 
     /// The service records in the response, in ascending order of priority and, within one priority, in descending
     /// order of weight.
@@ -76,8 +76,8 @@ package enum DNSAnswer {
                 guard reader.position <= end else {
                     throw Malformed(description: "a record exceeds its declared length")
                 }
-                guard records.count < mostRecords else {
-                    throw Malformed(description: "there are more than \(mostRecords) records")
+                guard records.count < maximumRecords else {
+                    throw Malformed(description: "there are more than \(maximumRecords) records")
                 }
                 records.append(record)
             }
@@ -127,14 +127,14 @@ package enum DNSAnswer {
                     if !isElsewhere { position = place + 2 }
                     isElsewhere = true
                     jumps += 1
-                    guard jumps <= DNSAnswer.mostLabels else {
+                    guard jumps <= DNSAnswer.maximumLabels else {
                         throw Malformed(description: "a name has a compression loop")
                     }
                     place = (length & 0x3f) << 8 | Int(bytes[place + 1])
                     continue
                 }
                 total += length + 1
-                guard length & 0xc0 == 0, place + 1 + length <= bytes.count, total <= DNSAnswer.longestName else {
+                guard length & 0xc0 == 0, place + 1 + length <= bytes.count, total <= DNSAnswer.maximumName else {
                     throw Malformed(description: "a name is malformed")
                 }
                 labels.append(String(decoding: bytes[place + 1..<place + 1 + length], as: UTF8.self))

@@ -8,7 +8,7 @@ public struct DescriptorBudget: Equatable, Sendable {
     /// How many of them connections to the peer port may take. Each member has a handful.
     private static let reservedForPeers = 75
     /// The limit of connections to the peer port. A follower of upstream etcd opens one for each renewal that it forwards.
-    private static let mostPeers = 16_384
+    private static let maximumPeers = 16_384
     /// With no more descriptors than this, clients have as many as in etcd. An eighth of the rest is for the peer port.
     private static let usualLimit = 1024
 
@@ -19,7 +19,8 @@ public struct DescriptorBudget: Equatable, Sendable {
 
     /// The shares of a total of `descriptors`.
     public init(descriptors: Int) {
-        peers = min(Self.mostPeers, Self.reservedForPeers + (max(descriptors, Self.usualLimit) - Self.usualLimit) / 8)
+        peers = min(
+            Self.maximumPeers, Self.reservedForPeers + (max(descriptors, Self.usualLimit) - Self.usualLimit) / 8)
         clients = max(descriptors / 2, descriptors - Self.reserved - (peers - Self.reservedForPeers))
     }
 

@@ -13,11 +13,11 @@ package final class ClientTLS: Sendable {
         package let description: String
 
         /// Room for two paths or some dozens of names. A server's certificate may have thousands.
-        static let longestText = 2000
+        static let maximumText = 2000
 
         /// Names in `text` are the server's choice, so control characters are escaped.
         init(text: String) {
-            let scalars = text.unicodeScalars.prefix(Self.longestText)
+            let scalars = text.unicodeScalars.prefix(Self.maximumText)
             let parts = scalars.map {
                 $0.properties.generalCategory == .control ? $0.escaped(asASCII: true) : String($0)
             }

@@ -63,12 +63,12 @@ extension BackupArchive {
     }
 
     /// The same backup, whose reads and kept moments outlast a store that fails for `seconds`, or else for minutes.
-    package func patient(seconds: Int? = nil, warn: @escaping @Sendable (String) -> Void) -> BackupArchive {
-        let patience = seconds.map { Duration.seconds($0) } ?? PatientStore.usualPatience
-        let text = seconds.map { "\($0) seconds" } ?? "\(patience.components.seconds / 60) minutes"
-        let patient = PatientStore(store, patience: patience) { warn("\($0); retrying for \(text)") }
-        var archive = BackupArchive(store: patient, codec: codec)
-        archive.repeating = { write in try patient.repeating(write) }
+    package func retrying(seconds: Int? = nil, warn: @escaping @Sendable (String) -> Void) -> BackupArchive {
+        let timeout = seconds.map { Duration.seconds($0) } ?? RetryingStore.defaultTimeout
+        let text = seconds.map { "\($0) seconds" } ?? "\(timeout.components.seconds / 60) minutes"
+        let retrying = RetryingStore(store, timeout: timeout) { warn("\($0); retrying for \(text)") }
+        var archive = BackupArchive(store: retrying, codec: codec)
+        archive.repeating = { write in try retrying.repeating(write) }
         return archive
     }
 

@@ -47,7 +47,7 @@ package struct DiscoveryV2 {
 
     /// More members than any cluster has. A service that asked for more would make this member wait forever, and use
     /// more and more memory.
-    static let mostMembers = 1_000
+    static let maximumMembers = 1_000
     /// The pause after the service has ended a wait without an event. Otherwise a service that does so at once would be
     /// asked again without end.
     private static let secondsAfterEmptyWait = 1
@@ -143,7 +143,7 @@ package struct DiscoveryV2 {
         case .readingSize:
             if reply.errorCode == Self.notFoundCode { throw .sizeNotFound }
             try refuse(reply)
-            guard let size = Int(reply.node.value), (1...Self.mostMembers).contains(size) else {
+            guard let size = Int(reply.node.value), (1...Self.maximumMembers).contains(size) else {
                 throw .badSize(reply.node.value)
             }
             self.size = size

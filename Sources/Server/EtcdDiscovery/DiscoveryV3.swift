@@ -112,7 +112,7 @@ package struct DiscoveryV3 {
         switch state {
         case .readingSize:
             guard let text = pairs.first?.value else { throw .sizeNotFound }
-            guard let size = Int(text), (1...DiscoveryV2.mostMembers).contains(size) else { throw .badSize(text) }
+            guard let size = Int(text), (1...DiscoveryV2.maximumMembers).contains(size) else { throw .badSize(text) }
             self.size = size
             state = .readingMembers
             return .getPrefix(membersPrefix)

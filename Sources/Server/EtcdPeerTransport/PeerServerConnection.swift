@@ -162,7 +162,7 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
             switch path {
             case "/raft": takeMessage()
             case "/raft/probing":
-                let probe = ProbeAnswer(isWell: true, unixNanoseconds: UnixClock.nanoseconds)
+                let probe = ProbeAnswer(isHealthy: true, unixNanoseconds: UnixClock.nanoseconds)
                 var response = PeerResponse(status: 200, text: probe.json)
                 response.headers.removeLast()
                 answer(response)

@@ -13,7 +13,7 @@ package final class ProfilePages: HTTPStreamHandler, Sendable {
     /// Go's default.
     private static let usualSeconds = 30
     /// A request that is forgotten keeps all others out, so it must end.
-    private static let mostSeconds = 3600
+    private static let maximumSeconds = 3600
     private static let running = Mutex<Set<Kind>>([])
 
     private static let index = """
@@ -48,8 +48,8 @@ package final class ProfilePages: HTTPStreamHandler, Sendable {
         case "/profile":
             // Go takes whatever is no positive number for the default.
             let length = seconds.flatMap { Int($0) }.flatMap { $0 > 0 ? $0 : nil } ?? Self.usualSeconds
-            guard length <= Self.mostSeconds else {
-                return refuse(400, "a profile takes at most \(Self.mostSeconds) seconds")
+            guard length <= Self.maximumSeconds else {
+                return refuse(400, "a profile takes at most \(Self.maximumSeconds) seconds")
             }
             start(.processor, busy: "Could not enable CPU profiling: cpu profiling already in use") {
                 [self] () throws(ProfileFailure) in

@@ -44,7 +44,7 @@ package struct ChecksumFile: Sendable {
     /// What the first record's CRC continues. Another format would have another.
     static let seed: UInt32 = 0x7375_6d31
     /// No record is longer, whatever the sizes.
-    static let longestBody = 2 << 20
+    static let maximumBody = 2 << 20
 
     let disk: any Disk
     package private(set) var path: String
@@ -100,7 +100,7 @@ package struct ChecksumFile: Sendable {
             }
         }
         while reach(4), case let length = Int(number(0)), length > 0 {
-            guard length <= Self.longestBody, reach(length + 8) else { return contents }
+            guard length <= Self.maximumBody, reach(length + 8) else { return contents }
             let stored = number(4 + length)
             let isIntact = window.withUnsafeBytes { window in
                 let record = UnsafeRawBufferPointer(rebasing: window[(contents.end - start)...].prefix(4 + length))

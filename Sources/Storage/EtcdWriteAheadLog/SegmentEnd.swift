@@ -11,7 +11,7 @@ struct SegmentEnd {
     private static let sectorSize = 512
     /// This many consecutive zeros mark the end of the log: more than the usual request limit, yet little to read at
     /// startup.
-    private static let longestHole = 4 << 20
+    private static let maximumHole = 4 << 20
     private static let zeros = [UInt8](repeating: 0, count: 4096)
 
     let segment: SegmentWindow
@@ -51,7 +51,7 @@ struct SegmentEnd {
         var commits = false
         // Right behind a hole, the checksum that a hard state continues is lost. The next record vouches for it then.
         var needsWitness = false
-        while position + Frame.headerSize <= segment.size, position - lastFound < Self.longestHole {
+        while position + Frame.headerSize <= segment.size, position - lastFound < Self.maximumHole {
             guard let head = try head(at: position), try field(at: position) == Frame.header(head.length) else {
                 (previous, commits) = (nil, false)
                 let isHole = try isZero(at: position, count: Self.zeros.count)

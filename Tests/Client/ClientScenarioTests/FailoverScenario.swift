@@ -8,7 +8,7 @@ import Testing
 /// client has come, and a file `end` ends the run. `ETCD_PROXIED` says that the endpoints are those of proxies.
 @Suite(.enabled(if: Scenario.variable("ETCD_TROUBLE") != nil, "ETCD_TROUBLE is not set")) struct FailoverScenario {
     /// The client's own timeout, and what a busy machine may add.
-    static let longestCall = Duration.seconds(5 + 5)
+    static let maximumCall = Duration.seconds(5 + 5)
     /// So many that no round succeeds while calls still go to a member that does not answer.
     static let writesInARound = 12
 
@@ -72,7 +72,7 @@ import Testing
         }
         let last = try await settled { try await etcd.put("written/end", "").revision }
         for seen in [busy.events, quiet.events] { await checkWatched(try await seen.value, upTo: last) }
-        #expect(await told.longest < Self.longestCall)
+        #expect(await told.longest < Self.maximumCall)
         // The session was renewed all the time.
         #expect(try await settled { try await etcd.get("alive") }?.lease == session.lease)
         #expect(await told.turns > 0)

@@ -140,7 +140,7 @@ import Testing
     }
 
     @Test func aKeyMayHaveSeveralInstances() throws {
-        var directory = Directory(layouts: [.goMicro()], hasFallback: false, mostKeys: 1)
+        var directory = Directory(layouts: [.goMicro()], hasFallback: false, maximumKeys: 1)
         let value = #"{"name":"web","nodes":[{"address":"10.0.0.1:80"},{"address":"10.0.0.2:80"}]}"#
         let entry = Entry(.init(key: "/micro/registry/web/a", value: .init(value)), in: .goMicro())
         _ = directory.take(.init(entries: [entry], endsListing: true), from: .primary, layout: 0)
@@ -150,7 +150,7 @@ import Testing
     }
 
     @Test func entriesBeyondTheLimitsAreLeftOut() {
-        var directory = Directory(layouts: layouts, hasFallback: false, mostKeys: 1)
+        var directory = Directory(layouts: layouts, hasFallback: false, maximumKeys: 1)
         let values = [
             #"{"address":"a:1","tags":\#((0...64).map(String.init))}"#,
             #"{"address":"a:1","version":"\#(String(repeating: "v", count: 40_000))"}"#, #"{"address":""}"#,

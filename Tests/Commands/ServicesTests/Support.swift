@@ -10,7 +10,7 @@ let zone = Zone(domain: DNSName("service.etcd")!, ttl: 5)
 extension Directory {
     /// A directory whose clusters have got these keys since their first listing; nil for one that has had none.
     init(_ primary: [String: String]?, fallback: [String: String]?? = .none) {
-        self.init(layouts: layouts, hasFallback: fallback != .none, mostKeys: 100_000)
+        self.init(layouts: layouts, hasFallback: fallback != .none, maximumKeys: 100_000)
         for (origin, pairs) in [(Origin.primary, primary), (.fallback, fallback ?? nil)] {
             guard let pairs else { continue }
             for listed in [[:], pairs] { for layout in layouts.indices { list(listed, from: origin, layout: layout) } }

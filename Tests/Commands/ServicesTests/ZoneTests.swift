@@ -229,7 +229,7 @@ import Testing
             rounds.append(due)
             now += HostTable.refresh
         }
-        let expected: [Int] = [31, 31, 1 + HostTable.mostRetries]
+        let expected: [Int] = [31, 31, 1 + HostTable.maximumRetries]
         #expect(rounds.map(\.count) == expected)
         #expect(rounds[2].first == sound)
         var recovered = 0

@@ -184,11 +184,11 @@ final class SimulatedMember {
     }
 
     /// More rounds than any test needs until its member has nothing to do.
-    private static let mostRounds = 5_000
+    private static let maximumRounds = 5_000
 
     /// Turns, writes and synchronises until nothing more follows. A loop that keeps asking for turns would take a whole core.
     func settle() throws {
-        for _ in 0..<Self.mostRounds {
+        for _ in 0..<Self.maximumRounds {
             turn()
             if !diskStalls { try workOnDisk() }
             if core.raft.hasReady || core.hasMoreToApply || !(logOrders.isEmpty || diskStalls) { continue }

@@ -163,7 +163,7 @@ struct S3FailureTests {
         let outage = [Step](repeating: error(503, "SlowDown"), count: S3Request.attemptsMidway)
         let rest = Step.respond(206, "def", ["content-range": "bytes 3-5/6", "etag": "e"])
         let requests = try await play([first] + outage + [rest]) { store, _ throws in
-            #expect(try PatientStore(store, pause: .zero) { _ in }.contents("a") == Array("abcdef".utf8))
+            #expect(try RetryingStore(store, pause: .zero) { _ in }.contents("a") == Array("abcdef".utf8))
         }
         #expect(requests.last?["range"] == "bytes=3-")
     }

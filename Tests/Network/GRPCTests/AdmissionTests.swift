@@ -266,7 +266,7 @@ import Testing
     }
 
     /// The link takes so many microseconds of each second.
-    @Test(arguments: [(0, 0), (100_000, 0), (1_000_000, StallDetector.longestLinkWait)] as [(UInt64, Int)])
+    @Test(arguments: [(0, 0), (100_000, 0), (1_000_000, StallDetector.maximumLinkWait)] as [(UInt64, Int)])
     func theTimeOfAFullLinkIsNotHeldAgainstAReader(linkShare: UInt64, excused: Int) {
         let (loop, budget) = (EmbeddedEventLoop(), SharedBudget(limit: 1))
         let claims = [1, 2].map { budget.claim(1, for: $0, user: { 0 }, on: loop) {} }

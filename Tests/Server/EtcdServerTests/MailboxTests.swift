@@ -151,7 +151,7 @@ import Testing
             func pauses(_ seed: UInt64) -> [UInt32] {
                 (0..<20_000).compactMap { HandoverPauses.microseconds(seed: seed, number: $0) }
             }
-            let (first, longest) = (pauses(1), HandoverPauses.longestMicroseconds)
+            let (first, longest) = (pauses(1), HandoverPauses.maximumMicroseconds)
             #expect(first == pauses(1) && first != pauses(2))
             #expect((2_000...3_000).contains(first.count))
             #expect((longest / 2..<longest).contains(first.max() ?? 0))

@@ -71,7 +71,7 @@ import Testing
             (4_107_542_400_000_000_000, "2100-03-01T00:00:00Z"),
         ] as [(Int64, String)])
     func probe(_ nanoseconds: Int64, _ text: String) {
-        let answer = ProbeAnswer(isWell: true, unixNanoseconds: nanoseconds)
+        let answer = ProbeAnswer(isHealthy: true, unixNanoseconds: nanoseconds)
         #expect(answer.json == "{\"OK\":true,\"Now\":\"\(text)\"}\n")
         #expect(ProbeAnswer(json: answer.json) == answer)
     }
@@ -80,10 +80,10 @@ import Testing
     func oddProbes() {
         #expect(
             ProbeAnswer(json: "{ \"Now\": \"2026-11-21T07:58:59+02:00\", \"OK\": true }")
-                == ProbeAnswer(isWell: true, unixNanoseconds: 1_795_240_739_000_000_000))
+                == ProbeAnswer(isHealthy: true, unixNanoseconds: 1_795_240_739_000_000_000))
         #expect(
             ProbeAnswer(json: "{\"OK\":false,\"Now\":\"2026-11-20T23:58:59.25-06:00\"}")
-                == ProbeAnswer(isWell: false, unixNanoseconds: 1_795_240_739_250_000_000))
+                == ProbeAnswer(isHealthy: false, unixNanoseconds: 1_795_240_739_250_000_000))
         for text in [
             "", "{}", "{\"OK\":true}", "{\"OK\":true,\"Now\":\"\"}", "{\"OK\":true,\"Now\":\"2026-13-01T00:00:00Z\"}",
             "{\"OK\":true,\"Now\":\"2026-11-21T05:58:59\"}", "{\"OK\":true,\"Now\":\"2026-11-21T05:58:59Zx\"}",
@@ -93,7 +93,7 @@ import Testing
             #expect(ProbeAnswer(json: text) == nil, "\(text)")
         }
         var random = SplitMix64(seed: 5)
-        let good = Array(ProbeAnswer(isWell: true, unixNanoseconds: 1_795_240_739_824_911_292).json.utf8)
+        let good = Array(ProbeAnswer(isHealthy: true, unixNanoseconds: 1_795_240_739_824_911_292).json.utf8)
         for _ in 0..<3000 {
             var bytes = good
             bytes[Int.random(in: 0..<bytes.count, using: &random)] = .random(in: 0...255, using: &random)

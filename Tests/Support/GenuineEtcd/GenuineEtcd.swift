@@ -16,7 +16,7 @@ public final class GenuineEtcd {
 
     /// How long etcdctl waits for the member and for an answer, and we for the member's listeners: for machines that are
     /// busy with something else.
-    private static let patience = 60
+    private static let timeout = 60
     /// Ports below those that systems give to whoever asks for any.
     private static let ports = UInt16(24000)...24999
     /// How often other ports are tried when somebody was faster.
@@ -92,7 +92,7 @@ public final class GenuineEtcd {
 
     /// Waits until `process` listens; false when somebody else has one of the ports.
     private func hasPorts(_ process: Process) throws -> Bool {
-        let end = Date() + TimeInterval(Self.patience)
+        let end = Date() + TimeInterval(Self.timeout)
         while true {
             let isRunning = process.isRunning
             let said = Self.text(logPath)
@@ -137,8 +137,8 @@ public final class GenuineEtcd {
         control.executableURL = URL(fileURLWithPath: "/usr/bin/etcdctl")
         control.arguments =
             [
-                "--endpoints", clientURL, "--dial-timeout", "\(Self.patience)s",
-                "--command-timeout", "\(Self.patience)s",
+                "--endpoints", clientURL, "--dial-timeout", "\(Self.timeout)s",
+                "--command-timeout", "\(Self.timeout)s",
             ] + arguments
         control.environment = ["ETCDCTL_API": "3"]
         // Files and not pipes: none fills up, and no other test's process can inherit the end of one.

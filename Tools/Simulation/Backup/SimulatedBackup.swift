@@ -5,7 +5,7 @@ import EtcdObjectStore
 /// The continuous backup of a run: its store, the trouble with that, and a standby. ``RestoreCheck`` judges what it holds.
 final class SimulatedBackup {
     /// How long the backup may take to be complete once nothing is broken, in microseconds.
-    private static let longestCatchingUp: Int64 = 40_000_000
+    private static let maximumCatchingUp: Int64 = 40_000_000
 
     private(set) var pace = BackupPace()
     private let baseInterval: Int64
@@ -56,7 +56,7 @@ final class SimulatedBackup {
         retention = random.pick([0, 3_000, 3_000, 6_000])
         if !random.one(in: 6) {
             pace.interval = random.pick([100, 300])
-            pace.patience = pace.interval * 3
+            pace.beginDelay = pace.interval * 3
             pace.takeover = pace.interval * random.pick([3, 6]) / 2
             pace.round = random.pick([800, 2_000])
             pace.retry = 100
@@ -354,7 +354,7 @@ final class SimulatedBackup {
         checking { try $0.requireRestorable(revision: safeRevision) }
         let journals = world.members.compactMap { machine in machine.process?.core.backupJournal.map { ($0, machine) } }
         guard !journals.isEmpty else { return }
-        let end = world.simulator.now + Self.longestCatchingUp + pace.round * 1_000
+        let end = world.simulator.now + Self.maximumCatchingUp + pace.round * 1_000
         while world.recorder.violation == nil, !journals.allSatisfy({ $0.age(now: $1.clock) == 0 }) {
             guard world.simulator.now < end else {
                 return world.recorder.violate(

@@ -22,7 +22,7 @@ final class Ledger {
 
     static let value = "as-it-was-put"
     /// How long two members that reach each other may both serve different stores, in microseconds.
-    static let longestDifference: Int64 = 10_000_000
+    static let maximumDifference: Int64 = 10_000_000
 
     private unowned let world: World
     var acknowledged: Set<String> = []
@@ -101,7 +101,7 @@ final class Ledger {
                 let since = earlier[pair] ?? world.simulator.now
                 differentSince[pair] = since
                 world.recorder.check(
-                    world.simulator.now - since <= Self.longestDifference,
+                    world.simulator.now - since <= Self.maximumDifference,
                     "m\(pair.one) and m\(pair.other) go on serving different stores")
             }
         }

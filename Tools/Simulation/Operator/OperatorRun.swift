@@ -24,7 +24,7 @@ struct OperatorRun {
         world.backup?.heal()
         for machine in world.machines { machine.start() }
         // The members need the rest to start and to elect a leader.
-        watch(for: Ledger.longestDifference * 4 / 3)
+        watch(for: Ledger.maximumDifference * 4 / 3)
         if world.leader != nil { world.recorder.note(.endedWithLeader, 0) }
         if world.recorder.violation == nil { world.backup?.finishAmongHistories() }
         return person.counts

@@ -14,7 +14,7 @@ extension Etcd {
             self.storage = storage
             let filled = Feed<Void>()
             follower = etcd.spawn {
-                var pause = Backoff(longest: Etcd.longestPause)
+                var pause = Backoff(longest: Etcd.maximumPause)
                 repeat {
                     do {
                         for try await step in etcd.mirror(keys) where storage.take(step) {

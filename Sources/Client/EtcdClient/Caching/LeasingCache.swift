@@ -35,7 +35,7 @@ extension Etcd {
 
         /// Each owned key costs an ownership key, a watch and a task, about 5 kB here. Further keys are read from the
         /// cluster.
-        private static let mostOwnedKeys = 20_000
+        private static let maximumOwnedKeys = 20_000
 
         private let etcd: Etcd
         private let prefix: [UInt8]
@@ -68,7 +68,7 @@ extension Etcd {
                 return ownership.isSure ? (ownership.pair, ownership.header) : try await refresh(key, ownership)
             }
             try Task.checkCancellation()
-            guard state.withLock({ $0.owned.count < Self.mostOwnedKeys }) else { return try await read(key) }
+            guard state.withLock({ $0.owned.count < Self.maximumOwnedKeys }) else { return try await read(key) }
             let (holder, own) = (try await session().keys, mark(key))
             guard holder.claims.tryClaim(own) else { return try await read(key) }
             let result: TransactionResult
@@ -122,7 +122,7 @@ extension Etcd {
             etcd.spawn { [weak self] in
                 try? await holder.etcd.waitForChange(of: .key(own), after: revision)
                 self?.forget(key, revision: revision)
-                try? await holder.delete(own, revision: revision, insisting: true)
+                try? await holder.delete(own, revision: revision, retriesRejections: true)
             }
         }
 
@@ -134,7 +134,7 @@ extension Etcd {
         private func giveUp(_ key: Bytes, _ ownership: Ownership) {
             forget(key, revision: ownership.revision)
             let (holder, own, revision) = (ownership.holder, mark(key), ownership.revision)
-            etcd.spawn { _ = try? await holder.delete(own, revision: revision, insisting: true) }
+            etcd.spawn { _ = try? await holder.delete(own, revision: revision, retriesRejections: true) }
         }
 
         /// The session that ownership is bound to. When it ends, all owned keys are lost.

@@ -33,7 +33,7 @@ final class Call: CallObserver, @unchecked Sendable {
     private let engine: Engine
     private var plan: RetryPlan
     private var caller: Caller?
-    private var attempt: (remote: RemoteCall, way: Way, began: NIODeadline)?
+    private var attempt: (remote: RemoteCall, carrier: Carrier, began: NIODeadline)?
     /// Why the last attempt failed.
     private var failure: EtcdMessages.EtcdError?
     private var reply: [UInt8]?
@@ -82,36 +82,36 @@ final class Call: CallObserver, @unchecked Sendable {
     func send(avoiding avoided: Link? = nil) {
         guard caller != nil, attempt == nil else { return }
         let now = engine.surroundings.now
-        guard let way = engine.nextWay(needsToken: needsToken, avoiding: avoided) else {
+        guard let carrier = engine.nextCarrier(needsToken: needsToken, avoiding: avoided) else {
             waitingSince = waitingSince ?? now
             return
         }
         waitingSince = nil
         let remote = RemoteCall(observer: self, carriesMetadata: needsToken)
-        attempt = (remote, way, now)
-        way.connection.open(remote, path: path, extra: fields)
-        way.connection.send(request, on: remote, isLast: !staysOpen)
-        if isPaused { way.connection.pause(remote) }
+        attempt = (remote, carrier, now)
+        carrier.connection.open(remote, path: path, extra: fields)
+        carrier.connection.send(request, on: remote, isLast: !staysOpen)
+        if isPaused { carrier.connection.pause(remote) }
     }
 
     func received(_ message: [UInt8]) {
         guard let streaming else {
             reply = message
-            guard staysOpen, let (remote, way, _) = attempt else { return }
+            guard staysOpen, let (remote, carrier, _) = attempt else { return }
             finished(.succeeded)
-            way.connection.cancel(remote)
-            return way.connection.flush()
+            carrier.connection.cancel(remote)
+            return carrier.connection.flush()
         }
         hasStreamed = true
         streaming(message)
     }
 
     func finished(_ outcome: CallOutcome) {
-        guard let (remote, way, began) = attempt.take() else { return }
+        guard let (remote, carrier, began) = attempt.take() else { return }
         switch outcome {
         case .succeeded:
-            way.link.served(on: way.connection)
-            way.link.succeeded(since: began)
+            carrier.link.served(on: carrier.connection)
+            carrier.link.succeeded(since: began)
             if let reply = streaming == nil ? reply : [] { return end(.success(reply)) }
             plan.abandoned()
             return fail(EtcdError(.internal, "the call ended without a response"))
@@ -119,45 +119,49 @@ final class Call: CallObserver, @unchecked Sendable {
             failure = error
             reply = nil
             let step = plan.next(after: outcome, remote.ending, endpoints: engine.endpointCount)
-            way.note(error, remote.ending)
+            carrier.note(error, remote.ending)
             guard !hasStreamed, case .again(let pause, let isRenewing) = step else {
                 return fail(EtcdError(error.withKnownCode))
             }
             engine.configuration.logger.debug(
                 "retrying a call", metadata: ["method": "\(path)", "reason": "\(error.message)"])
-            if isRenewing { engine.login.expire(way.token) }
+            if isRenewing { engine.login.expire(carrier.token) }
             guard pause == .zero else {
-                engine.after(pause.scaled(by: engine.surroundings.jitter(0.9...1.1))) { self.send(avoiding: way.link) }
+                engine.after(pause.scaled(by: engine.surroundings.jitter(0.9...1.1))) {
+                    self.send(avoiding: carrier.link)
+                }
                 return
             }
-            send(avoiding: way.link)
+            send(avoiding: carrier.link)
             engine.flush()
         }
     }
 
     /// Triggers a probe of the member if the response is late.
     func checkPace(_ now: NIODeadline) {
-        guard let (_, way, began) = attempt, !hasStreamed, now - began >= way.link.responseTimeout else { return }
-        way.link.isSlow(on: way.connection)
-        if plan.isRepeatable { way.link.checkReads() }
+        guard let (_, carrier, began) = attempt, !hasStreamed, now - began >= carrier.link.responseTimeout else {
+            return
+        }
+        carrier.link.isSlow(on: carrier.connection)
+        if plan.isRepeatable { carrier.link.checkReads() }
     }
 
     /// Whether it is stuck and may be retried elsewhere.
-    var shouldMove: Bool { plan.isRepeatable && !hasStreamed && attempt?.way.isForsaken == true }
+    var shouldMove: Bool { plan.isRepeatable && !hasStreamed && attempt?.carrier.isUnhealthy == true }
 
     func move() {
-        guard shouldMove, let link = attempt?.way.link else { return }
+        guard shouldMove, let link = attempt?.carrier.link else { return }
         abandon()
         send(avoiding: link)
     }
 
     /// Cancels the current attempt, on the server too.
     private func abandon() {
-        guard let (remote, way, _) = attempt.take() else { return }
+        guard let (remote, carrier, _) = attempt.take() else { return }
         plan.abandoned()
         reply = nil
-        way.connection.cancel(remote)
-        way.connection.flush()
+        carrier.connection.cancel(remote)
+        carrier.connection.flush()
     }
 
     // MARK: Streamed responses
@@ -165,14 +169,14 @@ final class Call: CallObserver, @unchecked Sendable {
     /// Applies back-pressure to the member.
     func pause() {
         isPaused = true
-        if let attempt { attempt.way.connection.pause(attempt.remote) }
+        if let attempt { attempt.carrier.connection.pause(attempt.remote) }
     }
 
     func resume() {
         isPaused = false
-        guard let (remote, way, _) = attempt else { return }
-        way.connection.resume(remote)
-        way.connection.flush()
+        guard let (remote, carrier, _) = attempt else { return }
+        carrier.connection.resume(remote)
+        carrier.connection.flush()
     }
 
     // MARK: Completion
@@ -182,7 +186,7 @@ final class Call: CallObserver, @unchecked Sendable {
 
     /// The deadline has passed.
     func expire() {
-        if let token = attempt?.way.token {
+        if let token = attempt?.carrier.token {
             fail(.deadlineExceeded)
             if needsToken { engine.login.suspect(token) }
             return

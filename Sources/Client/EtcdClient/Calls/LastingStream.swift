@@ -42,33 +42,33 @@ protocol LateAnswerUser: LastingStreamUser {
 /// A stream of requests and replies that is opened anew, on the next member, whenever it is lost or its member does not answer.
 final class LastingStream {
     /// The longest pause before the next stream, as in etcd's client: a lease does not wait.
-    private static let longestPause = TimeAmount.milliseconds(500)
+    private static let maximumPause = TimeAmount.milliseconds(500)
     /// So many streams in a row may fail at once, for a reason that does not speak of an outage, before the user is told.
-    private static let setbacksAllowed = 10
+    private static let maximumFailures = 10
     /// By how much a stream's timeout grows at most after those before it have had no response. The cluster may only be slow.
-    private static let mostLeniency = 16.0
+    private static let maximumTimeoutFactor = 16.0
     /// So many streams stay open for a late answer. Their timeouts add up to more than most leases last.
-    private static let mostFormer = 5
+    private static let maximumFormer = 5
 
     private let method: EtcdMethod
     /// What the stream's head has besides the connection's fields.
     private let fields: [(String, String)]
     private unowned let engine: Engine
     private weak var user: (any LastingStreamUser)?
-    private var stream: (call: RemoteCall, way: Way, began: NIODeadline)?
-    private var former: [(call: RemoteCall, way: Way)] = []
+    private var stream: (call: RemoteCall, carrier: Carrier, began: NIODeadline)?
+    private var former: [(call: RemoteCall, carrier: Carrier)] = []
     /// The link of the last stream.
     private weak var lastLink: Link?
-    private var backoff = Backoff(longest: longestPause)
+    private var backoff = Backoff(longest: maximumPause)
     private var pause: ScheduledWork?
     /// Whether it waits for a link or a token.
     private var isWaiting = false
-    private var setbacks = 0
+    private var failures = 0
     /// Since when an answer is awaited and none has come.
     private var quietSince: NIODeadline?
     private var progressBefore = 0
     private var watchdog: ScheduledWork?
-    private var leniency = 1.0
+    private var timeoutFactor = 1.0
     /// Whether the watchdog has run out since the last message.
     private var isOverdue = false
     /// Whether the user prepares for a move.
@@ -90,16 +90,16 @@ final class LastingStream {
     func open() {
         guard stream == nil, pause == nil, !isClosed, let user else { return }
         isWaiting = user.needsStream
-        guard isWaiting, let way = engine.nextWay(avoiding: lastLink) else { return }
+        guard isWaiting, let carrier = engine.nextCarrier(avoiding: lastLink) else { return }
         isWaiting = false
         let observer = Observer(owner: self)
         let call = RemoteCall(observer: observer)
         observer.call = call
-        stream = (call, way, engine.surroundings.now)
-        lastLink = way.link
+        stream = (call, carrier, engine.surroundings.now)
+        lastLink = carrier.link
         engine.configuration.logger.debug(
-            "a stream begins", metadata: ["method": "\(method.path)", "endpoint": "\(way.link.endpoint)"])
-        way.connection.open(call, path: method.path, extra: fields)
+            "a stream begins", metadata: ["method": "\(method.path)", "endpoint": "\(carrier.link.endpoint)"])
+        carrier.connection.open(call, path: method.path, extra: fields)
         guard stream?.call === call else { return }
         // Renewals are answered or not, where a watch may have nothing to say.
         if method == .watch { scheduleReview() }
@@ -110,61 +110,61 @@ final class LastingStream {
         let interval = TimeAmount(engine.configuration.keepaliveInterval / 2)
         guard interval > .zero else { return }
         review = engine.after(interval) { [self] in
-            guard let way = stream?.way else { return }
+            guard let carrier = stream?.carrier else { return }
             scheduleReview()
-            way.link.review(on: way.connection, after: interval)
+            carrier.link.review(on: carrier.connection, after: interval)
             if let key = user?.watchedKey {
-                way.link.checkReads(of: key, after: interval.scaled(by: 0.5))
+                carrier.link.checkReads(of: key, after: interval.scaled(by: 0.5))
             }
         }
     }
 
     /// The links have changed. With `canMove`, one of them is good.
     func goOn(canMove: Bool) {
-        if canMove, stream?.way.isForsaken == true { move() } else if isWaiting { open() }
+        if canMove, stream?.carrier.isUnhealthy == true { move() } else if isWaiting { open() }
     }
 
     /// The token has been replaced because requests timed out. A member may hang on the old one, and a watch stream's timeout may
     /// have grown long by now. Nothing is lost with a stream that has had no response.
     func suspectedTokenReplaced() {
-        guard method == .watch, leniency > 1, let stream, stream.call.receivedBytes == 0,
-            stream.way.token != engine.login.generation
+        guard method == .watch, timeoutFactor > 1, let stream, stream.call.receivedBytes == 0,
+            stream.carrier.token != engine.login.generation
         else { return }
         replace()
     }
 
     /// Asks the member at once whether it serves again.
-    func probeAgain() { stream?.way.link.probeIfDoubted() }
+    func probeAgain() { stream?.carrier.link.probeIfDoubted() }
 
     /// Goes over to another stream when the user is ready, unless this one has recovered by then.
     private func move() {
-        guard !isMoving, let way = stream?.way, let user else { return }
+        guard !isMoving, let carrier = stream?.carrier, let user else { return }
         isMoving = true
         var hasWaited = false
-        let recoveries = way.recoveries
+        let recoveries = carrier.recoveries
         user.prepareToMove { [self] in
             isMoving = false
-            if hasWaited { way.forgiveIfWell() }
-            guard isOverdue ? engine.hasUsableLink : way.isForsaken && engine.hasGoodLink else { return }
+            if hasWaited { carrier.resetIfHealthy() }
+            guard isOverdue ? engine.hasUsableLink : carrier.isUnhealthy && engine.hasGoodLink else { return }
             // A member that has been well in between is only slow, and its time begins anew.
-            guard isOverdue || way.recoveries == recoveries else { return move() }
+            guard isOverdue || carrier.recoveries == recoveries else { return move() }
             supersede()
             open()
         }
         hasWaited = true
-        if isMoving, way.isForsaken { (way.connection as? Connection)?.nudge() }
+        if isMoving, carrier.isUnhealthy { (carrier.connection as? Connection)?.nudge() }
     }
 
     /// Writes `message`, if there is a stream. ``flush()`` sends it.
     func send(_ message: [UInt8]) {
         guard let stream else { return }
-        stream.way.connection.send(message, on: stream.call, isLast: false)
+        stream.carrier.connection.send(message, on: stream.call, isLast: false)
     }
 
     func flush() {
         guard let stream else { return }
         awaitAnswer()
-        stream.way.connection.flush()
+        stream.carrier.connection.flush()
     }
 
     // MARK: A member that does not answer
@@ -173,7 +173,7 @@ final class LastingStream {
     private var progress: Int {
         guard let stream else { return 0 }
         // A renewal cannot wait for anything else.
-        let backlog = method == .watch ? (stream.way.connection as? Connection)?.backlogBytes ?? 0 : 0
+        let backlog = method == .watch ? (stream.carrier.connection as? Connection)?.backlogBytes ?? 0 : 0
         return stream.call.receivedBytes + backlog
     }
 
@@ -189,17 +189,18 @@ final class LastingStream {
         guard watchdog == nil else { return }
         // What a link has learned of its distance counts for streams, too.
         let end =
-            since + max(responseTimeout, stream.way.link.responseTimeout - Link.minimumTimeout).scaled(by: leniency)
+            since
+            + max(responseTimeout, stream.carrier.link.responseTimeout - Link.minimumTimeout).scaled(by: timeoutFactor)
         watchdog = engine.after(max(end - now, .zero)) { [self] in
             watchdog = nil
             // The answer may be behind a long message that is still coming, also one of a stream before this.
             if quietSince == since, progress > progressBefore { quietSince = nil }
             guard quietSince == since, user?.responseTimeout != nil else { return awaitAnswer() }
-            stream.way.link.isSlow(on: stream.way.connection)
-            engine.login.suspect(stream.way.token)
+            stream.carrier.link.isSlow(on: stream.carrier.connection)
+            engine.login.suspect(stream.carrier.token)
             quietSince = nil
             guard engine.hasUsableLink else { return awaitAnswer() }
-            leniency = min(leniency * 1.5, Self.mostLeniency)
+            timeoutFactor = min(timeoutFactor * 1.5, Self.maximumTimeoutFactor)
             isOverdue = true
             move()
             awaitAnswer()
@@ -208,18 +209,18 @@ final class LastingStream {
 
     /// Makes room for another stream. This one stays open beside it, if late answers are of use.
     private func supersede() {
-        guard let user = user as? any LateAnswerUser, let (call, way, _) = stream.take() else { return drop() }
+        guard let user = user as? any LateAnswerUser, let (call, carrier, _) = stream.take() else { return drop() }
         stopWatching()
-        former.append((call, way))
+        former.append((call, carrier))
         user.superseded(ObjectIdentifier(call))
-        if former.count > Self.mostFormer { closeFormer(former[0].call) }
+        if former.count > Self.maximumFormer { closeFormer(former[0].call) }
     }
 
     private func closeFormer(_ call: RemoteCall) {
         guard let place = former.firstIndex(where: { $0.call === call }) else { return }
-        let way = former.remove(at: place).way
-        way.connection.cancel(call)
-        way.connection.flush()
+        let carrier = former.remove(at: place).carrier
+        carrier.connection.cancel(call)
+        carrier.connection.flush()
         (user as? any LateAnswerUser)?.forget(ObjectIdentifier(call))
     }
 
@@ -232,9 +233,9 @@ final class LastingStream {
     }
 
     private func dropPresent() {
-        guard let (call, way, _) = forget() else { return }
-        way.connection.cancel(call)
-        way.connection.flush()
+        guard let (call, carrier, _) = forget() else { return }
+        carrier.connection.cancel(call)
+        carrier.connection.flush()
     }
 
     /// Ends the stream and opens another, perhaps with a new token.
@@ -246,7 +247,7 @@ final class LastingStream {
         reopen(afterOneFrom: began)
     }
 
-    private func forget() -> (call: RemoteCall, way: Way, began: NIODeadline)? {
+    private func forget() -> (call: RemoteCall, carrier: Carrier, began: NIODeadline)? {
         guard let old = stream.take() else { return nil }
         stopWatching()
         user?.lost()
@@ -280,12 +281,12 @@ final class LastingStream {
         guard let stream, stream.call === call else {
             return (user as? any LateAnswerUser)?.received(message, late: ObjectIdentifier(call)) ?? ()
         }
-        stream.way.link.served(on: stream.way.connection)
+        stream.carrier.link.served(on: stream.carrier.connection)
         isOverdue = false
         if let since = quietSince.take(), let responseTimeout = user?.responseTimeout {
             // Where moving throws the answer away, the next one gets twice the time that this one has taken.
             let taken = Double((engine.surroundings.now - since).nanoseconds) / Double(responseTimeout.nanoseconds)
-            leniency = user is any LateAnswerUser ? 1 : min(max(2 * taken, 1), Self.mostLeniency)
+            timeoutFactor = user is any LateAnswerUser ? 1 : min(max(2 * taken, 1), Self.maximumTimeoutFactor)
         }
         user?.received(message)
         if !former.isEmpty, user?.responseTimeout == nil { for one in former { closeFormer(one.call) } }
@@ -293,16 +294,16 @@ final class LastingStream {
 
     private func finished(_ outcome: CallOutcome, on call: RemoteCall) {
         guard stream?.call === call else { return closeFormer(call) }
-        guard let (_, way, began) = forget() else { return }
-        if engine.surroundings.now - began >= Backoff.lasting { setbacks = 0 }
+        guard let (_, carrier, began) = forget() else { return }
+        if engine.surroundings.now - began >= Backoff.lasting { failures = 0 }
         switch outcome {
         case .succeeded: break
         case .failed(let failure), .unprocessed(let failure):
             let error = failure.withKnownCode
             engine.configuration.logger.debug(
                 "a stream ended", metadata: ["method": "\(method.path)", "reason": "\(error.message)"])
-            way.note(error, call.ending)
-            if error.isAboutToken { engine.login.expire(way.token) }
+            carrier.note(error, call.ending)
+            if error.isAboutToken { engine.login.expire(carrier.token) }
             user?.failed(error)
             judge(error, call.ending)
         }
@@ -322,13 +323,13 @@ final class LastingStream {
         } else {
             isFinal = [.unimplemented, .permissionDenied, .unauthenticated, .invalidArgument].contains(error.code)
         }
-        setback(EtcdError(error), isFinal: isFinal)
+        noteFailure(EtcdError(error), isFinal: isFinal)
     }
 
-    private func setback(_ error: any Error, isFinal: Bool) {
-        setbacks += 1
-        guard isFinal || setbacks >= Self.setbacksAllowed else { return }
-        setbacks = 0
+    private func noteFailure(_ error: any Error, isFinal: Bool) {
+        failures += 1
+        guard isFinal || failures >= Self.maximumFailures else { return }
+        failures = 0
         user?.refused(error)
     }
 
@@ -336,7 +337,7 @@ final class LastingStream {
     func loginRefused(_ error: any Error) {
         guard isWaiting else { return }
         openLater()
-        setback(error, isFinal: error is EtcdError)
+        noteFailure(error, isFinal: error is EtcdError)
     }
 
     /// Ends the stream and opens no other.

@@ -10,12 +10,12 @@ final class Connection: CallConnection, WireUser {
         case ready
         /// It accepts no new calls, but finishes those in flight.
         case draining
-        /// A forsaken connection has made progress, so the member works.
+        /// An unhealthy connection has made progress, so the member works.
         case heard
         /// It is silent and being pinged. A proxy may acknowledge the ping for a frozen member.
         case quiet
         /// It has failed ``Connection/checkLife(within:)``.
-        case forsaken
+        case unhealthy
         case ended(EtcdMessages.EtcdError)
     }
 
@@ -37,13 +37,13 @@ final class Connection: CallConnection, WireUser {
     /// Nil once closed.
     var tell: ((Connection, Event) -> Void)?
     /// Whether calls and streams that can move should go to another connection.
-    var isForsaken = false {
-        didSet { if isForsaken, !oldValue { forsakenAt = surroundings.now } }
+    var isUnhealthy = false {
+        didSet { if isUnhealthy, !oldValue { unhealthySince = surroundings.now } }
     }
-    private var forsakenAt = NIODeadline.distantPast
+    private var unhealthySince = NIODeadline.distantPast
     /// How often its member has recovered from being doubted or silent.
     var recoveries = 0
-    /// Whether it is forsaken because its member responds but does not serve, rather than for being silent.
+    /// Whether it is unhealthy because its member responds but does not serve, rather than for being silent.
     var isOnlyDoubted = false
     private(set) var lastHeard: NIODeadline
     let began: NIODeadline
@@ -137,7 +137,7 @@ final class Connection: CallConnection, WireUser {
         let (wasReady, before) = (session.isReady, progress)
         session.receive(bytes)
         if !wasReady, isUsable { tell?(self, .ready) }
-        if isForsaken, progress > before { tell?(self, .heard) }
+        if isUnhealthy, progress > before { tell?(self, .heard) }
     }
 
     func readEnded() {
@@ -176,19 +176,21 @@ final class Connection: CallConnection, WireUser {
     func checkLife(within timeout: TimeAmount) {
         let (now, heard) = (surroundings.now, lastHeard)
         let isUnanswered = heard < lastCheck
-        guard !isForsaken, isUnanswered || now - lastCheck >= Self.checkInterval, now - heard >= timeout else { return }
+        guard !isUnhealthy, isUnanswered || now - lastCheck >= Self.checkInterval, now - heard >= timeout else {
+            return
+        }
         _ = surroundings.schedule(in: timeout) { [weak self] in
             guard let self, lastHeard == heard else { return }
-            isForsaken = true
-            tell?(self, .forsaken)
+            isUnhealthy = true
+            tell?(self, .unhealthy)
         }
         nudge()
     }
 
-    /// Whether the server has sent anything since the connection was forsaken, or since a ping so shortly before that no other could
+    /// Whether the server has sent anything since the connection was unhealthy, or since a ping so shortly before that no other could
     /// follow.
     var isHeardAgain: Bool {
-        lastHeard > (lastCheck + Self.checkInterval > forsakenAt ? min(lastCheck, forsakenAt) : forsakenAt)
+        lastHeard > (lastCheck + Self.checkInterval > unhealthySince ? min(lastCheck, unhealthySince) : unhealthySince)
     }
 
     /// Pings the server to elicit a response.

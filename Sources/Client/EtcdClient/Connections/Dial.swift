@@ -68,7 +68,7 @@ final class Dial {
             connections.removeAll { $0 === connection }
             note(error.message)
             tryNext()
-        case .draining, .heard, .quiet, .forsaken: break
+        case .draining, .heard, .quiet, .unhealthy: break
         }
     }
 

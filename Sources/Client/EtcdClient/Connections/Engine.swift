@@ -122,13 +122,13 @@ final class Engine: @unchecked Sendable {
     }
 
     /// The link for the next call, with the token that it will carry; nil if it has to wait for ``linksChanged()``.
-    func nextWay(needsToken: Bool = true, avoiding avoided: Link? = nil) -> Way? {
+    func nextCarrier(needsToken: Bool = true, avoiding avoided: Link? = nil) -> Carrier? {
         // The first use connects to all endpoints.
         if balancer.links.isEmpty { connectFirst() }
         guard !needsToken || login.isDone(), let link = balancer.next(avoiding: avoided),
             let connection = link.connection
         else { return nil }
-        return Way(link: link, connection: connection, token: login.generation)
+        return Carrier(link: link, connection: connection, token: login.generation)
     }
 
     private func connectFirst() {
@@ -219,22 +219,22 @@ final class Engine: @unchecked Sendable {
 }
 
 /// The link and connection that carry a call.
-struct Way {
+struct Carrier {
     let link: Link
     let connection: any CallConnection
     /// The generation of the token that it carries.
     let token: Int
 
     /// Whether calls and streams that can move should go elsewhere.
-    var isForsaken: Bool { (connection as? Connection)?.isForsaken ?? false }
+    var isUnhealthy: Bool { (connection as? Connection)?.isUnhealthy ?? false }
 
     var recoveries: Int { (connection as? Connection)?.recoveries ?? 0 }
 
-    /// Uses a forsaken connection again, if it responds and its member is healthy again.
-    func forgiveIfWell() {
+    /// Uses an unhealthy connection again, if it responds and its member is healthy again.
+    func resetIfHealthy() {
         guard let connection = connection as? Connection, connection.isHeardAgain, link.standing == .good, link.isUsable
         else { return }
-        connection.isForsaken = false
+        connection.isUnhealthy = false
     }
 
     /// Updates the link's health after a failed call.

@@ -19,7 +19,7 @@ final class Link {
     }
 
     /// The longest backoff. gRPC's two minutes would outlast every lease.
-    private static let longestPause = TimeAmount.seconds(5)
+    private static let maximumPause = TimeAmount.seconds(5)
     /// The response timeout for a nearby member: far more than it needs, and far less than a lease lasts.
     static let minimumTimeout = TimeAmount.milliseconds(500)
     /// The cap on the timeout while another member responds quickly.
@@ -51,14 +51,14 @@ final class Link {
     private var open: [Connection] = []
     private var dial: Dial?
     private var redial: ScheduledWork?
-    private var backoff = Backoff(longest: longestPause)
+    private var backoff = Backoff(longest: maximumPause)
     private var probe: Probe?
     /// Fires when a probe times out, or when the next one is due.
     private var probeTimer: ScheduledWork?
     /// The pending read that shows whether the member keeps up, and when the last one started.
     private var read: (probe: ReadProbe, token: Int, timer: ScheduledWork?)?
     private var lastRead = NIODeadline.distantPast
-    private var probeBackoff = Backoff(longest: longestPause)
+    private var probeBackoff = Backoff(longest: maximumPause)
     private var lastProbe = NIODeadline.distantPast
     /// Whether a second probe has confirmed a long timeout.
     private var isTimeoutConfirmed = false
@@ -169,7 +169,7 @@ final class Link {
         switch event {
         case .ready: break
         case .quiet: isSlow(on: sender)
-        case .forsaken: engine.linksChanged()
+        case .unhealthy: engine.linksChanged()
         case .heard: if standing == .silent, sender === connection { rate(.slow) }
         case .draining:
             guard sender === connection else { return }
@@ -221,10 +221,10 @@ final class Link {
                 isTimeoutConfirmed = true
                 probeTimer = surroundings.schedule(in: Self.doubtPause, sendProbe)
             }
-            if new > .slow { forsakeAll(isOnlyDoubted: new == .doubted) } else { present.isForsaken = false }
+            if new > .slow { markAllUnhealthy(isOnlyDoubted: new == .doubted) } else { present.isUnhealthy = false }
             // After a GOAWAY, streams continue on a connection that cannot be probed.
             for one in open where new == .good && one.isOnlyDoubted {
-                (one.isForsaken, one.isOnlyDoubted) = (false, false)
+                (one.isUnhealthy, one.isOnlyDoubted) = (false, false)
                 if one !== present { one.recoveries += 1 }
             }
             if new == .good, isIll { present.recoveries += 1 }
@@ -238,10 +238,10 @@ final class Link {
         engine.linksChanged()
     }
 
-    private func forsakeAll(isOnlyDoubted: Bool) {
+    private func markAllUnhealthy(isOnlyDoubted: Bool) {
         for one in open {
-            one.isOnlyDoubted = isOnlyDoubted && (one.isOnlyDoubted || !one.isForsaken)
-            one.isForsaken = true
+            one.isOnlyDoubted = isOnlyDoubted && (one.isOnlyDoubted || !one.isUnhealthy)
+            one.isUnhealthy = true
         }
     }
 
@@ -258,9 +258,9 @@ final class Link {
     func isSlow(on sender: any CallConnection) {
         guard let sender = sender as? Connection else { return }
         if sender !== connection { sender.checkLife(within: responseTimeout) }
-        if connection == nil, !sender.isForsaken {
+        if connection == nil, !sender.isUnhealthy {
             // There is no connection to probe the member on.
-            sender.isForsaken = true
+            sender.isUnhealthy = true
             engine.linksChanged()
         }
         guard connection?.isUsable == true, standing == .good, surroundings.now - lastProbe >= responseTimeout else {
@@ -401,7 +401,7 @@ final class Link {
         dial.take()?.cancel()
         redial.take()?.cancel()
         for one in open {
-            one.isForsaken = true
+            one.isUnhealthy = true
             one.drain()
         }
     }

@@ -14,11 +14,11 @@ final class Login {
     /// The timeout of one attempt, unless that of calls is longer. Checking a password takes a tenth of a second.
     private static let attemptTimeout = Duration.seconds(5)
     /// The longest backoff, so that a recovered cluster is noticed soon.
-    private static let longestPause = TimeAmount.milliseconds(500)
+    private static let maximumPause = TimeAmount.milliseconds(500)
 
     private unowned let engine: Engine
     private var state: State
-    private var backoff = Backoff(longest: longestPause)
+    private var backoff = Backoff(longest: maximumPause)
     private var lastFetch = NIODeadline.distantPast
     /// Counts the tokens, so that a late rejection of an old one triggers no login.
     private(set) var generation = 0

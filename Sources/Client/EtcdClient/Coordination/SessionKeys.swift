@@ -11,7 +11,7 @@ internal import Synchronization
 final class SessionKeys: Sendable {
     /// The limit of keys watched for a delayed creation, each from a request that got no response. Beyond it the oldest
     /// is dropped, which is the least likely to arrive.
-    static let mostSweepers = 1_024
+    static let maximumSweepers = 1_024
 
     let etcd: Etcd
     let lease: LeaseID
@@ -60,12 +60,12 @@ final class SessionKeys: Sendable {
     static func isRefusal(_ error: any Error) -> Bool { (error as? EtcdError)?.mayHaveHappened == false }
 
     /// Deletes the claimed `key` if it was created at `revision`, and releases the claim. It retries until that
-    /// succeeds or the session ends. Unless `insisting`, a rejection is thrown and the claim stays.
-    func delete(_ key: Bytes, revision: Int, insisting: Bool) async throws {
+    /// succeeds or the session ends. Unless `retriesRejections`, a rejection is thrown and the claim stays.
+    func delete(_ key: Bytes, revision: Int, retriesRejections: Bool) async throws {
         let deletion = Transaction(if: [.createRevision(key) == revision], then: [.delete(key)])
         do {
             try await whileAlive {
-                _ = try await etcd.retrying(if: { insisting || Etcd.isWorthRetrying($0) }) {
+                _ = try await etcd.retrying(if: { retriesRejections || Etcd.isWorthRetrying($0) }) {
                     try await etcd.commit(deletion, isRepeatable: true)
                 }
             }
@@ -85,7 +85,7 @@ final class SessionKeys: Sendable {
                 }
             }
             sweepers.append((key, task))
-            return sweepers.count > Self.mostSweepers ? sweepers.removeFirst().task : nil
+            return sweepers.count > Self.maximumSweepers ? sweepers.removeFirst().task : nil
         }
         oldest?.cancel()
     }
@@ -99,7 +99,7 @@ final class SessionKeys: Sendable {
         guard claims.tryClaim(key) else { return }
         claims.bind(key, to: pair.createRevision)
         try await etcd.shielded(goingOn: true) { [self] in
-            try await delete(key, revision: pair.createRevision, insisting: true)
+            try await delete(key, revision: pair.createRevision, retriesRejections: true)
         }
     }
 }

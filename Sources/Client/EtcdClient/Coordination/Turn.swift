@@ -106,13 +106,15 @@ struct Turn: Sendable {
     func leave() async throws {
         let (keys, key, revision) = (session.keys, Bytes(key), revision)
         keys.claims.setLeads(false, key, revision: revision)
-        try await etcd.shielded(goingOn: true) { try await keys.delete(key, revision: revision, insisting: false) }
+        try await etcd.shielded(goingOn: true) {
+            try await keys.delete(key, revision: revision, retriesRejections: false)
+        }
     }
 
     /// Leaves when no caller could retry: it continues in the background until that is done or the session is lost.
     func abandon() async {
         let (keys, key, revision) = (session.keys, Bytes(key), revision)
-        await etcd.regardless(goingOn: true) { try await keys.delete(key, revision: revision, insisting: true) }
+        await etcd.regardless(goingOn: true) { try await keys.delete(key, revision: revision, retriesRejections: true) }
     }
 }
 

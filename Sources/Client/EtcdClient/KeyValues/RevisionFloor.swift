@@ -38,7 +38,7 @@ extension Etcd {
         guard let floor else { return try await ask() }
         // Concurrent reads are unordered: only what was seen before this one began counts.
         let least = floor.value
-        var pause = Backoff(longest: Etcd.longestPause)
+        var pause = Backoff(longest: Etcd.maximumPause)
         for round in 0..<RevisionFloor.rounds {
             if round > 0 { try await backOff(&pause) }
             // Calls rotate over the endpoints.

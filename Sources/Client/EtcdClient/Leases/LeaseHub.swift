@@ -13,7 +13,7 @@ final class LeaseHub: LateAnswerUser {
     /// The TTL assumed for a lease until its first renewal, if it is unknown, as in etcd's client.
     private static let firstRenewalSeconds = 5
     /// The longest timer, however long the TTL.
-    private static let longestSleep = 3_600.0
+    private static let maximumSleep = 3_600.0
 
     private unowned let engine: Engine
     private lazy var stream = LastingStream(.leaseKeepAlive, engine: engine, user: self)
@@ -83,7 +83,7 @@ final class LeaseHub: LateAnswerUser {
     private func scheduleTick() {
         guard !isClosed, let next = session.nextTick, next < timer?.time ?? .infinity else { return }
         timer?.work.cancel()
-        let delay = min(max(next - now, 0), Self.longestSleep)
+        let delay = min(max(next - now, 0), Self.maximumSleep)
         let work = engine.after(.microseconds(Int64(delay * 1e6) + 1)) { [self] in
             timer = nil
             perform(session.tick(now))

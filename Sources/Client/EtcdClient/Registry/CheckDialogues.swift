@@ -53,7 +53,7 @@ final class GRPCDialogue: CheckDialogue {
     }
 
     /// Settings and a status take a hundred bytes. The limit ends a server that talks on.
-    private static let longestResponse = 64 << 10
+    private static let maximumResponse = 64 << 10
 
     private let session: ClientSession
     private let observer = Observer()
@@ -70,7 +70,7 @@ final class GRPCDialogue: CheckDialogue {
 
     var result: Result<Void, CheckFailure>? {
         if let result = observer.result { return result }
-        if count > Self.longestResponse { return .failure(CheckFailure("the response is too long")) }
+        if count > Self.maximumResponse { return .failure(CheckFailure("the response is too long")) }
         guard let refusal = session.refusal, session.callCount == 0 else { return nil }
         return .failure(CheckFailure(refusal.message))
     }

@@ -5,7 +5,7 @@ final class Checker: Sendable {
     /// An interval of zero would be a busy loop.
     private static let shortestInterval = Duration.milliseconds(10)
     /// An output with the time in it differs at each check, and each would be a revision in the cluster's history.
-    private static let longestOutputPause = TimeAmount.seconds(60)
+    private static let maximumOutputPause = TimeAmount.seconds(60)
 
     private let etcd: Etcd
     private let check: Etcd.HealthCheck
@@ -35,7 +35,7 @@ final class Checker: Sendable {
         var verdict = HealthVerdict(successThreshold: check.successThreshold, failureThreshold: check.failureThreshold)
         var running: Latch<CheckFailure?>?
         var (lastReason, shown): (String?, String?) = (nil, nil)
-        var (pause, nextOutput) = (Backoff(longest: Self.longestOutputPause), NIODeadline.distantPast)
+        var (pause, nextOutput) = (Backoff(longest: Self.maximumOutputPause), NIODeadline.distantPast)
         while true {
             let (start, next) = (surroundings.now, etcd.engine.deadline(max(check.interval, Self.shortestInterval)))
             let failure = try await perform(after: &running)

@@ -37,7 +37,7 @@
     /// A running command, in a process group of its own.
     private final class CheckProcess: Sendable {
         /// Descriptors are allocated lowest first, so none follows a gap this long.
-        private static let longestGap: Int32 = 256
+        private static let maximumGap: Int32 = 256
 
         /// How often to look for what nothing announces, such as the exit of a command whose children keep its pipes open.
         static let pollMilliseconds: Int32 = 50
@@ -73,7 +73,7 @@
             posix_spawn_file_actions_adddup2(&actions, errors[1], STDERR_FILENO)
             // SwiftNIO leaves its sockets open across `exec`.
             var (descriptor, lastOpen) = (STDERR_FILENO, STDERR_FILENO)
-            while descriptor - lastOpen < Self.longestGap {
+            while descriptor - lastOpen < Self.maximumGap {
                 descriptor += 1
                 guard fcntl(descriptor, F_GETFD) >= 0 else { continue }
                 lastOpen = descriptor
@@ -125,7 +125,7 @@
                         open.removeAll { $0.fd == end.fd }
                         continue
                     }
-                    output += buffer.prefix(min(count, ServiceInstance.longestOutput - output.count))
+                    output += buffer.prefix(min(count, ServiceInstance.maximumOutput - output.count))
                     if end.fd == pipes[1] { StandardErrorQueue.add(Array(buffer.prefix(count))) }
                 }
             }

@@ -9,9 +9,9 @@ final class HTTPDialogue: CheckDialogue {
     }
 
     /// The final status must come within this many bytes, which leaves room for interim responses.
-    private static let longestStart = 16 << 10
+    private static let maximumStart = 16 << 10
     /// A server that has sent this much does not hang, and the rest is not read.
-    private static let longestResponse = 64 << 10
+    private static let maximumResponse = 64 << 10
 
     private(set) var result: Result<Void, CheckFailure>?
     private var request: String?
@@ -52,7 +52,7 @@ final class HTTPDialogue: CheckDialogue {
         for byte in bytes.readableBytesView {
             guard result == nil else { return }
             count += 1
-            guard count <= (status == nil ? Self.longestStart : Self.longestResponse) else { return finish() }
+            guard count <= (status == nil ? Self.maximumStart : Self.maximumResponse) else { return finish() }
             switch part {
             case .bytes, .untilClosed: takeBody(byte)
             case _ where byte == UInt8(ascii: "\n"): take(line: exchange(&line, with: []))
@@ -68,7 +68,7 @@ final class HTTPDialogue: CheckDialogue {
     }
 
     private func takeBody(_ byte: UInt8) {
-        if body.count < ServiceInstance.longestOutput { body.append(byte) }
+        if body.count < ServiceInstance.maximumOutput { body.append(byte) }
         guard case .bytes(let rest) = part else { return }
         part = rest > 1 ? .bytes(rest - 1) : .chunkEnd
         if part == .chunkEnd, !isChunked { finish() }

@@ -32,11 +32,11 @@ private enum JSONValue: Codable {
     case object([String: JSONValue])
 
     /// Deeper nesting is read as null, so that no entry can exhaust the stack.
-    static let greatestDepth = 16
+    static let maximumDepth = 16
 
     init(from decoder: any Decoder) throws {
         let container = try decoder.singleValueContainer()
-        if container.decodeNil() || decoder.codingPath.count > Self.greatestDepth {
+        if container.decodeNil() || decoder.codingPath.count > Self.maximumDepth {
             self = .null
         } else if let value = try? container.decode(String.self) {
             self = .string(value)

@@ -27,7 +27,7 @@ struct RegistrarMark {
 /// count, so of two registrars the newer keeps the key.
 struct Rivalry {
     /// More registrars than this with one ID go on overwriting each other, at the pace of their backoff.
-    private static let mostRivals = 64
+    private static let maximumRivals = 64
 
     private var isFirst = true
     private var overruled: [LeaseID] = []
@@ -36,7 +36,7 @@ struct Rivalry {
     /// Its own last leases, which a restore may bring back any number of times.
     private var own: [LeaseID] = []
 
-    mutating func granted(_ lease: LeaseID) { own = own.suffix(Self.mostRivals - 1) + [lease] }
+    mutating func granted(_ lease: LeaseID) { own = own.suffix(Self.maximumRivals - 1) + [lease] }
 
     func yields(to lease: LeaseID) -> Bool { overruled.contains(lease) }
 
@@ -44,7 +44,7 @@ struct Rivalry {
 
     /// - Parameter lease: the lease of another registrar that the key had.
     mutating func corrected(_ lease: LeaseID?) {
-        if let lease, !isFirst, !own.contains(lease) { overruled = overruled.suffix(Self.mostRivals - 1) + [lease] }
+        if let lease, !isFirst, !own.contains(lease) { overruled = overruled.suffix(Self.maximumRivals - 1) + [lease] }
         isFirst = false
     }
 }
@@ -80,9 +80,9 @@ final class OwnedKey: Sendable {
     }
 
     /// Each lost lease is kept until the key has a new one. Beyond this many, the oldest is revoked first.
-    private static let mostRetired = 3
+    private static let maximumRetired = 3
     /// The key is read this often without an event: no watch tells of a new permission, or of every restore from a backup.
-    private static let longestTrust = Duration.seconds(60)
+    private static let maximumTrust = Duration.seconds(60)
     /// Each attempt at the last removal gets this much longer: a silent member is soon left, and a slow cluster still answers.
     private static let removalStep = Duration.seconds(1)
 
@@ -160,11 +160,11 @@ final class OwnedKey: Sendable {
 
     /// Ends only by an error.
     private func hold(_ wanted: Wish) async throws {
-        var pause = Backoff(longest: Etcd.longestPause)
+        var pause = Backoff(longest: Etcd.maximumPause)
         // A failing instance has no lease whose loss would tell of a restore that brings its key back.
         let trust =
             wanted == .absent && checker != nil
-            ? min(Self.longestTrust, max(duration / 3, .seconds(2))) : Self.longestTrust
+            ? min(Self.maximumTrust, max(duration / 3, .seconds(2))) : Self.maximumTrust
         while true {
             let revision = try await etcd.retrying(if: mayPass) { () -> Int? in
                 guard case .present(let value) = wanted else { return try await remove() }
@@ -174,7 +174,7 @@ final class OwnedKey: Sendable {
             // However the wait ends, the next read tells what is the case.
             _ = try? await etcd.within(trust) { [self] in
                 try await cancelling(upon: { (try? await loss.wait()).map { _ in Outdated() } }) {
-                    guard let revision else { return try await etcd.sleep(for: Self.longestTrust) }
+                    guard let revision else { return try await etcd.sleep(for: Self.maximumTrust) }
                     try await etcd.waitForChange(of: .key(key), after: revision)
                 }
             }
@@ -272,7 +272,7 @@ final class OwnedKey: Sendable {
 
     private func lease() async throws -> LeaseID {
         if let id = state.withLock({ $0.current?.id }) { return id }
-        try await revokeRetired(keeping: Self.mostRetired)
+        try await revokeRetired(keeping: Self.maximumRetired)
         let lease = try await etcd.grantLease(duration, id: mark.newLease { etcd.engine.surroundings.jitter($0) })
         state.withLock { $0.rivalry.granted(lease.id) }
         keep(lease.id, lasting: lease.duration)

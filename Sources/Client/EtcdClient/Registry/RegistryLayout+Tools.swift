@@ -55,9 +55,9 @@ extension Etcd.RegistryLayout {
 // What `etcd services start` serves of one key. `etcdctl register` refuses more, which nobody would find.
 extension Etcd.ServiceInstance {
     /// Each tag is a name in the server's index. Consul's users have a dozen.
-    package static let mostTags = 64
+    package static let maximumTags = 64
     /// Consul allows about as much metadata.
-    package static let mostBytes = 32 << 10
+    package static let maximumBytes = 32 << 10
 
     /// The bytes of its names and metadata.
     package var byteCount: Int {

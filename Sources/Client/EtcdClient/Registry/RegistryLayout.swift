@@ -121,7 +121,7 @@ private struct CheckOutput: Codable {
     let text: String
 
     init(_ text: String) {
-        self.text = String(decoding: text.utf8.prefix(ServiceInstance.longestOutput), as: UTF8.self)
+        self.text = String(decoding: text.utf8.prefix(ServiceInstance.maximumOutput), as: UTF8.self)
     }
 
     init(from decoder: any Decoder) { self.init((try? String(from: decoder)) ?? "") }

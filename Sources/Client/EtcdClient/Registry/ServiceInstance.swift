@@ -47,7 +47,7 @@ extension Etcd {
         }
 
         /// Enough for an error message, and little to store for each instance when all fail at once.
-        static let longestOutput = 1 << 10
+        static let maximumOutput = 1 << 10
 
         /// A service's name or a tag as the commands compare it: without ASCII's letter case, like DNS (RFC 4343).
         package static func folded(_ name: String) -> String {

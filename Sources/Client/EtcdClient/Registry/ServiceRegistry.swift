@@ -73,7 +73,7 @@ extension Etcd {
         }
 
         /// Each failed attempt to register leaves a lease. Beyond this many, the oldest is revoked before the next attempt.
-        private static let mostLeases = 4
+        private static let maximumLeases = 4
 
         private let registry: ServiceRegistry
         private let duration: Duration
@@ -119,7 +119,7 @@ extension Etcd {
 
         private func write() async throws -> Lease {
             let etcd = registry.etcd
-            try await revokeLeases(keeping: Self.mostLeases - 1)
+            try await revokeLeases(keeping: Self.maximumLeases - 1)
             let lease = try await etcd.grantLease(duration)
             let (hasEnded, isFirst) = state.withLock { state in
                 state.leases.append(lease.id)

@@ -17,9 +17,9 @@
         }
 
         /// Some thousand lines. What comes while so much waits is dropped.
-        private static let mostBytes = 256 << 10
+        private static let maximumBytes = 256 << 10
         /// A log that takes longer for a line counts as stalled, and is not waited for again until it has caught up.
-        private static let patienceSeconds = 1
+        private static let timeoutSeconds = 1
 
         private static let queue = DispatchQueue(label: "etcd.errors")
         private static let backlog = Mutex(Backlog())
@@ -27,7 +27,7 @@
         /// Returns when the bytes are written, unless the log has stalled. So lines keep their order, and an exit loses none.
         package static func add(_ bytes: [UInt8]) {
             let before = backlog.withLock { (now: inout Backlog) -> Backlog? in
-                guard now.bytes < mostBytes else { return nil }
+                guard now.bytes < maximumBytes else { return nil }
                 now.bytes += bytes.count
                 return now
             }
@@ -41,7 +41,7 @@
                 }
                 written.signal()
             }
-            guard !before.isStalled, written.wait(timeout: .now() + .seconds(patienceSeconds)) == .timedOut else {
+            guard !before.isStalled, written.wait(timeout: .now() + .seconds(timeoutSeconds)) == .timedOut else {
                 return
             }
             backlog.withLock { now in now.isStalled = now.bytes > 0 }

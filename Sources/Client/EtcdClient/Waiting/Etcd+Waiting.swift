@@ -7,7 +7,7 @@ extension Etcd {
     static let gracePeriod = Duration.seconds(5)
 
     /// The longest backoff between a recipe's attempts, each of which has waited for the cluster by itself.
-    static let longestPause = TimeAmount.seconds(2)
+    static let maximumPause = TimeAmount.seconds(2)
 
     /// Whether a call that failed with `error` may succeed later by itself, as after an election or a reconnect.
     package static func isWorthRetrying(_ error: any Error) -> Bool {
@@ -34,7 +34,7 @@ extension Etcd {
     func retrying<Result>(
         if isWorthRetrying: (any Error) -> Bool = Etcd.isWorthRetrying, _ body: () async throws -> Result
     ) async throws -> Result {
-        var pause = Backoff(longest: Etcd.longestPause)
+        var pause = Backoff(longest: Etcd.maximumPause)
         while true {
             do {
                 return try await body()
@@ -57,7 +57,7 @@ extension Etcd {
         } catch {
             guard Self.isWorthRetrying(error) else { throw error }
         }
-        var pause = Backoff(longest: Etcd.longestPause)
+        var pause = Backoff(longest: Etcd.maximumPause)
         try await backOff(&pause)
     }
 

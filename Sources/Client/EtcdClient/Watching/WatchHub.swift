@@ -18,7 +18,7 @@ extension Feed: WatchReceiver where Element == WatchBatch {}
 final class WatchHub {
     /// Far below the hundred streams that proxies allow on a connection. At the limit, a stream's running watches resume on its
     /// replacement.
-    private static let mostStreams = 16
+    private static let maximumStreams = 16
 
     private unowned let engine: Engine
     private let fields: [(String, String)]?
@@ -91,7 +91,8 @@ final class WatchHub {
 
     /// Whether new watches would have a stream if `stream` took no more.
     func hasStream(besides stream: WatchStream) -> Bool {
-        progressed == nil && (streams.count < Self.mostStreams || streams.contains { $0 !== stream && $0.takesWatches })
+        progressed == nil
+            && (streams.count < Self.maximumStreams || streams.contains { $0 !== stream && $0.takesWatches })
     }
 
     func handOver(_ handover: WatchSession.Handover) {

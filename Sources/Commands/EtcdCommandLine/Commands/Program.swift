@@ -83,10 +83,10 @@ package enum Program {
     /// as after `3>log`, and are passed on.
     private static func clientDescriptors() -> [Int32] {
         // Descriptors are allocated lowest first, so none of ours follows a long gap.
-        let longestGap: Int32 = 64
+        let maximumGap: Int32 = 64
         var found: [Int32] = []
         var (descriptor, lastOpen) = (STDERR_FILENO, STDERR_FILENO)
-        while descriptor - lastOpen < longestGap {
+        while descriptor - lastOpen < maximumGap {
             descriptor += 1
             var status = stat()
             guard fstat(descriptor, &status) == 0 else { continue }

@@ -42,7 +42,7 @@ struct Catalog: Sendable {
     }
 
     let layouts: [Etcd.RegistryLayout]
-    private let mostKeys: Int
+    private let maximumKeys: Int
     private var stored: [[UInt8]: Stored] = [:]
     /// The keys of failing instances have a limit of their own, so that they displace none that serve.
     private var failingKeys = 0
@@ -56,9 +56,9 @@ struct Catalog: Sendable {
     private(set) var digest: UInt64 = 0
     private(set) var counts = (all: 0, healthy: 0)
 
-    init(layouts: [Etcd.RegistryLayout], mostKeys: Int) {
+    init(layouts: [Etcd.RegistryLayout], maximumKeys: Int) {
         self.layouts = layouts
-        self.mostKeys = mostKeys
+        self.maximumKeys = maximumKeys
         listings = layouts.map { _ in 0 }
     }
 
@@ -67,7 +67,7 @@ struct Catalog: Sendable {
         remove(entry.key)
         guard let first = entry.first else { return entry.flaw }
         let isFailing = layouts[layout].isOfUnhealthy
-        guard (isFailing ? failingKeys : stored.count - failingKeys) < mostKeys else { return .tooMany }
+        guard (isFailing ? failingKeys : stored.count - failingKeys) < maximumKeys else { return .tooMany }
         if isFailing { failingKeys += 1 }
         stored[entry.key] = Stored(first: first, layout: Int32(layout), listing: listings[layout])
         for instance in first.withFollowing { index(instance, layout: layout, change: 1) }

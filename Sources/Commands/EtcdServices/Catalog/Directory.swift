@@ -25,9 +25,9 @@ struct Directory: Sendable {
 
     private(set) var copies: [Copy]
 
-    init(layouts: [Etcd.RegistryLayout], hasFallback: Bool, mostKeys: Int) {
+    init(layouts: [Etcd.RegistryLayout], hasFallback: Bool, maximumKeys: Int) {
         let copy = Copy(
-            catalog: Catalog(layouts: layouts, mostKeys: mostKeys), freshness: Freshness(layouts: layouts.count))
+            catalog: Catalog(layouts: layouts, maximumKeys: maximumKeys), freshness: Freshness(layouts: layouts.count))
         copies = Array(repeating: copy, count: hasFallback ? 2 : 1)
     }
 

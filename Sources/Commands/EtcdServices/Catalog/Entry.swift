@@ -11,7 +11,7 @@ struct Entry: Sendable {
     }
 
     /// go-micro writes one to a key, and can read more.
-    static let mostInstances = 64
+    static let maximumInstances = 64
 
     /// Lets the instances of a page share the memory of equal names and tags.
     struct Shared {
@@ -31,9 +31,9 @@ struct Entry: Sendable {
         let found = layout.instances(in: pair)
         if found.isEmpty || found.contains(where: { $0.address.isEmpty || $0.service.isEmpty }) {
             flaw = .unreadable
-        } else if found.count > Self.mostInstances
-            || found.contains(where: { $0.tags.count > Etcd.ServiceInstance.mostTags })
-            || found.reduce(0, { $0 + $1.byteCount }) > Etcd.ServiceInstance.mostBytes
+        } else if found.count > Self.maximumInstances
+            || found.contains(where: { $0.tags.count > Etcd.ServiceInstance.maximumTags })
+            || found.reduce(0, { $0 + $1.byteCount }) > Etcd.ServiceInstance.maximumBytes
         {
             flaw = .tooLarge
         } else {

@@ -6,7 +6,7 @@ struct HostTable: Sendable {
     static let refresh = Duration.seconds(10)
     /// How many of the names that keep failing are looked up at once. Each may wait for a silent server, and takes up one of the
     /// resolver's slots meanwhile.
-    static let mostRetries = 8
+    static let maximumRetries = 8
 
     /// How long addresses outlast a resolver that fails, as RFC 8767 lets a cache serve stale data: its restart must empty no service.
     /// It counts from the last answer, which may have come a period before the failure.
@@ -61,7 +61,7 @@ struct HostTable: Sendable {
         if let name = unknown.popFirst() { return name }
         if let first = early.first, first.due <= now { return early.removeFirst().name }
         if let first = known.first, first.due <= now { return known.removeFirst().name }
-        guard retried.count < Self.mostRetries, let first = failing.first, first.due <= now else { return nil }
+        guard retried.count < Self.maximumRetries, let first = failing.first, first.due <= now else { return nil }
         retried.insert(first.name)
         return failing.removeFirst().name
     }

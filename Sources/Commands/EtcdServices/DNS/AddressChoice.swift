@@ -66,7 +66,9 @@ struct AddressChoice {
             return
         }
         if let address = IPAddress(name: name), directory.origin(of: address) != nil { return add(address) }
-        guard depth < Zone.mostAliases, followed.insert(name).inserted, let next = directory.find(name) else { return }
+        guard depth < Zone.maximumAliases, followed.insert(name).inserted, let next = directory.find(name) else {
+            return
+        }
         if next.node?.healthy.isEmpty ?? true { isIncomplete = true }
         add(next.node?.healthy ?? [], of: next.origin, from: directory, depth: depth + 1)
     }

@@ -6,11 +6,11 @@ import NIOCore
 /// machine with several, clients discard a response that comes from another than they asked.
 struct DatagramListener: Sendable {
     /// One thread answers over a hundred thousand queries a second, and all share the directory's lock.
-    private static let mostThreads = 4
+    private static let maximumThreads = 4
     /// Room for a burst of some thousand queries, if the system allows it.
     private static let receiveBuffer: Int32 = 4 << 20
     /// Far above any real query. What is cut off is malformed.
-    private static let longestQuery = 4_096
+    private static let maximumQuery = 4_096
 
     private let descriptor: Int32
 
@@ -34,13 +34,13 @@ struct DatagramListener: Sendable {
 
     /// Returns whether the threads are running.
     func start(_ server: ServicesServer) -> Bool {
-        let count = min(max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)) / 2), Self.mostThreads)
+        let count = min(max(1, sysconf(Int32(_SC_NPROCESSORS_ONLN)) / 2), Self.maximumThreads)
         return (0..<count).allSatisfy { _ in ServiceThread.detach("etcd-dns") { serve(server) } }
     }
 
     private func serve(_ server: ServicesServer) {
         // The thread lives as long as the process, and so do these.
-        let query = UnsafeMutableRawBufferPointer.allocate(byteCount: Self.longestQuery, alignment: 8)
+        let query = UnsafeMutableRawBufferPointer.allocate(byteCount: Self.maximumQuery, alignment: 8)
         let control = UnsafeMutableRawBufferPointer.allocate(byteCount: 64, alignment: 8)
         let peer = UnsafeMutablePointer<sockaddr_storage>.allocate(capacity: 1)
         let vector = UnsafeMutablePointer<iovec>.allocate(capacity: 1)

@@ -3,15 +3,15 @@ import EtcdDNS
 /// Answers DNS queries from a directory. It is authoritative for one domain.
 struct Zone: Sendable {
     /// The longest domain that leaves room for the names of addresses.
-    static let longestDomain = 254 - IPAddress.longestName
+    static let maximumDomain = 254 - IPAddress.maximumName
     /// How many aliases inside the zone are followed. Resolvers give up after about as many.
-    static let mostAliases = 8
+    static let maximumAliases = 8
     /// BIND fails on a larger set of records (its `max-records-per-type`).
     private static let largestSet = 100
     /// What a resolver may add to an answer, such as the CNAME that led to it.
     private static let spareBytes = 64
     /// More than any message holds.
-    private static let mostAddresses = 4_096
+    private static let maximumAddresses = 4_096
     /// The SOA record must name a server, and not by the zone's name (RFC 2181, 7.3). No resolver asks it.
     private static let nameless = DNSName("localhost") ?? .root
 
@@ -75,7 +75,7 @@ struct Zone: Sendable {
                     if type == .a || type == .aaaa { add(choose([alias.instance], of: alias.origin, from: directory)) }
                     return
                 }
-                guard !seen.contains(next), seen.count < Zone.mostAliases else { return }
+                guard !seen.contains(next), seen.count < Zone.maximumAliases else { return }
                 (name, owner) = (next, target)
             }
         }
@@ -158,7 +158,7 @@ struct Zone: Sendable {
         ) -> AddressChoice {
             // ANY gets one set of records (RFC 8482).
             let isVersion6 = type == .aaaa || (type == .any && instances.first?.family == .version6)
-            let limit = response.transport == .udp ? Zone.largestSet + 1 : Zone.mostAddresses
+            let limit = response.transport == .udp ? Zone.largestSet + 1 : Zone.maximumAddresses
             var choice = AddressChoice(in: zone.domain, isVersion6: isVersion6, limit: limit, turn: turn)
             choice.add(instances, of: origin, from: directory)
             return choice

@@ -18,7 +18,7 @@ struct Route: Equatable, Sendable {
     /// Below the idle timeout of most proxies and load balancers.
     static let usualWait = Duration.seconds(30)
     /// A client that has vanished without a word holds a connection for this long.
-    static let longestWait = Duration.seconds(600)
+    static let maximumWait = Duration.seconds(600)
 
     var page: Page
     /// Instances must have all of them.
@@ -78,7 +78,7 @@ struct Route: Equatable, Sendable {
             guard let nanoseconds = GoDuration.nanoseconds(value), nanoseconds >= 0 else {
                 throw Refusal(status: 400, message: "wait is a duration such as 30s")
             }
-            wait = min(.nanoseconds(nanoseconds), Self.longestWait)
+            wait = min(.nanoseconds(nanoseconds), Self.maximumWait)
         }
     }
 

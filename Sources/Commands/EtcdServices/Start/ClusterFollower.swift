@@ -4,7 +4,7 @@ import Logging
 /// Keeps the directory's copy of one cluster current.
 struct ClusterFollower: Sendable {
     /// A prefix full of foreign keys must not flood the log: this many are named for each page or batch.
-    private static let mostFlawsLogged = 10
+    private static let maximumFlawsLogged = 10
     /// Members log each refusal, so a permission that is not needed is seldom tried.
     private static let pauseAfterDenial = Duration.seconds(60)
 
@@ -83,7 +83,7 @@ struct ClusterFollower: Sendable {
 
     private func report(_ flaws: [(key: [UInt8], flaw: Entry.Flaw)]) {
         server.metrics.leftOut.add(flaws.count)
-        for (key, flaw) in flaws.prefix(Self.mostFlawsLogged) {
+        for (key, flaw) in flaws.prefix(Self.maximumFlawsLogged) {
             server.logger.warning(
                 "an entry is left out",
                 metadata: [
@@ -91,9 +91,9 @@ struct ClusterFollower: Sendable {
                     "reason": "\(flaw.rawValue)",
                 ])
         }
-        guard flaws.count > Self.mostFlawsLogged else { return }
+        guard flaws.count > Self.maximumFlawsLogged else { return }
         server.logger.warning(
             "more entries are left out",
-            metadata: ["cluster": "\(origin)", "count": .stringConvertible(flaws.count - Self.mostFlawsLogged)])
+            metadata: ["cluster": "\(origin)", "count": .stringConvertible(flaws.count - Self.maximumFlawsLogged)])
     }
 }

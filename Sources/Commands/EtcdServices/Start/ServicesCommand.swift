@@ -29,7 +29,7 @@ package enum ServicesCommand {
         "layout", nil, ["standard"],
         "layouts to read, each as NAME or NAME=PREFIX: \(Etcd.RegistryLayout.names.joined(separator: ", "))",
         choices: Etcd.RegistryLayout.names)
-    private static let mostKeys = Flag(
+    private static let maximumKeys = Flag(
         "max-instances", nil, 1_000_000, "most keys of a cluster to keep in memory; further ones are left out")
 
     /// The command.
@@ -41,7 +41,7 @@ package enum ServicesCommand {
     ) -> Command {
         let own = [
             dnsAddress.definition, httpAddress.definition, domain.definition, ttl.definition, layouts.definition,
-            mostKeys.definition, serverNames.definition, wholeAnswers.definition,
+            maximumKeys.definition, serverNames.definition, wholeAnswers.definition,
         ]
         let start = Command(
             "start", "", "Runs the server for DNS and HTTP", flags: primary.definitions + fallback.definitions + own
@@ -62,12 +62,13 @@ package enum ServicesCommand {
         guard dns != nil || http != nil else {
             throw CommandFailure(.error, "--dns-addr and --http-addr are both empty")
         }
-        guard invocation[mostKeys] > 0 else { throw CommandFailure(.error, "--max-instances must be positive") }
+        guard invocation[maximumKeys] > 0 else { throw CommandFailure(.error, "--max-instances must be positive") }
         guard let first = try primary.client(invocation, logger) else {
             throw CommandFailure(.error, "--endpoints is empty")
         }
         let clients = [first, try fallback.client(invocation, logger)].compactMap { $0 }
-        let directory = Directory(layouts: layouts, hasFallback: clients.count > 1, mostKeys: invocation[mostKeys])
+        let directory = Directory(
+            layouts: layouts, hasFallback: clients.count > 1, maximumKeys: invocation[maximumKeys])
         let server = ServicesServer(directory, zone, logger)
         // The pages of a listing and the tables that it outgrows would otherwise add a quarter to the peak.
         etcd_keep_no_freed_pages()
@@ -103,8 +104,8 @@ package enum ServicesCommand {
     }
 
     private static func zone(_ invocation: Invocation) throws -> Zone {
-        guard let name = DNSName(invocation[domain]), name.bytes.count <= Zone.longestDomain else {
-            throw CommandFailure(.error, "--domain must be a domain name of under \(Zone.longestDomain) characters")
+        guard let name = DNSName(invocation[domain]), name.bytes.count <= Zone.maximumDomain else {
+            throw CommandFailure(.error, "--domain must be a domain name of under \(Zone.maximumDomain) characters")
         }
         // A TTL has 31 bits (RFC 2181, 8).
         let (seconds, rest) = invocation[ttl].components

@@ -11,7 +11,7 @@ import Synchronization
 /// The directory, and the listeners that answer from it.
 final class ServicesServer: Sendable {
     /// For each of DNS over TCP and HTTP. Further connections are closed at once.
-    private static let mostConnections = min(10_000, DescriptorBudget.ofProcess.clients / 2)
+    private static let maximumConnections = min(10_000, DescriptorBudget.ofProcess.clients / 2)
 
     /// Held for one answer, for one page of changes, or to take the lists of an HTTP response.
     let directory: Mutex<Directory>
@@ -106,7 +106,7 @@ final class ServicesServer: Sendable {
             // A client of DNS may end its side and still read. One of HTTP that does so has left its long poll.
             .childChannelOption(.allowRemoteHalfClosure, value: loop === streamLoop)
             .childChannelInitializer { [metrics] channel in
-                guard open.value < Self.mostConnections else {
+                guard open.value < Self.maximumConnections else {
                     metrics.refusedConnections.add()
                     return channel.close()
                 }

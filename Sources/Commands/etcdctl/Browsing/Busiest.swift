@@ -44,7 +44,7 @@ struct Busiest {
             for member in members {
                 group.addTask {
                     do {
-                        return try await member.activity(during: time, by: grouping, timeout: patience)
+                        return try await member.activity(during: time, by: grouping, timeout: timeout)
                     } catch {
                         return EtcdError.permissionDenied ~= error ? nil : ActivitySample()
                     }
@@ -59,7 +59,7 @@ struct Busiest {
     }
 
     /// How much longer than the interval a member may take. A dead one delays each refresh by this.
-    private static let patience = Duration.seconds(1)
+    private static let timeout = Duration.seconds(1)
 
     func text(rows count: Int) -> String {
         func table(_ tally: ActivityTally, _ name: String, hasReads: Bool) -> String {

@@ -35,12 +35,12 @@ struct Listings: AsyncSequence {
     /// This many values of the default maximum size fit into a page.
     private static let firstPage = 10
     /// Large enough to amortize the round trip.
-    private static let longestPage = 5_000
+    private static let maximumPage = 5_000
 
     /// How many keys to ask for after a page of `count`, whose largest pair had `largest` bytes. It grows step by step, because small
     /// values say little about the next ones.
     static func page(after count: Int, largest: Int) -> Int {
-        Swift.max(1, Swift.min(pageBytes / Swift.max(1, largest), count * 2, longestPage))
+        Swift.max(1, Swift.min(pageBytes / Swift.max(1, largest), count * 2, maximumPage))
     }
 
     let keys: Etcd.KeyRange

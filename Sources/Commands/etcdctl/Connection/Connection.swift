@@ -73,7 +73,7 @@ struct Connection: Sendable {
     }
 
     /// A member responds within its request timeout of 7 seconds, if only with a timeout error.
-    private static let longestAnswer = Duration.seconds(10)
+    private static let maximumAnswer = Duration.seconds(10)
 
     /// The value of `--command-timeout`.
     /// - Throws: if it is not positive: as with etcd's `etcdctl`, the deadline has passed before anything is sent.
@@ -85,7 +85,7 @@ struct Connection: Sendable {
     }
 
     /// Long enough for a member to respond or time out itself, and at least `--command-timeout`.
-    var answerTimeout: Duration { max(invocation[GlobalFlags.commandTimeout], Self.longestAnswer) }
+    var answerTimeout: Duration { max(invocation[GlobalFlags.commandTimeout], Self.maximumAnswer) }
 
     /// Makes a call.
     func call(

@@ -3,8 +3,8 @@ import EtcdClient
 /// The registry's services. What is not healthy comes first, so that it is the last to be left out.
 extension ConsoleCalls {
     /// The page draws all of them again every few seconds.
-    private static let mostServices = 50
-    private static let mostInstances = 100
+    private static let maximumServices = 50
+    private static let maximumInstances = 100
 
     struct ServicesRequest: Decodable { var search: PageBytes }
 
@@ -24,7 +24,7 @@ extension ConsoleCalls {
 
         init(name: String, _ all: [Etcd.ServiceInstance]) {
             (self.name, healthy, total) = (name, all.count(where: \.isHealthy), all.count)
-            instances = (all.filter { !$0.isHealthy } + all.filter(\.isHealthy)).prefix(mostInstances).map {
+            instances = (all.filter { !$0.isHealthy } + all.filter(\.isHealthy)).prefix(maximumInstances).map {
                 PageInstance(
                     id: $0.id, address: $0.address, tags: $0.tags, isHealthy: $0.isHealthy, output: $0.checkOutput)
             }
@@ -55,7 +55,7 @@ extension ConsoleCalls {
         let all = groups.sorted { $0.key < $1.key }.map { PageService(name: $0.value[0].service, $0.value) }
         let ordered = all.filter { $0.healthy < $0.total } + all.filter { $0.healthy == $0.total }
         return ServicePage(
-            total: all.count, services: Array(ordered.prefix(Self.mostServices)),
+            total: all.count, services: Array(ordered.prefix(Self.maximumServices)),
             unreadable: sources.contains(where: \.layout.isOfUnhealthy) ? nil : layout.unhealthy.root)
     }
 }

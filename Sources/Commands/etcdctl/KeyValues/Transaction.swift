@@ -46,7 +46,7 @@ enum Transaction {
     }
 
     /// The most lines per part, so that endless input is rejected. Members accept 128 unless `--max-txn-ops` is higher.
-    private static let mostLines = 100_000
+    private static let maximumLines = 100_000
 
     /// The lines up to an empty one.
     private static func lines() throws(CommandFailure) -> [String] {
@@ -59,8 +59,8 @@ enum Transaction {
             if line.isEmpty { return lines }
             size += bytes.count
             guard size <= StandardInput.limit else { throw StandardInput.tooLong }
-            guard lines.count < mostLines else {
-                throw CommandFailure(.invalidInput, "a part of the transaction has more than \(mostLines) lines")
+            guard lines.count < maximumLines else {
+                throw CommandFailure(.invalidInput, "a part of the transaction has more than \(maximumLines) lines")
             }
             lines.append(line)
         }

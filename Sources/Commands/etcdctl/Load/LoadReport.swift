@@ -45,7 +45,7 @@ struct LoadReport: Sendable {
 
     private static let shares = [10, 25, 50, 75, 90, 95, 99, 99.9]
     private static let bars = 10
-    private static let longestBar = 40
+    private static let maximumBar = 40
 
     /// The report, with a line per second if `eachSecond`. `number` formats seconds and rates.
     func text(eachSecond: Bool = false, began: Int = 0, number: (Double) -> String) -> String {
@@ -84,7 +84,7 @@ struct LoadReport: Sendable {
         let most = max(1, counts.max() ?? 1)
         return "\nResponse time histogram:\n"
             + zip(limits, counts).map { limit, count in
-                "  \(number(limit)) [\(count)]\t|\(String(repeating: "∎", count: count * longestBar / most))\n"
+                "  \(number(limit)) [\(count)]\t|\(String(repeating: "∎", count: count * maximumBar / most))\n"
             }.joined()
     }
 

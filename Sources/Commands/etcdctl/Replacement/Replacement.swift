@@ -43,7 +43,7 @@ struct Replacement {
 
     /// How long an obstacle may last: peers take five seconds to give up a frozen member, and etcd accepts changes five
     /// seconds after members have connected.
-    static let patience = Duration.seconds(20)
+    static let timeout = Duration.seconds(20)
 
     /// How long a member must stay silent before it is removed. A survey is not of one moment, so a single one takes a member
     /// that starts meanwhile for dead. A learner may be the new member in a restart, for which systemd waits five seconds.
@@ -206,7 +206,7 @@ struct Replacement {
     private mutating func stuck(_ reason: String, _ now: Duration) -> Step {
         let since = stuckSince ?? now
         stuckSince = since
-        return now - since < Self.patience ? .wait(reason) : .refuse(reason)
+        return now - since < Self.timeout ? .wait(reason) : .refuse(reason)
     }
 
     /// A joining member knows the others by their URLs, so a name that would break the list is replaced by the ID.

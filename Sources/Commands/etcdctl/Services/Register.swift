@@ -108,14 +108,15 @@ enum Register {
         guard UInt16(instance.metadata["priority"] ?? "0") != nil else {
             throw CommandFailure(.badArguments, "--meta priority is that of the SRV record, from 0 to 65535")
         }
-        let (mostTags, mostBytes) = (Etcd.ServiceInstance.mostTags, Etcd.ServiceInstance.mostBytes)
-        guard instance.tags.count <= mostTags else {
-            throw CommandFailure(.badArguments, "an instance has at most \(mostTags) tags")
+        let (maximumTags, maximumBytes) = (Etcd.ServiceInstance.maximumTags, Etcd.ServiceInstance.maximumBytes)
+        guard instance.tags.count <= maximumTags else {
+            throw CommandFailure(.badArguments, "an instance has at most \(maximumTags) tags")
         }
         // As the server reads it, which has only the pair to tell the service from.
         let stored = layout.instances(in: try refusing { try layout.pair(for: instance) }).first
-        guard stored?.byteCount ?? 0 <= mostBytes else {
-            throw CommandFailure(.badArguments, "an instance has at most \(mostBytes >> 10) KiB of names and metadata")
+        guard stored?.byteCount ?? 0 <= maximumBytes else {
+            throw CommandFailure(
+                .badArguments, "an instance has at most \(maximumBytes >> 10) KiB of names and metadata")
         }
         let kept = [
             (id.name, stored?.service == instance.service),

@@ -27,10 +27,10 @@ struct LineEditor {
     private var pending: [UInt8] = []
 
     /// The most lines kept.
-    static let longestHistory = 1_000
+    static let maximumHistory = 1_000
 
     init(history: [String] = []) {
-        self.history = history.suffix(Self.longestHistory)
+        self.history = history.suffix(Self.maximumHistory)
         place = self.history.count
     }
 
@@ -139,7 +139,7 @@ struct LineEditor {
         let line = String(text)
         if !line.allSatisfy(\.isWhitespace), line != history.last, Self.isKept(line) {
             history.append(line)
-            if history.count > Self.longestHistory { history.removeFirst() }
+            if history.count > Self.maximumHistory { history.removeFirst() }
         }
         reset()
         return .enter(line)

@@ -106,12 +106,12 @@ enum Shell {
 
 /// The history of earlier shells.
 private enum HistoryFile {
-    private static let mostBytes = 1 << 20
+    private static let maximumBytes = 1 << 20
 
     static func read(_ path: String) -> [String] {
         guard let file = fopen(path, "r") else { return [] }
         defer { fclose(file) }
-        let bytes = [UInt8](unsafeUninitializedCapacity: mostBytes) { buffer, count in
+        let bytes = [UInt8](unsafeUninitializedCapacity: maximumBytes) { buffer, count in
             count = fread(buffer.baseAddress, 1, buffer.count, file)
         }
         return String(decoding: bytes, as: UTF8.self).split(separator: "\n").map(String.init)

@@ -5,7 +5,7 @@ struct AspectComparison {
     /// A member that is compacting can report another hash for a moment, so a difference counts when it is seen this often.
     static let confirmations = 3
     /// A compaction spoils one attempt or two.
-    static let mostAttempts = 8
+    static let maximumAttempts = 8
 
     /// The members of the deciding attempt that are equal, the largest group first.
     private(set) var groups: [[UInt64]] = []
@@ -37,7 +37,7 @@ struct AspectComparison {
             let mayChange = attempt.values.contains { Self.passing.contains($0.failure?.reason ?? "") }
             isSettled = isConfirmed || (found.count <= 1 && spans.count <= 1 && !mayChange)
         }
-        isSettled = isSettled || attempts.count >= Self.mostAttempts
+        isSettled = isSettled || attempts.count >= Self.maximumAttempts
     }
 
     /// Lists are not of one moment, so only items count that some member lacks in one attempt after the other.
@@ -59,7 +59,7 @@ struct AspectComparison {
                 $0.failure?.reason ?? reason
             }
         }
-        isSettled = isSettled || attempts.count >= Self.mostAttempts
+        isSettled = isSettled || attempts.count >= Self.maximumAttempts
     }
 
     var isDifferent: Bool { groups.count > 1 }

@@ -185,7 +185,7 @@ final class MemberCalls: Sendable {
 
     // MARK: Calls
 
-    /// Logs in only if the member insists, since a login needs a quorum.
+    /// Logs in only if the member demands it, since a login needs a quorum.
     private func callAsAnyone(_ url: String, _ method: EtcdMethod) async -> Observed<[UInt8]> {
         let outcome = await call(url, method, logsIn: false)
         guard outcome.failure?.kind == .access, hasSecret else { return outcome }

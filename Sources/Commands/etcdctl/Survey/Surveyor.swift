@@ -8,7 +8,7 @@ struct Surveyor: Sendable {
     /// is not taken for an outage.
     private static let usualTimeout = Duration.seconds(3)
     /// The most advertised URLs that are asked. Clusters have up to nine members, with a URL or two each.
-    private static let mostAdvertised = 64
+    private static let maximumAdvertised = 64
     /// Between two looks at a member that is behind, or between two attempts to compare hashes.
     private static let pause = Duration.milliseconds(200)
 
@@ -32,13 +32,13 @@ struct Surveyor: Sendable {
         var facts = ClusterFacts(now: CurrentTime.unixSeconds)
         await ask(given, areGiven: true, metricsURLs: metricsURLs, into: &facts)
         var advertised: [String] = []
-        for url in ClusterView(facts).members.flatMap(\.listed.clientURLs).prefix(Self.mostAdvertised) {
+        for url in ClusterView(facts).members.flatMap(\.listed.clientURLs).prefix(Self.maximumAdvertised) {
             if !(given + advertised).contains(where: { MemberView.isSame(url, $0) }) { advertised.append(url) }
         }
         await ask(advertised, areGiven: false, metricsURLs: [], into: &facts)
         let view = ClusterView(facts)
         let committed = view.members.compactMap(\.status?.committed).max() ?? 0
-        let silent = view.members.filter { $0.status == nil && !$0.isUnderRepair }.prefix(Self.mostAdvertised)
+        let silent = view.members.filter { $0.status == nil && !$0.isUnderRepair }.prefix(Self.maximumAdvertised)
         let peerURLs = silent.flatMap { member in member.listed.peerURLs.prefix(1).map { (id: member.id, url: $0) } }
         async let atPeerURLs = each(peerURLs) { ($0.id, await peerPort(at: $0.url)) }
         var examined = await each(view.endpoints) { await examine($0, committed: committed) }

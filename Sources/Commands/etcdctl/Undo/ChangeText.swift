@@ -10,11 +10,11 @@ enum ChangeText {
     private static let context = 2
     /// Finding the shortest difference takes quadratic time. More lines than this are split at one that both sides have once, or
     /// else all count as changed.
-    private static let mostComparedLines = 2_000
+    private static let maximumComparedLines = 2_000
     /// So at most 32 parts are compared.
     private static let deepestSplit = 5
     /// Of a longer binary value, only the size is shown.
-    private static let longestBinary = 64
+    private static let maximumBinary = 64
 
     /// A heading such as `change /a`, and with `values` the lines that differ.
     static func lines(_ change: KeyChange, words: Counts.Words, values: Bool, _ style: ObjectStyle = ObjectStyle())
@@ -61,7 +61,7 @@ enum ChangeText {
             return ["(\(value.count) bytes, encrypted by Kubernetes with \(KeyText.shown(encryption)))"]
         }
         guard !value.contains(0), String(validating: value.array, as: UTF8.self) != nil else {
-            return [value.count > longestBinary ? "(\(value.count) bytes, not text)" : KeyText.shown(value.array)]
+            return [value.count > maximumBinary ? "(\(value.count) bytes, not text)" : KeyText.shown(value.array)]
         }
         let lines = value.array.split(separator: 0x0A, omittingEmptySubsequences: false)
         return lines.map { line in
@@ -107,7 +107,7 @@ enum ChangeText {
         var (old, new) = (old, new)
         while let line = old.first, line == new.first { (old, new) = (old.dropFirst(), new.dropFirst()) }
         while let line = old.last, line == new.last { (old, new) = (old.dropLast(), new.dropLast()) }
-        guard old.count + new.count > mostComparedLines else {
+        guard old.count + new.count > maximumComparedLines else {
             var (removed, added) = (Set<Int>(), Set<Int>())
             for change in new.difference(from: old) {
                 switch change {

@@ -8,7 +8,7 @@ enum History {
     private static let revision = Flag("rev", nil, 0, "newest revision to show; 0 means the latest")
     private static let limit = Flag("limit", nil, 20, "how many versions to show; 0 means all")
     /// Each page may cost upstream etcd a pass over its history.
-    private static let longestPage = 10_000
+    private static let maximumPage = 10_000
 
     static let command = Command(
         cluster: "history", "<key>", "Shows the versions and deletions of a key, newest first",
@@ -29,7 +29,7 @@ enum History {
         var hasWarned = false
         while true {
             // One more than is shown tells whether there are more.
-            let page = try await inspector.history(of: key, through: through, limit: min(left, longestPage) + 1)
+            let page = try await inspector.history(of: key, through: through, limit: min(left, maximumPage) + 1)
             if page.isUncertain, !exchange(&hasWarned, with: true) {
                 complain(
                     "warning: the member has not confirmed that this is all; older etcd does so only to a user who may "

@@ -65,8 +65,8 @@ enum BackupCommands {
     }
 
     /// For work that takes long, and must not be lost to a store that fails for a while.
-    static func patientArchive(_ invocation: Invocation) throws -> BackupArchive {
-        try archive(invocation).patient { complain("warning: \($0)") }
+    static func retryingArchive(_ invocation: Invocation) throws -> BackupArchive {
+        try archive(invocation).retrying { complain("warning: \($0)") }
     }
 
     /// Runs `body`, which calls `check` now and then. After a signal, that and all calls to the store throw, so that it can clean up.

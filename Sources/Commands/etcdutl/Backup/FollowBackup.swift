@@ -11,10 +11,10 @@ extension RestoreBackup {
     private static let (pollInterval, pollsPerSurvey) = (500, 20)
     /// How long a takeover waits for the store's first response, and repeats each later request, in seconds. The store may have
     /// gone with the old cluster, and its own retries take minutes.
-    static let takeoverPatience = 10
+    static let takeoverTimeout = 10
 
     private struct SilentStore: Error, CustomStringConvertible {
-        var description: String { "the store has not responded within \(takeoverPatience) seconds" }
+        var description: String { "the store has not responded within \(takeoverTimeout) seconds" }
     }
 
     /// While this file exists, a takeover waits for the follower to end.
@@ -37,7 +37,7 @@ extension RestoreBackup {
             _ = try? file.lock(.database, wait: true)
             hasReturned.set()
         }
-        if isWaiting, !hasReturned.wait(or: interrupted, milliseconds: Self.takeoverPatience * 1_000) {
+        if isWaiting, !hasReturned.wait(or: interrupted, milliseconds: Self.takeoverTimeout * 1_000) {
             try check()
             complain("waiting for the other etcdutl that uses \(directory.path); if it is suspended, end it")
             hasReturned.wait(or: interrupted)
@@ -215,7 +215,7 @@ extension RestoreBackup {
             }
             hasReturned.set()
         }
-        guard isAsked, !hasReturned.wait(or: interrupted, milliseconds: Self.takeoverPatience * 1_000) else { return }
+        guard isAsked, !hasReturned.wait(or: interrupted, milliseconds: Self.takeoverTimeout * 1_000) else { return }
         try check()
         throw SilentStore()
     }

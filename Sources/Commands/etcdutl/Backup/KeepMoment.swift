@@ -14,7 +14,7 @@ enum KeepMoment {
         let (name, target) = (invocation.arguments[1], try RestoreBackup.target(invocation))
         let archive = try BackupArchive(
             adding: BackupCommands.existingURL(invocation), keyFile: invocation[BackupCommands.keyFile]
-        ).patient { complain("warning: \($0)") }
+        ).retrying { complain("warning: \($0)") }
         try await BackupCommands.interruptibly(archive) { check in
             let check = BackupCommands.sparingScratch(invocation, check)
             var progress = ProgressLine { NumberText.size($0) }

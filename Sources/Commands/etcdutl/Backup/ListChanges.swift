@@ -19,7 +19,7 @@ enum ListChanges {
         guard ["simple", "json"].contains(form) else { throw CommandFailure(.badFeature, "unsupported output format") }
         guard invocation[window] >= .zero else { throw CommandFailure(.badArguments, "--window cannot be negative") }
         let given = invocation.has(around) ? try RestoreBackup.time(around, in: invocation) : nil
-        let archive = try BackupCommands.patientArchive(invocation)
+        let archive = try BackupCommands.retryingArchive(invocation)
         let catalog = try BackupCatalog(archive)
         let lines = try catalog.lines(numbered: BackupOptions.timeline(in: invocation))
         let (middle, reach) = (

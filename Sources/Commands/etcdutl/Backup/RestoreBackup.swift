@@ -97,7 +97,7 @@ struct RestoreBackup {
         archive =
             invocation[Self.follow]
             ? BackupArchive(store: try CancellableStore(plain.store), codec: plain.codec)
-            : plain.patient(seconds: isStandby ? Self.takeoverPatience : nil) { complain("warning: \($0)") }
+            : plain.retrying(seconds: isStandby ? Self.takeoverTimeout : nil) { complain("warning: \($0)") }
         var configuration = try SnapshotFile.configuration(invocation, path)
         // The usual place is moved there with the rest of `member`.
         let places = [configuration.walDirectory, MemberPaths(data: configuration.dataDirectory, wal: "").wal].map {

@@ -16,7 +16,7 @@ enum VerifyBackup {
         flags: [BackupCommands.keyFile.definition, BackupCommands.scratch.definition, maximumAge.definition]
             + BackupOptions.all
     ) { invocation in
-        let archive = try BackupCommands.patientArchive(invocation)
+        let archive = try BackupCommands.retryingArchive(invocation)
         let isJSON = invocation[Utility.form] == "json"
         let limit = try oldestAllowed(invocation)
         try await BackupCommands.interruptibly(archive) { check in

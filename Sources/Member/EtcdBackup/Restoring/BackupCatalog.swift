@@ -128,8 +128,8 @@ package struct BackupCatalog {
         } else {
             // Every file repeats what a reader needs of the opening.
             line.opening.suffix = suffix
-            let witnesses = files.bases.map(BackupFile.info) + files.logs.suffix(1).map(\.file)
-            let headers = try witnesses.compactMap { file in
+            let samples = files.bases.map(BackupFile.info) + files.logs.suffix(1).map(\.file)
+            let headers = try samples.compactMap { file in
                 try BackupArchive.unlessUnusable { try archive.open(file, of: line, checksLine: false).header }
             }
             line.opening = headers.first ?? line.opening

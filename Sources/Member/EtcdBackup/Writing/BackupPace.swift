@@ -6,7 +6,7 @@ package struct BackupPace: Sendable {
     /// an upload, this is what a disaster loses just after the writer has failed.
     package var takeover: Int64 = 1_400
     /// How long a member that can continue no line leaves it to better placed ones to begin the next.
-    package var patience: Int64 = 3_000
+    package var beginDelay: Int64 = 3_000
     /// How often a member looks for newer lines, and the one on duty for files to merge or expire. No log file is removed sooner
     /// after it was created.
     package var round: Int64 = 60_000

@@ -231,7 +231,8 @@ package struct Shipper {
         // A follower that has started with another file gives up its fork once its store is found equal to the leader's.
         let mayRejoin = !status.isLeader && furthest == nil && continuation.forcedFork(from: own) != nil
         guard
-            survey.startedAt - since >= Int64(turns + (isEarly ? 1 : 0)) * pace.patience + (mayRejoin ? pace.round : 0),
+            survey.startedAt - since >= Int64(turns + (isEarly ? 1 : 0)) * pace.beginDelay
+                + (mayRejoin ? pace.round : 0),
             survey.next <= BackupLine.largestNumber
         else {
             self.survey = nil

@@ -70,7 +70,7 @@ package struct Upkeep {
     /// The scrub rests so many times as long as a pass has taken, and at least a round.
     private static let scrubRest: Int64 = 10
     /// The most rounds between two bases that turn out unusable. Each takes the room of a whole database.
-    private static let longestBaseRest: Int64 = 30
+    private static let maximumBaseRest: Int64 = 30
 
     private let pace: BackupPace
     private let baseInterval: Int64
@@ -209,7 +209,7 @@ package struct Upkeep {
     private mutating func baseStep(_ position: Shipper.Position, _ now: Int64) -> Action? {
         guard var base = unpublished else {
             if let published, wastedBases > 1 {
-                let rest = min(pace.retry << min(2 * published.wasted, 16), Self.longestBaseRest * pace.round)
+                let rest = min(pace.retry << min(2 * published.wasted, 16), Self.maximumBaseRest * pace.round)
                 guard deadline.isDue(published.at + rest, now: now) else { return nil }
             }
             return .saveBase(position.line)

@@ -7,7 +7,7 @@ package enum DirectoryMark: String, CaseIterable {
     /// A leader has shown that the log lacks entries which this member had acknowledged.
     case logLost = "log-lost"
 
-    private static let longestReason = 4_096
+    private static let maximumReason = 4_096
 
     package func path(_ paths: MemberPaths) -> String { "\(paths.member)/\(rawValue)" }
 
@@ -16,7 +16,7 @@ package enum DirectoryMark: String, CaseIterable {
         guard disk.exists(path(paths)) else { return nil }
         let file = try? disk.open(path(paths), .read)
         defer { file?.close() }
-        let bytes = (try? file?.read(at: 0, count: Self.longestReason)) ?? []
+        let bytes = (try? file?.read(at: 0, count: Self.maximumReason)) ?? []
         return bytes.isEmpty ? "an earlier run has left \(path(paths))" : String(decoding: bytes, as: UTF8.self)
     }
 
@@ -25,7 +25,7 @@ package enum DirectoryMark: String, CaseIterable {
             let file = try disk.open(path(paths), .create)
             defer { file.close() }
             // The name is what counts, and a full disk may have room for no more.
-            try? file.write(Array(reason.utf8.prefix(Self.longestReason)), at: 0)
+            try? file.write(Array(reason.utf8.prefix(Self.maximumReason)), at: 0)
             try file.synchronize()
         }
         try disk.synchronizeDirectory(paths.member)

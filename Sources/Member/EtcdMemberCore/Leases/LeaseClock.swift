@@ -1,7 +1,7 @@
 /// The time by which a leader judges whether leases have expired. It stays behind the member's own time while renewals may be waiting,
 /// so that no lease is lost because the leader was slow. Times are in milliseconds.
 struct LeaseClock {
-    private let longestSleep: Int64
+    private let maximumSleep: Int64
     private let grace: Int64
     private var lastTurn: Int64
     /// When the member recently stopped running, and until when renewals may still arrive that were sent meanwhile.
@@ -13,14 +13,14 @@ struct LeaseClock {
 
     /// A member has a turn in every `heartbeat` interval. After a pause, clients get one `election` timeout, as from a new leader.
     init(heartbeat: Int64, election: Int64, now: Int64) {
-        longestSleep = 2 * heartbeat
+        maximumSleep = 2 * heartbeat
         grace = election
         lastTurn = now
     }
 
     /// A turn begins. A further pause uses up no grace, but each turn does, so a member that pauses again and again still ends leases.
     mutating func wake(at now: Int64) {
-        let overslept = now - lastTurn - longestSleep
+        let overslept = now - lastTurn - maximumSleep
         if overslept > 0 { pauses = pauses.map { ($0.start, $0.heardUntil + overslept) } + [(lastTurn, now + grace)] }
         if !pauses.isEmpty { pauses.removeAll { $0.heardUntil <= now } }
         lastTurn = now

@@ -6,7 +6,7 @@ package struct DefragmentationPace {
     private static let tick: Int64 = 1_000_000
 
     /// Commits wait at most this long for the copy, however long they have taken themselves.
-    private static let longestTurn: Int64 = 1_000_000_000
+    private static let maximumTurn: Int64 = 1_000_000_000
 
     private let startedAt: Int64
     /// When the next step is due.
@@ -25,7 +25,7 @@ package struct DefragmentationPace {
     /// otherwise cost one.
     package mutating func committed(from start: Int64, to end: Int64) {
         lastCommit = end
-        turn = min(end - start, Self.longestTurn)
+        turn = min(end - start, Self.maximumTurn)
     }
 
     /// Whether the step that was just taken is followed by another, before any order.

@@ -7,7 +7,7 @@ package struct Scrub {
         /// The most that a step reads. A commit waits for one step at most.
         package var piece = 256 << 10
         /// Each step also notices a file that was truncated or removed, so steps are at most this far apart.
-        package var longestPause: Int64 = 1_000
+        package var maximumPause: Int64 = 1_000
         /// With the largest steps, that is 25 MB a second. A shorter interval is not kept.
         package var leastPause: Int64 = 10
 
@@ -41,14 +41,14 @@ package struct Scrub {
         guard interval > 0 else { return nil }
         (self.target, self.interval, self.pace) = (target, interval, pace)
         position = Int(Double(unixMilliseconds % UInt64(interval)) / Double(interval) * Double(target.fileSize))
-        nextStep = now + min(pace.longestPause, interval)
+        nextStep = now + min(pace.maximumPause, interval)
     }
 
     /// Takes the step that is due at ``nextStep``.
     package mutating func step(at now: Int64) -> Step {
         let size = target.fileSize
         let bytesPerMillisecond = Double(size) / Double(interval)
-        let longest = Double(min(pace.longestPause, interval))
+        let longest = Double(min(pace.maximumPause, interval))
         let pause = max(pace.leastPause, Int64(min(Double(pace.piece) / bytesPerMillisecond, longest)))
         nextStep = now + pause
         if position >= size { position = 0 }

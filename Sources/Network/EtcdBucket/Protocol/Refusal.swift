@@ -18,7 +18,7 @@ struct Refusal: Sendable {
     /// The server's words go into log lines.
     static let messageLimit = 300
     /// A longer `Retry-After` is left to the caller's own retries.
-    static let longestBackoff = Duration.seconds(5)
+    static let maximumBackoff = Duration.seconds(5)
 
     private static let transientCodes: Set = [
         "InternalError", "ServiceUnavailable", "SlowDown", "Throttling", "ThrottlingException", "RequestLimitExceeded",
@@ -83,8 +83,8 @@ struct Refusal: Sendable {
 
     /// The pause after failed attempt number `attempt`, counted from 1. `jitter` is between 0 and 1.
     static func backoff(attempt: Int, first: Duration, retryAfter: Duration?, jitter: Double) -> Duration {
-        let ceiling = min(first * (1 << min(attempt - 1, 16)), longestBackoff)
-        return max(ceiling * (0.5 + jitter / 2), min(retryAfter ?? .zero, longestBackoff))
+        let ceiling = min(first * (1 << min(attempt - 1, 16)), maximumBackoff)
+        return max(ceiling * (0.5 + jitter / 2), min(retryAfter ?? .zero, maximumBackoff))
     }
 
     /// `subject` is the request, and `permission` what it needs.

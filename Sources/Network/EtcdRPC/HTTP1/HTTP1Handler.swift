@@ -17,7 +17,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
     static let window = 4 * slice
     /// How long the rest of a request is read and dropped when the response came before its end. A connection that is
     /// closed with unread bytes is reset, and its client may lose the response.
-    static let longestDropping = TimeAmount.seconds(10)
+    static let maximumDropping = TimeAmount.seconds(10)
 
     private enum Phase: Equatable {
         /// Requests are read and handled.
@@ -410,7 +410,7 @@ final class HTTP1Handler: ChannelInboundHandler, RemovableChannelHandler, @unche
         guard !isRequestWhole else { return context.close(promise: nil) }
         let channel = context.channel
         idleTimer?.cancel()
-        idleTimer = context.eventLoop.scheduleTask(in: Self.longestDropping) { channel.close(promise: nil) }
+        idleTimer = context.eventLoop.scheduleTask(in: Self.maximumDropping) { channel.close(promise: nil) }
         context.close(mode: .output, promise: nil)
     }
 

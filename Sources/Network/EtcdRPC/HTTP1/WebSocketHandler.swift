@@ -261,7 +261,7 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
         isSliceUnderWay = true
         let slice = message.prefix(Self.slice)
         let rest = message.dropFirst(slice.count)
-        var buffer = context.channel.allocator.buffer(capacity: slice.count + Self.longestHead)
+        var buffer = context.channel.allocator.buffer(capacity: slice.count + Self.maximumHead)
         if !isInsideFrame { Self.writeHead(ofTextWith: message.count, to: &buffer) }
         buffer.writeBytes(slice)
         isInsideFrame = !rest.isEmpty
@@ -278,7 +278,7 @@ final class WebSocketHandler: ChannelInboundHandler, HTTPExchange, @unchecked Se
         context.flush()
     }
 
-    private static let longestHead = 10
+    private static let maximumHead = 10
 
     /// The head of an unmasked frame that is a whole text message (RFC 6455, section 5.2).
     private static func writeHead(ofTextWith count: Int, to buffer: inout ByteBuffer) {

@@ -27,11 +27,11 @@ struct HeaderBlock {
     mutating func add(_ status: Status) {
         add("grpc-status", String(status.code.rawValue))
         guard !status.message.isEmpty else { return }
-        add("grpc-message", PercentEncoding.encode(String(status.message.prefix(Self.longestMessage))))
+        add("grpc-message", PercentEncoding.encode(String(status.message.prefix(Self.maximumMessage))))
     }
 
     /// In characters: peers limit heads to some KiB, and encoding makes a character up to twelve octets.
-    private static let longestMessage = 2048
+    private static let maximumMessage = 2048
 
     /// Calls `body` with the fields; nghttp2 copies what it is given.
     func withFields<Result>(_ body: (UnsafeBufferPointer<nghttp2_nv>) -> Result) -> Result {

@@ -15,7 +15,7 @@ final class StallDetector: @unchecked Sendable {
 
     /// How long a reader's progress may wait for its link. Clients that share a thin one are each slow, through no fault of theirs. But
     /// so is a host that has vanished.
-    static let longestLinkWait = 60
+    static let maximumLinkWait = 60
 
     private let budget: SharedBudget
     private let isSending: Bool
@@ -79,7 +79,7 @@ final class StallDetector: @unchecked Sendable {
         timer = eventLoop.scheduleTask(in: .seconds(1)) { [self] in
             timer = nil
             guard isHolding else { return }
-            if waitedForLink(), linkSeconds < Self.longestLinkWait { linkSeconds += 1 } else { idleSeconds += 1 }
+            if waitedForLink(), linkSeconds < Self.maximumLinkWait { linkSeconds += 1 } else { idleSeconds += 1 }
             let total = budget.arrived.load(ordering: .relaxed)
             if moved > 0, total &- arrived >= Self.jointProgress { (arrived, moved, idleSeconds) = (total, 0, 0) }
             // A sender loses only its grants, and behind a proxy those who wait for them share its connection.

@@ -17,7 +17,7 @@ final class AcceptLimit: ChannelDuplexHandler {
     /// Connections end on other event loops, so a full listener looks for room this often.
     private static let pause = TimeAmount.milliseconds(10)
     /// The calls of other connections wait for the TLS handshakes of one turn, at about a millisecond each.
-    private static let mostInTurn = 128
+    private static let maximumInTurn = 128
 
     private let count: Count
     private let limit: Int
@@ -50,7 +50,7 @@ final class AcceptLimit: ChannelDuplexHandler {
         reserve(0)
         let room = limit - count.open.load(ordering: .relaxed)
         if room > 0 {
-            let wanted = min(max(1, 2 * accepted), Self.mostInTurn, room)
+            let wanted = min(max(1, 2 * accepted), Self.maximumInTurn, room)
             accepted = 0
             reserve(wanted - 1)
             // This fails only for a listener that is closed.

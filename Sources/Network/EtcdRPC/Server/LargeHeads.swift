@@ -6,7 +6,7 @@
 /// lengths of strings are read. Each field leaves HPACK's dynamic table as the client has it (RFC 7541).
 final class LargeHeads {
     /// The longest string that nghttp2 takes, as encoded.
-    static let longestString = 64 << 10
+    static let maximumString = 64 << 10
     /// The largest head, as encoded, for which only the call is refused; a larger one ends the connection. Go's servers
     /// have the same limit.
     static let largestHead = 1 << 20
@@ -274,7 +274,7 @@ private struct FieldStrings {
     }
 
     private mutating func beginString(_ count: Int) {
-        let isTooLong = count > LargeHeads.longestString
+        let isTooLong = count > LargeHeads.maximumString
         isRefused = isRefused || isTooLong
         isLeftOut = isTooLong || isRefused && !isIndexed
         output += isLeftOut ? (isIndexed ? Self.replacement : Self.trace) : length

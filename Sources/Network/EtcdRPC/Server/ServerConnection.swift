@@ -27,7 +27,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     private let memory: ResponseMemory
     private let unread: UnreadResponses
     /// The longest response since the queues were last empty.
-    private var longestResponse = 0
+    private var maximumResponse = 0
     /// How many bytes the session had sent at the last flush.
     private var sentBytes = 0
     private let backlog: Backlog
@@ -203,7 +203,7 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
     override func flushed(_ session: HTTP2Session) {
         unread.stall.note(moved: session.sentBytes - sentBytes)
         sentBytes = session.sentBytes
-        if session.pendingBytes == 0 { longestResponse = 0 }
+        if session.pendingBytes == 0 { maximumResponse = 0 }
         unread.note(session.pendingBytes, shared: session.sharedBytes)
     }
 
@@ -215,11 +215,11 @@ final class ServerConnection: HTTP2Connection, @unchecked Sendable {
         // Smaller changes are noted when the turn ends.
         if pending - shared - unread.count > ResponseMemory.connectionAllowance { unread.note(pending, shared: shared) }
         // One huge response is not the client's fault; many that wait together are.
-        longestResponse = max(longestResponse, length)
+        maximumResponse = max(maximumResponse, length)
         let limit = memory.isOverrun ? ResponseMemory.connectionAllowance : server.configuration.connectionPendingLimit
-        guard pending - longestResponse > limit else { return }
+        guard pending - maximumResponse > limit else { return }
         // What many streams share takes its memory once.
-        if shared == 0 || memory.budget.held(by: number) - longestResponse > limit { rejectUnread() }
+        if shared == 0 || memory.budget.held(by: number) - maximumResponse > limit { rejectUnread() }
     }
 
     private func rejectUnread() {

@@ -2,23 +2,23 @@ import EtcdGoText
 
 /// The response to a probe (`/raft/probing`): whether the member is healthy, and the time on its clock.
 package struct ProbeAnswer: Equatable, Sendable {
-    package var isWell: Bool
+    package var isHealthy: Bool
     /// The member's clock in nanoseconds since 1970.
     package var unixNanoseconds: Int64
 
     /// A response sent at `unixNanoseconds`.
-    package init(isWell: Bool, unixNanoseconds: Int64) {
-        self.isWell = isWell
+    package init(isHealthy: Bool, unixNanoseconds: Int64) {
+        self.isHealthy = isHealthy
         self.unixNanoseconds = unixNanoseconds
     }
 
     /// The JSON object that etcd's members send, with the newline that ends it.
-    package var json: String { "{\"OK\":\(isWell),\"Now\":\"\(GoTime.text(unixNanoseconds))\"}\n" }
+    package var json: String { "{\"OK\":\(isHealthy),\"Now\":\"\(GoTime.text(unixNanoseconds))\"}\n" }
 
     /// Reads the JSON object; nil if `text` does not have this form.
     package init?(json text: String) {
         var tokens = JSONTokens(Array(text.utf8))
-        var isWell: Bool?
+        var isHealthy: Bool?
         var time: Int64?
         do {
             try tokens.expect("{")
@@ -26,7 +26,7 @@ package struct ProbeAnswer: Equatable, Sendable {
             while let name = try tokens.nextName(isFirst: isFirst) {
                 isFirst = false
                 switch String(decoding: name, as: UTF8.self) {
-                case "OK": isWell = try tokens.boolean()
+                case "OK": isHealthy = try tokens.boolean()
                 case "Now": time = GoTime.nanoseconds(try tokens.string())
                 default: try tokens.skip()
                 }
@@ -34,8 +34,8 @@ package struct ProbeAnswer: Equatable, Sendable {
         } catch {
             return nil
         }
-        guard let isWell, let time, Self.plausibleTimes.contains(time) else { return nil }
-        self.init(isWell: isWell, unixNanoseconds: time)
+        guard let isHealthy, let time, Self.plausibleTimes.contains(time) else { return nil }
+        self.init(isHealthy: isHealthy, unixNanoseconds: time)
     }
 
     /// The years 1970 to 2200, so that the difference from the local clock cannot overflow.

@@ -8,9 +8,9 @@ import Synchronization
 /// relaxed load.
 final class ActivitySampler: Sendable {
     /// Each sample costs every request two lookups under a lock.
-    private static let mostSamples = 8
+    private static let maximumSamples = 8
     /// The longest sample, in milliseconds: an hour.
-    private static let longestSample = 3_600_000
+    private static let maximumSample = 3_600_000
 
     private struct Samples {
         var running: [Int: (grouping: Grouping, sample: ActivitySample)] = [:]
@@ -30,13 +30,13 @@ final class ActivitySampler: Sendable {
     /// Responds after the time that the request names. Call this on the call's event loop.
     func begin(_ call: UnaryCall, _ request: InspectionRequest) throws(EtcdError) {
         let id = try samples.withLock { samples throws(EtcdError) in
-            guard samples.running.count < Self.mostSamples else { throw .tooManyRequests }
+            guard samples.running.count < Self.maximumSamples else { throw .tooManyRequests }
             samples.nextID += 1
             samples.running[samples.nextID] = (request.grouping, ActivitySample())
             isSampling.store(true, ordering: .relaxed)
             return samples.nextID
         }
-        let time = TimeAmount.milliseconds(Int64(min(request.milliseconds, Self.longestSample)))
+        let time = TimeAmount.milliseconds(Int64(min(request.milliseconds, Self.maximumSample)))
         let timer = call.eventLoop.scheduleTask(in: time) { [self] in
             if let sample = end(id) { call.respond(sample.encoded) }
         }

@@ -5,7 +5,7 @@ struct HashPace {
     private static let workSlice: Int64 = 500_000
     /// A pause lasts only as long as the work before it, since the hash pins memory that the compaction has freed. A
     /// pause longer than this would delay a shutdown or a request.
-    private static let longestRest: Int64 = 10_000_000
+    private static let maximumRest: Int64 = 10_000_000
 
     private var workingSince: Int64
 
@@ -14,7 +14,7 @@ struct HashPace {
     /// How long to pause now; 0 to continue.
     mutating func rest(at now: Int64) -> Int64 {
         guard now - workingSince >= Self.workSlice else { return 0 }
-        let rest = min(now - workingSince, Self.longestRest)
+        let rest = min(now - workingSince, Self.maximumRest)
         workingSince = now + rest
         return rest
     }

@@ -13,7 +13,7 @@ final class MemberConnections: @unchecked Sendable {
     /// Far less than members allow, so that none closes a connection just as a write is sent on it.
     fileprivate static let idleTimeout = TimeAmount.seconds(30)
     /// Stands for no dial timeout: the kernel gives up sooner.
-    private static let longestDial = TimeAmount.hours(1)
+    private static let maximumDial = TimeAmount.hours(1)
     /// As in etcd, where the dial timeout is for TCP alone: a busy member accepts at once, but is slow to shake hands.
     private static let handshakeTimeout = TimeAmount.seconds(10)
 
@@ -25,7 +25,7 @@ final class MemberConnections: @unchecked Sendable {
     init(_ loop: any EventLoop, _ settings: ProxyV2Settings, tls: TLSDialler) {
         self.loop = loop
         self.settings = settings
-        let timeout = settings.dialMilliseconds > 0 ? .milliseconds(settings.dialMilliseconds) : Self.longestDial
+        let timeout = settings.dialMilliseconds > 0 ? .milliseconds(settings.dialMilliseconds) : Self.maximumDial
         dialer = Dialer(loop: loop, names: HostNames(loop: loop), timeout: timeout, tls: tls, localAddress: nil)
         dialer.handshakeTimeout = Self.handshakeTimeout
     }

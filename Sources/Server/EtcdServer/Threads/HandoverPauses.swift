@@ -11,7 +11,7 @@
         private static let count = Atomic<UInt64>(0)
 
         /// The longest pause: it outlasts a sync of the log, and is far from an election timeout.
-        static let longestMicroseconds: UInt32 = 20_000
+        static let maximumMicroseconds: UInt32 = 20_000
 
         static func pause() {
             guard let seed else { return }
@@ -29,9 +29,9 @@
             bits ^= bits >> 31
             let draw = UInt32(bits >> 32)
             switch bits % 1024 {
-            case 0: return draw % longestMicroseconds
-            case ..<16: return draw % (longestMicroseconds / 10)
-            case ..<128: return draw % (longestMicroseconds / 200)
+            case 0: return draw % maximumMicroseconds
+            case ..<16: return draw % (maximumMicroseconds / 10)
+            case ..<128: return draw % (maximumMicroseconds / 200)
             default: return nil
             }
         }

@@ -15,7 +15,7 @@ final class KubernetesLoad: Sendable {
     /// A compaction gets Kubernetes' own interval before the run ends, however short the run's is.
     private static let compactionTimeout = 300.0
     /// Errors may have addresses and numbers in them. Further wordings are counted together.
-    private static let mostErrorTexts = 20
+    private static let maximumErrorTexts = 20
 
     private struct State {
         var report: KubernetesReport
@@ -96,7 +96,7 @@ final class KubernetesLoad: Sendable {
 
     private func count(_ error: EtcdError) {
         state.withLock { state in
-            let hasRoom = state.report.failures.count < Self.mostErrorTexts
+            let hasRoom = state.report.failures.count < Self.maximumErrorTexts
             let text = hasRoom || state.report.failures[error.message] != nil ? error.message : "other errors"
             state.report.failures[text, default: 0] += 1
             state.period.failedCalls += 1
@@ -124,8 +124,8 @@ final class KubernetesLoad: Sendable {
                     ($0.schedules.reduce(Double.infinity) { min($0, $1.nextDue) }, $0.end)
                 }
                 guard next <= end else { return }
-                guard now - next < KubernetesStore.patience else {
-                    let isOwn = now - planned > KubernetesStore.patience / 2
+                guard now - next < KubernetesStore.timeout else {
+                    let isOwn = now - planned > KubernetesStore.timeout / 2
                     throw Shortfall(isOwn ? .client : .writes, "the writes fell \(Int(now - next)) s behind")
                 }
                 // A write that throws cancels the group, but not this task.
@@ -207,7 +207,7 @@ final class KubernetesLoad: Sendable {
                 for event in batch.events {
                     let delay = now - (try state.audits[number].check(event, store.values))
                     state.period.events.add(delay)
-                    guard delay < KubernetesStore.patience else {
+                    guard delay < KubernetesStore.timeout else {
                         throw Shortfall(.watches, "a watcher fell \(Int(delay)) s behind")
                     }
                 }
@@ -217,10 +217,10 @@ final class KubernetesLoad: Sendable {
     }
 
     private func awaitEvents() async throws {
-        let deadline = now + KubernetesStore.patience
+        let deadline = now + KubernetesStore.timeout
         while !state.withLock({ $0.areWatchersCurrent }) {
             guard now < deadline else {
-                throw Shortfall(.watches, "a watcher lacked events \(Int(KubernetesStore.patience)) s after the writes")
+                throw Shortfall(.watches, "a watcher lacked events \(Int(KubernetesStore.timeout)) s after the writes")
             }
             try await LoadThread.shared.pause(Self.choreTick)
         }

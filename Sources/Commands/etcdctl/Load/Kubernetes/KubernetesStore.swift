@@ -5,7 +5,7 @@ import Synchronization
 /// The benchmark's keys and leases in the cluster: makes, lists and removes them.
 final class KubernetesStore: Sendable {
     /// The seconds that a cluster may be away or behind before the run ends. Kubernetes gives up on nodes soon after.
-    static let patience = 30.0
+    static let timeout = 30.0
     /// A transaction of the fill stays under etcd's default limits of 128 operations and 1.5 MiB.
     private static let batchSize = 100
     /// Calls at a time while filling and removing: enough to share syncs.
@@ -53,7 +53,7 @@ final class KubernetesStore: Sendable {
                 let began = since ?? .now
                 since = began
                 guard ![.invalidArgument, .permissionDenied, .notFound].contains(error.code),
-                    !(EtcdError.noSpace ~= error), began.duration(to: .now) < .seconds(Self.patience)
+                    !(EtcdError.noSpace ~= error), began.duration(to: .now) < .seconds(Self.timeout)
                 else { throw error }
                 try await LoadThread.shared.pause(0.2)
             }

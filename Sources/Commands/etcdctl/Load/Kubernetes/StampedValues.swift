@@ -20,12 +20,12 @@ struct StampedValues: Sendable {
 
     private static let stampSize = MemoryLayout<Stamp>.size
     /// More than a compressor's window, so that values do not shrink in snapshots and backups.
-    private static let mostNoise = 32 << 20
+    private static let maximumNoise = 32 << 20
 
     private let noise: [UInt64]
 
     init(for mix: KubernetesMix) {
-        noise = (0..<min(mix.liveBytes, Self.mostNoise) / 8).map(Self.scrambled)
+        noise = (0..<min(mix.liveBytes, Self.maximumNoise) / 8).map(Self.scrambled)
     }
 
     /// The `number`th output of SplitMix64.

@@ -2,7 +2,7 @@
 struct WriteSchedule: Sendable {
     /// Bounds the client's memory, and keeps all resources together under the 5,000 unapplied entries at which etcd
     /// refuses writes. Further writes wait, and their latency includes that.
-    static let mostInFlight = 1_000
+    static let maximumInFlight = 1_000
 
     let resource: KubernetesMix.Resource
     /// The last known revision of each object. Empty for events, which are only created.
@@ -21,7 +21,7 @@ struct WriteSchedule: Sendable {
 
     /// The next write, if it is due and there is room.
     mutating func start(at now: Double) -> StampedValues.Stamp? {
-        guard nextDue <= now, inFlight.count < min(Self.mostInFlight, resource.count) else { return nil }
+        guard nextDue <= now, inFlight.count < min(Self.maximumInFlight, resource.count) else { return nil }
         var object =
             switch resource.kind {
             case .leases, .nodes: started % resource.count

@@ -2,7 +2,7 @@ import EtcdBucket
 import EtcdObjectStore
 import Testing
 
-@Suite struct PatienceTests {
+@Suite struct RetryingStoreTests {
     /// Has one object, which it gives in chunks of two bytes. The calls with the numbers in `failing` fail.
     private final class FlakyStore: ObjectStore, @unchecked Sendable {
         private let failing: ClosedRange<Int>
@@ -43,8 +43,8 @@ import Testing
         func cancel() {}
     }
 
-    private func read(_ store: FlakyStore, patience: Duration = .seconds(900)) throws -> [UInt8] {
-        let source = try #require(try PatientStore(store, patience: patience, pause: .zero) { _ in }.open("object"))
+    private func read(_ store: FlakyStore, timeout: Duration = .seconds(900)) throws -> [UInt8] {
+        let source = try #require(try RetryingStore(store, timeout: timeout, pause: .zero) { _ in }.open("object"))
         var bytes: [UInt8] = []
         while let chunk = try source.read() { bytes += chunk }
         return bytes
@@ -59,9 +59,9 @@ import Testing
 
     @Test func itGivesUpOnAStoreThatNeverRespondedRefusesOneObjectOrStaysAway() throws {
         #expect(throws: ObjectStoreError.self) { try read(FlakyStore(failing: 1...1)) }
-        let store = PatientStore(FlakyStore(failing: 0...0), patience: .seconds(5)) { Issue.record($0) }
+        let store = RetryingStore(FlakyStore(failing: 0...0), timeout: .seconds(5)) { Issue.record($0) }
         _ = try store.open("object")
         #expect(throws: ObjectStoreError.self) { try store.open("archived") }
-        #expect(throws: ObjectStoreError.self) { try read(FlakyStore(failing: 3 ... .max), patience: .milliseconds(1)) }
+        #expect(throws: ObjectStoreError.self) { try read(FlakyStore(failing: 3 ... .max), timeout: .milliseconds(1)) }
     }
 }

@@ -4,12 +4,12 @@ import Synchronization
 
 /// Repeats the reads of a store that fails for a while, so that a restore does not lose an hour's work. A store that has never
 /// responded fails at once: its URL may be wrong. One that refuses what it has served before is failing, whatever it says.
-package final class PatientStore: ObjectStore {
+package final class RetryingStore: ObjectStore {
     /// How long one call is repeated: longer than a store takes to restart or fail over.
-    package static let usualPatience = Duration.seconds(900)
+    package static let defaultTimeout = Duration.seconds(900)
 
     private let store: any ObjectStore
-    private let patience: Duration
+    private let timeout: Duration
     private let pause: Duration
     private let warn: @Sendable (ObjectStoreError) -> Void
     private let cancellation = Cancellation()
@@ -18,10 +18,10 @@ package final class PatientStore: ObjectStore {
 
     /// `warn` is called at the first failure of each call that is repeated.
     package init(
-        _ store: any ObjectStore, patience: Duration = usualPatience, pause: Duration = .seconds(2),
+        _ store: any ObjectStore, timeout: Duration = defaultTimeout, pause: Duration = .seconds(2),
         warn: @escaping @Sendable (ObjectStoreError) -> Void
     ) {
-        (self.store, self.patience, self.pause, self.warn) = (store, patience, pause, warn)
+        (self.store, self.timeout, self.pause, self.warn) = (store, timeout, pause, warn)
     }
 
     /// Only the caller knows whether a write can be repeated, so it must ask for that.
@@ -37,7 +37,7 @@ package final class PatientStore: ObjectStore {
                 let failure = error as? ObjectStoreError ?? ObjectStoreError(.permanent, "\(error)")
                 let since = failingSince ?? .now
                 guard failure.kind != .cancelled, hasResponded.load(ordering: .relaxed) else { throw failure }
-                guard since.duration(to: .now) < patience else {
+                guard since.duration(to: .now) < timeout else {
                     throw servesOthers() ? ObjectStoreError(.permanent, failure.description) : failure
                 }
                 // It takes two refusals, since the store may have come back just after the first.
@@ -86,12 +86,12 @@ package final class PatientStore: ObjectStore {
 
     /// Unless its source can resume, opens the object again after a failure, and passes over what it has delivered. Objects never change.
     private final class Source: ByteSource {
-        private let owner: PatientStore
+        private let owner: RetryingStore
         private let name: String
         private var source: (any ByteSource)?
         private var (delivered, position) = (0, 0)
 
-        init(_ owner: PatientStore, _ name: String, _ source: any ByteSource) {
+        init(_ owner: RetryingStore, _ name: String, _ source: any ByteSource) {
             (self.owner, self.name, self.source) = (owner, name, source)
         }
 
