@@ -1,0 +1,141 @@
+import EtcdWireFormat
+import NIOCore
+
+/// The memory that a request takes while it arrives and waits, and the window that follows from it.
+extension ServerStream {
+    /// Asks for the memory of the large message that is arriving.
+    func admitMessage() {
+        guard incoming.phase == .none, !isFinished, !hasDispatched, !waitsToInflate else { return }
+        let inflated = encoding == .gzip ? min(incoming.length * Gzip.highestRatio, connection.maximumMessageSize) : 0
+        let claim = configuration.requestMemory.granted.claim(
+            max(incoming.length, inflated), for: connection.number, user: { CallCarrier.stream(self).user },
+            on: connection.loop.eventLoop
+        ) { [self] in
+            beginGranted()
+            _ = noteHeld()
+            openWindow()
+            connection.setDirty()
+        }
+        (incoming.phase, incoming.claim) = (.waiting, claim)
+        if claim.isGranted { beginGranted() }
+        connection.setCrowded(!claim.isGranted)
+    }
+
+    private func beginGranted() {
+        incoming.phase = .open
+        connection.grantedBytes += incoming.length
+    }
+
+    private var isReceivingGranted: Bool { incoming.phase == .open && incoming.claim != nil }
+
+    func completeMessage() {
+        if isReceivingGranted { connection.grantedBytes -= incoming.length }
+        incoming.complete()
+    }
+
+    /// The client does not send what it was granted, and others wait. What it does send is backlog from now on.
+    func forfeitGrant() {
+        guard isReceivingGranted else { return }
+        connection.grantedBytes -= incoming.length
+        incoming.claim = nil
+        guard let refusal = noteHeld() else { return }
+        // A streamed body's handler learns of it when it next keeps more.
+        if kind != .http { refuseCall(refusal) }
+    }
+
+    /// Lets the client send all of an admitted message, and a window beyond what has been read.
+    func openWindow() {
+        let isWaiting = incoming.phase == .waiting
+        if isWaiting, configuration.requestMemory.holdsBack { return }
+        // Streams of small messages, such as renewals, keep their wide window on a crowded connection.
+        let mayBeNarrow = isWaiting || kind == .unary || kind == .http && incoming.phase != .open
+        let window = mayBeNarrow ? connection.streamWindow : Int(configuration.streamWindow)
+        let rest = incoming.phase == .open && kind != .http ? incoming.length - reader.bufferedBytes : 0
+        session?.openWindow(
+            of: self, ahead: window - connection.streamWindow + rest - held.count - heldBytes, window: window)
+    }
+
+    /// Updates how many bytes the connection counts for this request. Returns the refusal if that is too much.
+    func noteHeld() -> Status? {
+        let waiting = incoming.phase == .waiting ? RequestMemory.callOverhead : 0
+        let growth =
+            headBytes + incoming.uncovered(reader.bufferedBytes + bodyBytes) + waiting + held.count - reservedBytes
+        guard growth != 0, session != nil else { return nil }
+        reservedBytes += growth
+        return connection.keep(growth) ? nil : configuration.overloadRefusal
+    }
+
+    func keeps(_ count: Int) -> Bool {
+        handlerBytes = count
+        return admitBody()
+    }
+
+    var bodyBytes: Int { handlerBytes + (httpRequest?.body.count ?? 0) }
+
+    /// Admits the body of a plain HTTP request like a message, for as long as much of it is kept. Returns false if the
+    /// request must be refused.
+    func admitBody() -> Bool {
+        if bodyBytes <= RequestMemory.smallMessage {
+            completeMessage()
+            incoming.claim = nil
+        } else if incoming.phase == .none, !remoteEnded {
+            incoming.length = max(bodyBytes, bodyLength)
+            admitMessage()
+        }
+        return noteHeld() == nil
+    }
+
+    func takeGrant() -> SharedBudget.Claim? {
+        completeMessage()
+        defer { dropBody() }
+        return incoming.takeGrant()
+    }
+
+    func dropBody() {
+        httpRequest = nil
+        _ = keeps(0)
+    }
+
+    var waitsToInflate: Bool { awaited != nil && kind == .unary && !hasDispatched }
+
+    /// Keeps a request compressed, as backlog, until there is memory for the `length` bytes that it inflates to.
+    func waitToInflate(_ message: MessageReader.Message, length: Int) throws {
+        try keepRequest(message.bytes.count)
+        wait(
+            for: length, of: configuration.requestMemory.granted, connection: connection.number,
+            user: { CallCarrier.stream(self).user }, on: connection.loop.eventLoop
+        ) { [self] claim in
+            releaseRequest()
+            incoming.claim = claim
+            do { try deliver(message) } catch { refuseCall(error as? Status ?? Status(.internal, "\(error)")) }
+        }
+    }
+
+    /// Counts a whole request, of which no grant covers `count` bytes.
+    func keepRequest(_ count: Int) throws {
+        requestBytes = RequestMemory.callOverhead + count
+        if connection.keep(requestBytes, isWhole: true) { return }
+        releaseRequest()
+        throw configuration.overloadRefusal
+    }
+
+    /// The handler has done with the request.
+    func releaseRequest() {
+        guard requestBytes > 0 else { return }
+        connection.keep(-requestBytes)
+        requestBytes = 0
+        incoming.claim = nil
+    }
+
+    /// The call is over: it waits for nothing, and what has arrived of a further message is dropped. That is done now,
+    /// because the client may be slow to end the stream.
+    func stopReceiving() {
+        awaited = nil
+        guard !reader.isBetweenMessages || !held.isEmpty else { return }
+        completeMessage()
+        if !hasDispatched { incoming.claim = nil }
+        reader = MessageReader()
+        held = []
+        _ = noteHeld()
+    }
+}
