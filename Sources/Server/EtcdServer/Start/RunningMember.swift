@@ -26,24 +26,14 @@ import NIOPosix
 /// This folder contains what happens once: finding the cluster (``Bootstrap``), opening ports, reading certificates, and the
 /// lines that a start logs. Begin with ``start(_:logger:group:isKnownToBeNew:run:repairs:events:)``.
 final class RunningMember: @unchecked Sendable {
-    /// Threads for reads that would block an event loop: more than there are cores, since they wait for the disk, too.
-    private static let readerThreads = min(4 * System.coreCount, 32)
-    /// Each has 16 reads under way, behind which all others wait at the disk.
-    private static let diskReaderThreads = max(1, readerThreads / 2)
-
     private let configuration: MemberConfiguration
     private let logger: Logger
     private let group: MultiThreadedEventLoopGroup
     /// The peers' own event loop: those of the clients read the store, and may wait for its file.
     private let peerGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
     private var standIn: RepeatedTask?
-    private let readers: NIOThreadPool
-    private let diskReaders: NIOThreadPool
-    /// Fetch previous values and history for watchers. That may take many seconds, for which no other read must wait.
-    private let watchReaders = JobQueue("etcd-history", threads: RunningMember.readerThreads)
-    private let hashers: NIOThreadPool
+    private let pools: ThreadPools
     private let hashes: HashStore
-    private let passwords: PasswordPool
     private let threads: MemberThreads
     /// What the member's thread works with.
     private let parts: MemberThread.Parts
@@ -73,11 +63,8 @@ final class RunningMember: @unchecked Sendable {
         let sockets = configuration.sockets
         let peerSockets = try configuration.listenPeerURLs.map { try ListeningSocket($0, sockets) }
         let listeners = try ClientListeners(configuration)
-        let tls = try MemberTLS(configuration, logger: logger)
-        let tokens = try TokenProviders(configuration.auth, logger: logger)
-        let observation = Observation(configuration, logger: logger)
-        let audit = try AuditTrail.open(configuration.audit, metrics: observation.metrics.audit, logger: logger)
-        let openBackup = try ContinuousBackup.opener(configuration, events.openBackup)
+        let prepared = try Preparation(configuration, events, logger: logger)
+        let (tls, observation) = (prepared.tls, prepared.observation)
         DirectoryPermission.check(MemberPaths(configuration), logger)
         let bootstrap = try await Bootstrap.prepare(
             configuration, tls, isKnownToBeNew: isKnownToBeNew, logger: logger)
@@ -89,14 +76,8 @@ final class RunningMember: @unchecked Sendable {
         for note in opened.directory.notes { logger.warning("\(note)") }
         repairs.show(in: observation.metrics.registry)
         let member = RunningMember(
-            configuration, opened, disk, tls, tokens, observation, audit: audit, logger: logger, group: group,
-            end: MemberEnd(logger, opened.paths, run: run, ended: events.ended), run: run, repairs: repairs,
-            compression: events.compression,
-            openBackup: openBackup,
-            removed: {
-                events.removed()
-                run.giveUpStart()
-            })
+            configuration, opened, disk, prepared, logger: logger, group: group, run: run, repairs: repairs,
+            events: events)
         member.exporter = try observation.exporter(configuration.tracing, group: member.group, logger: logger)
         member.exporter?.start()
         for peer in opened.directory.firstPeers { member.peers.setPeer(peer.id, urls: peer.peerURLs) }
@@ -149,26 +130,18 @@ final class RunningMember: @unchecked Sendable {
     }
 
     private init(
-        _ configuration: MemberConfiguration, _ opened: OpenedMember, _ disk: GradualRemoval, _ tls: MemberTLS,
-        _ tokens: TokenProviders,
-        _ observation: Observation, audit: AuditTrail?, logger: Logger, group shared: MultiThreadedEventLoopGroup?,
-        end: MemberEnd, run: MemberRun, repairs: RepairMetrics, compression: ChunkCompression?,
-        openBackup: (@Sendable () throws -> BackupArchive)?,
-        removed: @escaping @Sendable () -> Void
+        _ configuration: MemberConfiguration, _ opened: OpenedMember, _ disk: GradualRemoval, _ prepared: Preparation,
+        logger: Logger, group shared: MultiThreadedEventLoopGroup?, run: MemberRun, repairs: RepairMetrics,
+        events: MemberSupervisor.Events
     ) {
         self.run = run
         self.configuration = configuration
         self.logger = logger
         group = shared ?? configuration.makeEventLoops()
         ownsGroup = shared == nil
-        readers = NIOThreadPool(numberOfThreads: Self.readerThreads)
-        readers.start()
-        diskReaders = NIOThreadPool(numberOfThreads: Self.diskReaderThreads)
-        diskReaders.start()
-        hashers = NIOThreadPool(numberOfThreads: 1)
-        hashers.start()
-        self.audit = audit
-        let metrics = observation.metrics
+        pools = ThreadPools(bcryptCost: configuration.auth.bcryptCost)
+        audit = prepared.audit
+        let (observation, metrics) = (prepared.observation, prepared.observation.metrics)
         let status = MemberStatus(
             memberID: opened.memberID, clusterID: opened.clusterID,
             requestIDs: RequestIDs(
@@ -177,24 +150,22 @@ final class RunningMember: @unchecked Sendable {
         metrics.show(status, publisher, quota: configuration.quotaBackendBytes)
         QuotaNote.write(configuration.quotaBackendBytes, logger)
         threads = MemberThreads(
-            configuration, opened, disk, watchReaders: watchReaders, status: status, metrics: metrics, logger: logger,
+            configuration, opened, disk, watchReaders: pools.watchReaders, status: status, metrics: metrics,
+            logger: logger,
             ready: { run.ready.signal() },
-            removed: removed,
-            end: end)
+            removed: {
+                events.removed()
+                run.giveUpStart()
+            }, end: MemberEnd(logger, opened.paths, run: run, ended: events.ended))
         let (member, watch) = (threads.member, threads.watch)
-        // Weak, since the watchers' metrics refer to the permissions: a repaired member must not keep its old store.
-        let authority = Authority(
-            provider: tokens.provider, trustsCertificates: configuration.clientTLS.requiresClientCertificate,
-            status: status, log: AuthLog(logger) { [weak watch] in watch?.send(.access($0)) })
-        opened.core.applier.auth.publish(through: authority.publisher)
-        metrics.show(authority.publisher)
-        passwords = PasswordPool(cost: configuration.auth.bcryptCost)
-        tokens.start(on: group.next(), pool: passwords)
-        tls.followRevocations(on: group.next())
-        certificates = CertificateMonitor(tls, metrics: metrics, logger: logger)
+        let authority = prepared.authority(configuration, opened, status: status, watch: watch, logger: logger)
+        prepared.tokens.start(on: group.next(), pool: pools.passwords)
+        prepared.tls.followRevocations(on: group.next())
+        certificates = CertificateMonitor(prepared.tls, metrics: metrics, logger: logger)
         certificates.start(on: group.next())
         let memory = ResponseMemory(limit: LargeReads.memoryLimit)
-        let large = LargeReads(readers: readers, diskReaders: diskReaders, memory: memory, publisher: publisher)
+        let large = LargeReads(
+            readers: pools.readers, diskReaders: pools.diskReaders, memory: memory, publisher: publisher)
         let settings = Server.Configuration(configuration, memory: memory, authority: authority)
         let batchers = RequestBatchers(
             Array(group.makeIterator()), authority: authority,
@@ -212,33 +183,23 @@ final class RunningMember: @unchecked Sendable {
             audit: audit, bodyLimit: settings.maximumHTTPBody, ownsProcess: ownsGroup, paths: opened.paths,
             logger: logger)
         let hashes = HashStore(
-            hashers: hashers, readers: readers, publisher: publisher, logger: logger, metrics: metrics.store)
+            hashers: pools.hashers, readers: pools.readers, publisher: publisher, logger: logger, metrics: metrics.store
+        )
         self.hashes = hashes
         let peerService = PeerService(
             member: member, batchers: batchers, status: status, hashes: hashes, paths: opened.paths, logger: logger)
         peers = PeerTransport(
             group: peerGroup,
-            settings: PeerTransport.Settings(
-                memberID: opened.memberID, clusterID: opened.clusterID, serverVersion: EtcdVersion.server,
-                advertisedPeerURLs: configuration.initialAdvertisePeerURLs,
-                electionMilliseconds: Int64(configuration.electionMilliseconds), snapshots: opened.snapshots,
-                logger: logger, dialler: tls.dialler, metrics: metrics
-            ).following(configuration, compression: compression),
-            events: PeerEvents(
-                received: { member.visit(forRaft: .received($0)) },
-                unreachable: { member.send(.loop(.unreachable($0))) },
-                gone: { member.send(.loop(.gone($0))) },
-                connected: { member.send(.loop(.connected($0))) },
-                snapshotReported: { member.send(.loop(.snapshotReported(to: $0, succeeded: $1))) },
-                removed: { member.send(.loop(.removedByPeers)) }, request: { peerService.answer($0) }))
+            settings: prepared.peerSettings(configuration, opened, events.compression, logger: logger),
+            events: PeerEvents(for: member, service: peerService))
         let releases = PeerReleases(peers, logger: logger)
         let leaders = LeaderRequirement(electionMilliseconds: Int64(configuration.electionMilliseconds))
-        backup = openBackup.map { ContinuousBackup($0, configuration.backup, opened, member, metrics, logger) }
+        backup = prepared.openBackup.map { ContinuousBackup($0, configuration.backup, opened, member, metrics, logger) }
         let services = Services(
             Services.Needs(
                 batchers: batchers, member: member, status: status, publisher: publisher,
                 large: large,
-                hashes: hashes, watch: watch, passwords: passwords, releases: releases, backup: backup,
+                hashes: hashes, watch: watch, passwords: pools.passwords, releases: releases, backup: backup,
                 configuration: configuration, logger: logger,
                 observation: observation, audit: audit))
         notice = services.notice
@@ -257,7 +218,7 @@ final class RunningMember: @unchecked Sendable {
             backend: threads.backend, watch: watch, peers: peers, batchers: batchers, status: status, leaders: leaders,
             disputes: disputes,
             errands: ErrandRunner(
-                peers: peers, hashes: hashes, readers: readers, walDirectory: opened.paths.wal, status: status,
+                peers: peers, hashes: hashes, readers: pools.readers, walDirectory: opened.paths.wal, status: status,
                 logger: logger),
             hashes: hashes, metrics: metrics, slow: observation.slow,
             askVersions: { [peers] in await PeerQueries(peers, logger: logger).versions(of: $0).map { $0?.server } },
@@ -308,11 +269,7 @@ final class RunningMember: @unchecked Sendable {
         auditThread?.join()
         if !isLost { leaveForNextStart() }
         parts.loop.core.applier.backend.close()
-        try? await readers.shutdownGracefully()
-        try? await diskReaders.shutdownGracefully()
-        await watchReaders.stop()
-        try? await hashers.shutdownGracefully()
-        await passwords.shutDown()
+        await pools.stop()
         await exporter?.stop()
         await parts.batchers.forgetCalls()
         try? await peerGroup.shutdownGracefully()
@@ -334,5 +291,17 @@ final class RunningMember: @unchecked Sendable {
                     metadata: ["error": .string("\(error)")])
             }
         }
+    }
+}
+
+extension PeerEvents {
+    fileprivate init(for member: MemberThread, service: PeerService) {
+        self.init(
+            received: { member.visit(forRaft: .received($0)) },
+            unreachable: { member.send(.loop(.unreachable($0))) },
+            gone: { member.send(.loop(.gone($0))) },
+            connected: { member.send(.loop(.connected($0))) },
+            snapshotReported: { member.send(.loop(.snapshotReported(to: $0, succeeded: $1))) },
+            removed: { member.send(.loop(.removedByPeers)) }, request: { service.answer($0) })
     }
 }
