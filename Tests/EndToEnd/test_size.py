@@ -93,6 +93,17 @@ def test_a_compaction_ends_beside_a_stalled_reader(cluster_with, method, later):
         assert reader.read_all() > 5_000 * VALUE
 
 
+@pytest.mark.parametrize("method", ["KV/Range", "KV/RangeStream"])
+def test_a_stalled_reader_gets_more_than_a_stream_may_queue_although_its_revision_is_compacted(cluster_with, method):
+    (member,) = cluster_with(OURS).members
+    write(member, range(8_000), size=10_000)
+    with contextlib.closing(SlowReader(member, f"/etcdserverpb.{method}".encode())) as reader:
+        wait_until(lambda: len(reader.socket.recv(2_000, socket.MSG_PEEK)) == 2_000, "the response to begin")
+        write(member, range(0, 8_000, 8), size=1)
+        compact(member)
+        assert reader.read_all() > 8_000 * 10_000
+
+
 def test_a_compaction_just_under_the_quota_raises_no_alarm(cluster_with):
     (member,) = cluster_with(OURS).members
     write(member, range(30_000), size=550)

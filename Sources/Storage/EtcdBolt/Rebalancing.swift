@@ -7,6 +7,7 @@ extension WritableBucket {
     func settleRoot() throws(BoltError) -> UInt64? {
         try settleNested(depth: 0)
         guard rootNode != nil else { return nil }
+        try mergeSmallNodes()
         return try settledTree()
     }
 
@@ -53,7 +54,6 @@ extension WritableBucket {
     }
 
     private func settledTree() throws(BoltError) -> UInt64 {
-        try mergeSmallNodes()
         guard let rootNode else { invariantFailure("a changed bucket has an unfolded root") }
         var roots = try settled(rootNode)
         while roots.count > 1 {
@@ -121,6 +121,11 @@ extension WritableBucket {
         for entry in node.entries {
             if let child = self.node(at: entry) { try mergeSmallChildren(of: child) }
         }
+        try joinSmallChildren(of: node)
+    }
+
+    private func joinSmallChildren(of node: Node) throws(BoltError) {
+        guard !node.isLeaf else { return }
         var index = 0
         while index < node.entries.count {
             guard let child = self.node(at: node.entries[index]), child.hasShrunk, isSmall(child) else {
@@ -131,14 +136,14 @@ extension WritableBucket {
                 try drop(child, from: node, at: index)
             } else if node.entries.count == 1 || isLargeAndUnchanged(node.entries[index > 0 ? index - 1 : 1]) {
                 index += 1
-            } else if index > 0 {
-                try unfoldedChild(of: node, at: index - 1).absorb(child)
-                try drop(child, from: node, at: index)
-                index -= 1
             } else {
-                let right = try unfoldedChild(of: node, at: 1)
-                child.absorb(right)
-                try drop(right, from: node, at: 1)
+                index = max(index - 1, 0)
+                let left = try unfoldedChild(of: node, at: index)
+                let right = try unfoldedChild(of: node, at: index + 1)
+                left.absorb(right)
+                try drop(right, from: node, at: index + 1)
+                // An only child has siblings now. bbolt panics at a branch that is left with one child.
+                try joinSmallChildren(of: left)
             }
         }
     }

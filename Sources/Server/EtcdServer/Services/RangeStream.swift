@@ -15,6 +15,8 @@ import NIOPosix
 final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     /// The approximate size of a chunk.
     private static let bytesPerChunk = 512 << 10
+    /// Well below the unread bytes at which a stream is reset.
+    private static let maximumQueued = WatchService.unwrittenLimit / 2
 
     private let call: StreamCall
     private let service: KeyValueService
@@ -88,7 +90,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
             return finish(Status(error))
         }
         (source, revision) = ((request, view), view.currentRevision)
-        release = ViewRelease(view, service.large, connection: call.connectionNumber)
+        release = ViewRelease(view, service.large, connection: call.connectionNumber, maximumQueued: Self.maximumQueued)
         diskReads = DiskReads(request, on: view)
         progress = ResponseTimeout(call.eventLoop, LargeReads.timeouts, link: call.followLink()) { [weak self] in
             self?.end()

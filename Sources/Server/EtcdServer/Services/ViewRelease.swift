@@ -13,14 +13,17 @@ final class ViewRelease: @unchecked Sendable {
 
     private let reads: LargeReads
     private let connection: UInt64
+    private let maximumQueued: Int
     /// A later compaction frees pages of the view.
     private var compactedRevision: Int64
     private var isWaiting = false
     /// For the chunks that are not queued yet.
     private var reserved: SharedBudget.Claim?
 
-    init(_ view: StoreView, _ reads: LargeReads, connection: UInt64) {
+    /// A read that has more than `maximumQueued` bytes left keeps its view.
+    init(_ view: StoreView, _ reads: LargeReads, connection: UInt64, maximumQueued: Int = .max) {
         (self.reads, self.connection) = (reads, connection)
+        self.maximumQueued = maximumQueued
         compactedRevision = Self.finishedCompaction(in: view)
     }
 
@@ -40,7 +43,7 @@ final class ViewRelease: @unchecked Sendable {
         if reserved == nil, case let view = reads.publisher.latest(), view.compactedRevision > compactedRevision {
             if move(view) {
                 compactedRevision = Self.finishedCompaction(in: view)
-            } else if reads.memory.budget.used + bytes <= reads.memory.limit / 4 {
+            } else if bytes <= maximumQueued, reads.memory.budget.used + bytes <= reads.memory.limit / 4 {
                 // At half of the budget other reads would wait.
                 reserved = reads.memory.budget.take(bytes, for: connection)
             }
