@@ -20,15 +20,54 @@ struct Failover {
         var deadline: Int64?
     }
 
-    fileprivate(set) var term: UInt64 = 0
-    fileprivate var link: Link?
+    private(set) var term: UInt64 = 0
+    private var link: Link?
     /// The oldest first.
-    fileprivate var stranded: [Stranded] = []
+    private var stranded: [Stranded] = []
     /// What the leader is being asked, by the errands' tickets.
     fileprivate var questions: [UInt64: Errand.Question] = [:]
 
     /// When the next requests fail. A quick failover also ends the longer wait after a slow one before it.
     var deadline: Int64 { stranded.reduce(.max) { min($0, $1.deadline ?? .max) } }
+
+    /// Follows the term. The requests and questions that the last one has left open are stranded. Returns whether it is new.
+    fileprivate mutating func noteTerm(of core: MemberCore, waiting: @autoclosure () -> Set<UInt64>) -> Bool {
+        let isNew = core.term != term
+        if isNew { strand(waiting(), isHandedOver: core.isTransferTerm) }
+        term = core.term
+        if link == nil, core.leader != 0, !core.isLeader { link = (core.leader, core.peerActiveSince(core.leader)) }
+        return isNew
+    }
+
+    private mutating func strand(_ requests: Set<UInt64>, isHandedOver: Bool) {
+        var waiting = requests
+        let asked = Set(questions.keys)
+        // Elections may go on for long, while requests time out.
+        for index in stranded.indices {
+            stranded[index].requests.formIntersection(waiting)
+            stranded[index].errands.removeAll { !asked.contains($0) }
+            waiting.subtract(stranded[index].requests)
+        }
+        // A leader that hands over passes them on, which takes as long as its links and the next one's queue need.
+        if isHandedOver { waiting = [] }
+        stranded.append(Stranded(term: term, link: link.take(), requests: waiting, errands: asked.sorted()))
+        stranded.removeAll { $0.requests.isEmpty && $0.errands.isEmpty }
+    }
+
+    /// The oldest requests, if their time is over. It begins when an entry of a later term is applied.
+    fileprivate mutating func takeDue(_ core: MemberCore, now: Int64, grace: Int64) -> Stranded? {
+        for index in stranded.indices
+        where stranded[index].deadline == nil && stranded[index].term < core.lastAppliedTerm {
+            // What the old leader passes on may miss that entry's sync, and then takes as long again as it did.
+            stranded[index].deadline = now + max(grace, 2 * (now - core.followedSince))
+        }
+        return now >= deadline ? stranded.removeFirst() : nil
+    }
+
+    fileprivate func outcome(ofStranded ticket: UInt64) -> Errand.Outcome {
+        guard case .promotion = questions[ticket] else { return .failed }
+        return .promotion(.failure(.timedOut(.timeoutDueToLeaderFailure)))
+    }
 }
 
 extension MemberLoop {
@@ -40,40 +79,13 @@ extension MemberLoop {
 
     /// To be called before anything is proposed, so that what goes to the new leader is told from what went to the old one.
     func noteTerm() {
-        defer {
-            if failover.link == nil, core.leader != 0, !core.isLeader {
-                failover.link = (core.leader, core.peerActiveSince(core.leader))
-            }
-        }
-        guard core.term != failover.term else { return }
-        var waiting = requestsWithRaft
-        let asked = Set(failover.questions.keys)
-        // Elections may go on for long, while requests time out.
-        for index in failover.stranded.indices {
-            failover.stranded[index].requests.formIntersection(waiting)
-            failover.stranded[index].errands.removeAll { !asked.contains($0) }
-            waiting.subtract(failover.stranded[index].requests)
-        }
-        // A leader that hands over passes them on, which takes as long as its links and the next one's queue need.
-        if core.isTransferTerm { waiting = [] }
-        failover.stranded.append(
-            Failover.Stranded(
-                term: failover.term, link: failover.link.take(), requests: waiting, errands: asked.sorted()))
-        failover.stranded.removeAll { $0.requests.isEmpty && $0.errands.isEmpty }
-        failover.term = core.term
-        if requests.waitsForAlarm { core.proposeSpaceAlarmAgain(now: now) }
+        guard failover.noteTerm(of: core, waiting: requestsWithRaft), requests.waitsForAlarm else { return }
+        core.proposeSpaceAlarmAgain(now: now)
     }
 
     /// Adds a failure to `output` for each request that a failover has left without a result.
     func failStranded(_ output: inout MemberCore.Output) {
-        guard !failover.stranded.isEmpty else { return }
-        for index in failover.stranded.indices
-        where failover.stranded[index].deadline == nil && failover.stranded[index].term < core.lastAppliedTerm {
-            // What the old leader passes on may miss that entry's sync, and then takes as long again as it did.
-            failover.stranded[index].deadline = now + max(pace.failoverGrace, 2 * (now - core.followedSince))
-        }
-        while now >= failover.deadline {
-            let stranded = failover.stranded.removeFirst()
+        while let stranded = failover.takeDue(core, now: now, grace: pace.failoverGrace) {
             var lost = stranded.requests.intersection(requestsWithRaft)
                 .subtracting(output.outcomes.map(\.requestID) + output.requestsWithoutTimeout)
             // A leader that was only paused or slow passes its clients' writes on when it learns of its successor.
@@ -89,11 +101,7 @@ extension MemberLoop {
                 }
             }
             pending.timedOutRequests += lost.count
-            for ticket in stranded.errands {
-                var outcome = Errand.Outcome.failed
-                if case .promotion = failover.questions[ticket] { outcome = .promotion(.failure(.timedOut(error))) }
-                finishErrand(ticket, outcome)
-            }
+            for ticket in stranded.errands { finishErrand(ticket, failover.outcome(ofStranded: ticket)) }
         }
     }
 

@@ -285,7 +285,7 @@ package final class MemberLoop {
         let snapshots = snapshots(for: output.snapshotsToSend)
         var dispatch = takeOutgoing()
         dispatch.snapshots = snapshots
-        if let refusal = output.refusal { end = end ?? reason(for: refusal) }
+        if let refusal = output.refusal { end = end ?? core.endReason(for: refusal) }
         dispatch.end = end
         dispatch.recorded = snapshotsToRecord
         snapshotsToRecord = []
@@ -294,13 +294,6 @@ package final class MemberLoop {
     }
 
     func takeOutgoing() -> Dispatch { exchange(&outgoing, with: Dispatch()) }
-
-    private func reason(for refusal: StartError) -> EndReason {
-        if let lost = core.raft.damage {
-            return EndReason("the member cannot follow its cluster", LostLog(lost, in: core.log))
-        }
-        return core.damage.map(EndReason.init) ?? EndReason("the member cannot follow its cluster", refusal)
-    }
 
     func order(messages: consuming [Message], appends: [Message]) {
         if outgoing.messages.isEmpty { outgoing.messages = messages } else { outgoing.messages += messages }

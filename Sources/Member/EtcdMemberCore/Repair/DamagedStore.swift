@@ -84,6 +84,11 @@ extension MemberCore {
         return false
     }
 
+    func endReason(for refusal: StartError) -> EndReason {
+        if let lost = raft.damage { return EndReason("the member cannot follow its cluster", LostLog(lost, in: log)) }
+        return damage.map(EndReason.init) ?? EndReason("the member cannot follow its cluster", refusal)
+    }
+
     /// After a start the database is ahead of the applied index.
     func position(recordsAt asked: UInt64? = nil) -> HistoryReport {
         let index = max(appliedIndex, applier.backend.consistentIndex)
