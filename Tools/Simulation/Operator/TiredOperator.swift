@@ -1,5 +1,7 @@
+import EtcdBackend
 import EtcdDataDirectory
 import EtcdDisk
+import EtcdMVCC
 import EtcdMembership
 
 /// A person who does to the members' files whatever can be done to them, at any moment and to any number of members at once.
@@ -8,7 +10,7 @@ final class TiredOperator {
         case wipe
         /// From a backup of any member and any age.
         case restore
-        /// Any member's `db` of any age.
+        /// Any member's `db` of any age, or that of another cluster.
         case copyDatabase
         /// An older copy of the member's own directory.
         case rollBack
@@ -110,7 +112,9 @@ final class TiredOperator {
                 restoration.logOptions.segmentSize = 16 << 10
                 try restoration.restore(machine.configuration, on: disk)
             }
-        case .copyDatabase: restart(machine) { try disk.plant(database, at: paths.database, modifiedAt: nil) }
+        case .copyDatabase:
+            let foreign = random.one(in: 3) ? try? ofAnotherCluster(database) : nil
+            restart(machine) { try disk.plant(foreign ?? database, at: paths.database, modifiedAt: nil) }
         case .rollBack, .copyDirectory:
             let fitting = copies.filter { ($0.machine == machine.number) == (action == .rollBack) }
             guard !fitting.isEmpty else { return }
@@ -140,6 +144,27 @@ final class TiredOperator {
             let decision: Decision = random.pick([.giveWay, .keep])
             machine.withoutFaults { try? DecisionFile(in: paths.member, on: disk).write(decision) }
         }
+    }
+
+    /// What `database` has become in a cluster with the same members, such as that of a drill.
+    private func ofAnotherCluster(_ database: [UInt8]) throws -> [UInt8] {
+        let disk = MemoryDisk()
+        try disk.plant(database, at: "db", modifiedAt: nil)
+        let backend = try Backend(disk: disk, path: "db")
+        defer { backend.close() }
+        let store = try Store(backend: backend)
+        let puts = 1 + random.below(200)
+        for number in 0..<puts {
+            store.begin()
+            store.put(key: Array("foreign\(number)".utf8), value: nextWrongValue(), lease: 0)
+            _ = store.end()
+        }
+        let entries = UInt64(puts + random.below(random.pick([10, 2_000])))
+        backend.setConsistentIndex(backend.consistentIndex + entries, term: backend.term)
+        try backend.commitNow()
+        let file = try disk.open("db", .read)
+        defer { file.close() }
+        return try file.read(at: 0, count: file.size())
     }
 
     /// A command that fails goes unnoticed.
