@@ -167,7 +167,7 @@ private struct Scene {
         }
         #expect(transcript(.ours(hash: 7), .ours(hash: 7)) == ["1: confirm", "1: begin to serve"])
         #expect(transcript(.ours(hash: 8), .ours(hash: 8)) == ["1: stop"])
-        #expect(transcript(.ours(hash: 8), .down) == ["1: dispute [2]", "6: refuse clients"])
+        #expect(transcript(.ours(hash: 8), .down) == ["1: dispute [2]", "5: refuse clients"])
         #expect(transcript(.frozen, .ours(hash: 7)).first == "1: begin to serve")
         var five = Scene(.ours(hash: 7, isConfirmed: false), .frozen, .frozen, .frozen, isRewritten: true)
         #expect(five.pass(seconds: 5) == [])
