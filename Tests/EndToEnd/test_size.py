@@ -132,6 +132,31 @@ def test_the_thread_of_all_watchers_does_not_read_uncached_history(cluster_with)
     assert major_faults(member, "etcd-watch") - before < 9_000
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="it takes another process's pages")
+def test_a_stop_reads_no_values(cluster_with):
+    """Kubernetes' events have leases, and nobody reads them, so they are the first to leave the page cache."""
+    (member,) = cluster_with(OURS, max_txn_ops=1_000).members
+    lease = member.ask("Lease.LeaseGrant", TTL=3_600).ID
+    # From so many keys on, a stop saves the index.
+    for start in range(0, 100_000, 1_000):
+        puts = [{"key": b"k%06d" % key, "value": bytes(500), "lease": lease} for key in range(start, start + 1_000)]
+        member.ask("KV.Txn", success=[{"request_put": put} for put in puts])
+    # The newest revisions are read for the file's fingerprint.
+    for _ in range(200):
+        member.put("last")
+    member.ask("KV.Compact", revision=2, physical=True)
+    slow_reads.uncache(member.process.pid, database(member))
+    before = counted(member, "read_bytes")
+    member.process.terminate()
+    os.waitid(os.P_PID, member.process.pid, os.WEXITED | os.WNOWAIT)
+    assert counted(member, "read_bytes") - before < 10_000_000
+    member.stop()
+    assert (member.data_dir / "member/index").exists()
+    member.start()
+    reconnect(member)
+    assert len(member.ask("Lease.LeaseTimeToLive", ID=lease, keys=True).keys) == 100_000
+
+
 @pytest.mark.parametrize(("keys", "kind"), [(1_000, OURS), (10_000, OURS), (1_000, GO)])
 def test_a_follower_gets_what_it_missed_from_the_wal(cluster_with, keys, kind):
     cluster = cluster_with(OURS, OURS, kind, snapshot_count=100)

@@ -158,7 +158,9 @@ public struct SavedIndex {
             store.index.reader.forEach { key, record in
                 guard failure == nil else { return }
                 count += 1
-                do { try writer.add(key, record.pointee, lease: store.lease(of: record.pointee.current)) } catch {
+                do {
+                    try writer.add(key, record.pointee, lease: store.storedLease(of: key.bytes, record.pointee.current))
+                } catch {
                     failure = error
                 }
             }

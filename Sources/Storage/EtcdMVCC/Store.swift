@@ -282,8 +282,13 @@ public final class Store {
         return try reader.lease(of: state)
     }
 
-    /// The lease in the stored key-value of `state`, 0 for none.
-    func lease(of state: KeyState) throws(StoreError) -> Int64 { try reader.lease(of: state) }
+    /// The lease in the stored key-value of `key`, whose newest state is `state`; 0 for none. Only a key that has outlived its lease
+    /// is read from the file.
+    func storedLease(of key: UnsafeRawBufferPointer, _ state: KeyState) throws(StoreError) -> Int64 {
+        guard state.isLeased, !state.isTombstone else { return 0 }
+        if let lease = attachedLease?([UInt8](key)), lease != 0 { return lease }
+        return try reader.lease(of: state)
+    }
 
     /// The lease of a state that a write replaces.
     private func previousLease(of key: UnsafeRawBufferPointer, _ state: KeyState?) -> Int64 {
