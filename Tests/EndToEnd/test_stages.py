@@ -60,6 +60,7 @@ FINAL = {
 def stages(folder: Path, commands: str) -> tuple[int, list[str]]:
     script = f'set -euo pipefail; logs=logs python="{sys.executable}"; . "{settings.REPOSITORY}/Scripts/stages"; {commands}'
     environment = {key: value for key, value in os.environ.items() if not key.startswith("PYTEST_")}
+    environment["ALLOWED_SKIPS"] = str(settings.REPOSITORY / "Tests/allowed-skips.txt")
     done = subprocess.run(
         ["bash", "-c", script], cwd=folder, env=environment,
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
@@ -110,6 +111,12 @@ def test_a_client_of_others_is_known_by_the_class_of_its_timeout(tmp_path):
     assert suite(tmp_path, tests, "--foreign-timeout=Slow")[0] == 0
 
 
+@pytest.mark.parametrize(("reason", "failed"), [("there is no genuine 3.7", 0), ("needs root", 1)])
+def test_a_skip_fails_unless_its_reason_is_listed(tmp_path, reason, failed):
+    code, output, _ = suite(tmp_path, f"def test_x(): pytest.skip({reason!r})", "-ra")
+    assert (code, output[-1]) == (failed, f"tests: 1 passed, {failed} failed, 1 skipped"), output
+
+
 REPORT = """<testsuites>
   <testsuite name="TestResults" errors="0" tests="2" failures="1" skipped="0" time="1">
     <testcase classname="Made.Tests" name="good()" time="1" />
@@ -128,6 +135,11 @@ def test_a_unit_test_gets_no_second_run(tmp_path, report, last):
     tests.chmod(0o755)
     code, output = stages(tmp_path, "unit made")
     assert (code, output[-1]) == (1, f"tests: {last}, 0 skipped"), output
+
+
+def test_a_skipped_unit_test_fails_too(tmp_path):
+    code, output = stages(tmp_path, "echo '<skipped>needs etcd</skipped>' >logs/made.xml")
+    assert (code, output[0]) == (1, "<skipped>needs etcd</skipped>")
 
 
 # ---- What the harness marks
