@@ -284,8 +284,11 @@ let networkTargets = group(
                 .product(name: "NIOCore", package: "swift-nio"), .product(name: "NIOPosix", package: "swift-nio"),
             ]),
         library("EtcdSockets", ["EtcdResolver", "EtcdThreads"] + nio),
+        library("EtcdHTTPClient", ["EtcdInvariants", "EtcdSockets"] + nio),
         library(
-            "EtcdBucket", ["EtcdFileText", "EtcdGoText", "EtcdInvariants", "EtcdObjectStore", "EtcdTLS", crypto] + nio),
+            "EtcdBucket",
+            ["EtcdFileText", "EtcdGoText", "EtcdHTTPClient", "EtcdInvariants", "EtcdObjectStore", "EtcdTLS", crypto]
+                + nio),
         library(
             "EtcdRPC",
             [
@@ -340,7 +343,7 @@ let clientTargets = group(
             dependencies: ["EtcdClient", .product(name: "Configuration", package: "swift-configuration")],
             swiftSettings: strict + [.enableUpcomingFeature("NonisolatedNonsendingByDefault")]),
         library("EtcdInspection", ["EtcdClient", "EtcdUsage", "EtcdWireFormat"]),
-        library("EtcdPlainHTTP", ["EtcdClient"] + nio),
+        library("EtcdPlainHTTP", ["EtcdClient", "EtcdHTTPClient"] + nio),
     ],
     tests: [
         tests(
@@ -403,7 +406,7 @@ let serverTargets = group(
                 "EtcdClient", "EtcdConfiguration", "EtcdCoordination", "EtcdDataDirectory", "EtcdDiscovery",
                 "EtcdDisk", "EtcdFlags", "EtcdGoText", "EtcdInvariants", "EtcdJSONGateway", "EtcdJSONMapping",
                 "EtcdLease", "EtcdLogOutput", "EtcdMemberCore", "EtcdMembership", "EtcdMetrics", "EtcdMVCC",
-                "EtcdPassword", "EtcdPeerTransport", "EtcdPlainHTTP", "EtcdRaft", "EtcdRaftMessages", "EtcdReflection",
+                "EtcdPassword", "EtcdPeerTransport", "EtcdHTTPClient", "EtcdRaft", "EtcdRaftMessages", "EtcdReflection",
                 "EtcdRPC", "EtcdRPCClient", "EtcdResolver", "EtcdSockets", "EtcdStoreV2", "EtcdThreads",
                 "EtcdTLS", "EtcdTracing", "EtcdWatch", "EtcdWireFormat", "EtcdWriteAheadLog", crypto, log, protobuf,
                 lifecycle, "EtcdBolt", "EtcdProfiling",

@@ -147,6 +147,16 @@ def test_version_2_through_a_proxy(ours, make, directory):
         proxy.wait()
 
 
+def test_version_2_asks_its_proxy_for_a_tunnel_to_a_service_with_tls(ours, make):
+    with socket.create_server(("127.0.0.1", 0)) as proxy:
+        proxy.settimeout(settings.START_TIMEOUT)
+        member = make(OURS, discovery=f"https://{ours.endpoint}/token", discovery_proxy=f"127.0.0.1:{proxy.getsockname()[1]}").launch()
+        with proxy.accept()[0] as connection:
+            assert connection.recv(1000).startswith(f"CONNECT {ours.endpoint} ".encode())
+            connection.sendall(b"HTTP/1.1 403 Forbidden\r\n\r\n")
+            wait_until(lambda: f"gives no tunnel to {ours.endpoint}: status 403" in member.log(), "the refusal")
+
+
 PROXY = '''
 import http.client, http.server, sys
 from urllib.parse import urlsplit

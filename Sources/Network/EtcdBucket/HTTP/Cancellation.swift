@@ -1,11 +1,10 @@
+import EtcdHTTPClient
 import NIOCore
-import NIOPosix
 import Synchronization
 
 /// Lets threads wait for the event loop until another thread cancels.
 final class Cancellation: Sendable {
-    /// A loop of its own, so that TLS for a large object takes no time from those that serve clients.
-    static let loop = MultiThreadedEventLoopGroup(numberOfThreads: 1).next()
+    static let loop = HTTPRoute.loop
 
     private struct State {
         var isCancelled = false

@@ -1,3 +1,4 @@
+import EtcdHTTPClient
 import EtcdObjectStore
 import EtcdTLS
 import Glibc
@@ -17,6 +18,10 @@ struct HTTPFailure: Error {
             error = .cancelled
         } else if let known = cause as? ObjectStoreError {
             error = known
+        } else if let refusal = cause as? TunnelRefusal {
+            error = ObjectStoreError(
+                [403, 407].contains(refusal.status) ? .permanent : .transient,
+                "\(refusal); check HTTPS_PROXY and NO_PROXY")
         } else if let failure = ClientTLS.Failure(cause) {
             // A connection that is cut during the handshake is a TLS error, too.
             let isSetting = cause is TLSError || failure.description.contains("x509")
@@ -41,14 +46,14 @@ struct HTTPFailure: Error {
     }
 }
 
-/// Blocking HTTP/1.1 requests, on connections that are kept alive. Redirects are not followed.
+/// Blocking HTTP/1.1 requests, on connections that are kept alive.
 final class HTTPConnections: Sendable {
     fileprivate struct Connection: Sendable {
         let endpoint: Endpoint
-        let exchange: NIOLoopBound<Exchange>
+        let http: HTTPConnection
         var lastUse = ContinuousClock.now
 
-        func close() { exchange.eventLoop.execute { exchange.value.fail(CancellationError()) } }
+        func close() { http.close() }
     }
 
     /// A backup has a few threads at most.
@@ -77,20 +82,14 @@ final class HTTPConnections: Sendable {
         cancellation: Cancellation
     ) throws(HTTPFailure) -> HTTPResponse {
         let connection: Connection
-        var head = head
         do {
             guard !cancellation.isCancelled else { throw CancellationError() }
             let proxy = try proxies.proxy(for: endpoint)
-            if let proxy, !endpoint.isSecure {
-                head.uri = "http://" + endpoint.authority + head.uri
-                if let value = proxy.authorization { head.headers.add(name: "proxy-authorization", value: value) }
-            }
             connection = try reuse(endpoint) ?? connect(endpoint, through: proxy, cancellation)
         } catch {
             throw HTTPFailure(error, from: endpoint, mayHaveArrived: false)
         }
-        let exchange = connection.exchange
-        exchange.eventLoop.execute { [head] in exchange.value.send(head, body: body, isRepeated: isRepeated) }
+        connection.http.send(head, body: body, isRepeated: isRepeated)
         let first = try connection.fetch(cancellation)
         return HTTPResponse(first, connection, pool: self, cancellation: cancellation)
     }
@@ -98,7 +97,7 @@ final class HTTPConnections: Sendable {
     private func reuse(_ endpoint: Endpoint) throws -> Connection? {
         while let connection = idle.withLock({ $0.popLast() }) {
             if connection.endpoint == endpoint, connection.lastUse.duration(to: .now) < Self.idleTimeout,
-                try Cancellation.loop.submit({ connection.exchange.value.isReusable }).wait()
+                try connection.http.isReusable.wait()
             {
                 return connection
             }
@@ -125,21 +124,12 @@ final class HTTPConnections: Sendable {
             endpoint.isSecure
             ? try tls.dialling(endpoint.host, settings: settings, texts: [:], protocols: ["http/1.1"]) : nil
         let server = proxy?.endpoint ?? endpoint
-        let bootstrap = ClientBootstrap(group: Cancellation.loop).connectTimeout(Self.connectTimeout)
-        let connecting = bootstrap.channelInitializer { [timeout] channel in
-            channel.eventLoop.makeCompletedFuture {
-                let pipeline = channel.pipeline.syncOperations
-                if let proxy, endpoint.isSecure { try pipeline.addHandler(ProxyTunnel(proxy, to: endpoint)) }
-                try pipeline.addHandlers(try securing?() ?? [])
-                try pipeline.addHTTPClientHandlers()
-                try pipeline.addHandler(Exchange(timeout: timeout))
-            }
-        }.connect(host: server.host, port: server.port).flatMapThrowing { channel in
-            let exchange = try channel.pipeline.syncOperations.handler(type: Exchange.self)
-            return Connection(endpoint: endpoint, exchange: NIOLoopBound(exchange, eventLoop: channel.eventLoop))
-        }
+        let route = HTTPRoute(
+            to: .host(endpoint.host, port: endpoint.port), tls: securing,
+            through: proxy.map { .init(.host(server.host, port: server.port), authorization: $0.authorization) })
+        let connecting = route.connect(timeout: Self.connectTimeout, stallTimeout: timeout)
         do {
-            return try cancellation.wait(for: connecting)
+            return Connection(endpoint: endpoint, http: try cancellation.wait(for: connecting))
         } catch {
             connecting.whenSuccess { $0.close() }
             throw HTTPFailure(error, from: server, mayHaveArrived: false).error
@@ -148,16 +138,14 @@ final class HTTPConnections: Sendable {
 }
 
 extension HTTPConnections.Connection {
-    func fetch(_ cancellation: Cancellation) throws(HTTPFailure) -> Exchange.Arrival {
-        let promise = exchange.eventLoop.makePromise(of: Exchange.Arrival.self)
-        exchange.eventLoop.execute { exchange.value.fetch(promise) }
+    func fetch(_ cancellation: Cancellation) throws(HTTPFailure) -> HTTPConnection.Arrival {
         do {
-            return try cancellation.wait(for: promise.futureResult)
+            return try cancellation.wait(for: http.fetch())
         } catch {
             close()
             // After a timeout or a cancellation, a request that waits for the handshake could still leave.
-            let isOver = ClientTLS.Failure(error) != nil || error is ObjectStoreError
-            let hasSent = (try? exchange.eventLoop.submit { exchange.value.hasSent }.wait()) ?? true
+            let isOver = ClientTLS.Failure(error) != nil || error is TunnelRefusal
+            let hasSent = (try? http.hasSent.wait()) ?? true
             throw HTTPFailure(error, from: endpoint, mayHaveArrived: hasSent || !isOver)
         }
     }
@@ -181,7 +169,7 @@ final class HTTPResponse {
     private let cancellation: Cancellation
 
     fileprivate init(
-        _ first: Exchange.Arrival, _ connection: HTTPConnections.Connection, pool: HTTPConnections,
+        _ first: HTTPConnection.Arrival, _ connection: HTTPConnections.Connection, pool: HTTPConnections,
         cancellation: Cancellation
     ) {
         status = Int(first.head?.status.code ?? 0)
@@ -218,7 +206,8 @@ final class HTTPResponse {
             body += chunk
             guard body.count <= Self.documentLimit, .now < deadline else {
                 throw HTTPFailure(
-                    Exchange.Broken(description: "the response does not end"), from: endpoint, mayHaveArrived: true)
+                    HTTPConnection.Broken(description: "the response does not end"), from: endpoint,
+                    mayHaveArrived: true)
             }
         }
         return body

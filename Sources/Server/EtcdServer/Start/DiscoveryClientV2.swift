@@ -1,15 +1,14 @@
 import EtcdDataDirectory
 import EtcdDiscovery
 import EtcdGoText
+import EtcdHTTPClient
 import EtcdMemberCore
 import EtcdMembership
-import EtcdPlainHTTP
 import EtcdStoreV2
 import EtcdTLS
 import Logging
 import NIOCore
 import NIOHTTP1
-import NIOPosix
 
 /// Carries out the steps of a v2 discovery over HTTP, one connection for each.
 struct DiscoveryClientV2 {
@@ -17,6 +16,7 @@ struct DiscoveryClientV2 {
     private let proxy: DiscoveryURL?
     private let logger: Logger
     private let text: String
+    private let tls = ClientTLS()
 
     /// The timeout of requests that do not wait for other members, as in etcd's client.
     private static let requestTimeout = TimeAmount.seconds(5)
@@ -58,21 +58,6 @@ struct DiscoveryClientV2 {
 
     private func complete(_ discovery: DiscoveryV2) async throws -> InitialCluster {
         logger.info("discovering the cluster's members", metadata: ["discovery-url": .string(text)])
-        let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-        let outcome: Result<InitialCluster, any Error>
-        do {
-            let dialler = try TLSDialler(TLSSettings(), protocols: ["http/1.1"])
-            outcome = .success(try await run(discovery, group, dialler))
-        } catch {
-            outcome = .failure(error)
-        }
-        try? await group.shutdownGracefully()
-        return try outcome.get()
-    }
-
-    private func run(
-        _ discovery: DiscoveryV2, _ group: MultiThreadedEventLoopGroup, _ tls: TLSDialler
-    ) async throws -> InitialCluster {
         var discovery = discovery
         var step = discovery.first
         while true {
@@ -81,16 +66,15 @@ struct DiscoveryClientV2 {
             case .get(let path):
                 let request = DiscoveryRequest(
                     .GET, path, "quorum=false&recursive=false&sorted=false", timeout: Self.requestTimeout)
-                answer = await ask(request, group, tls)
+                answer = await ask(request)
             case .create(let path, let value):
                 var request = DiscoveryRequest(.PUT, path, "prevExist=false", timeout: Self.requestTimeout)
                 request.form = "value=" + URLText.escaped(value.utf8)
-                answer = await ask(request, group, tls)
+                answer = await ask(request)
             case .watch(let path, let recursive, let since):
                 MemberDiscovery.note(found: discovery.found, wanted: discovery.wanted, logger)
                 answer = await ask(
-                    DiscoveryRequest(.GET, path, "recursive=\(recursive)&wait=true&waitIndex=\(since)", timeout: nil),
-                    group, tls)
+                    DiscoveryRequest(.GET, path, "recursive=\(recursive)&wait=true&waitIndex=\(since)", timeout: nil))
             case .pause(let seconds, let reason):
                 MemberDiscovery.notePause(seconds, reason, logger)
                 try await Task.sleep(for: .seconds(seconds))
@@ -108,15 +92,13 @@ struct DiscoveryClientV2 {
         }
     }
 
-    private func ask(
-        _ request: DiscoveryRequest, _ group: MultiThreadedEventLoopGroup, _ tls: TLSDialler
-    ) async -> DiscoveryV2.Answer {
+    private func ask(_ request: DiscoveryRequest) async -> DiscoveryV2.Answer {
         var request = request
         var target = url
         for _ in 0..<Self.redirects {
-            let response: PlainResponse
+            let response: HTTPConnection.Response
             do {
-                response = try await request.send(to: target, proxy: proxy, group: group, tls: tls)
+                response = try await request.send(to: target, proxy: proxy, tls: tls)
             } catch {
                 return .unreachable(ConnectionFailure.text(error))
             }
@@ -161,69 +143,28 @@ struct DiscoveryRequest: Sendable {
         guard let target = try? DiscoveryURL(parsing: place) else { return nil }
         return (target, target.path, query)
     }
-}
-
-extension DiscoveryRequest {
-    private struct Failure: Error, CustomStringConvertible {
-        var description: String
-    }
 
     /// Sends the request to `url`, through `proxy` if there is one.
-    func send(
-        to url: DiscoveryURL, proxy: DiscoveryURL?, group: MultiThreadedEventLoopGroup,
-        tls: TLSDialler
-    ) async throws -> PlainResponse {
-        if proxy != nil && url.isSecure {
-            throw Failure(description: "https URLs cannot be reached through a proxy")
+    func send(to url: DiscoveryURL, proxy: DiscoveryURL?, tls: ClientTLS) async throws -> HTTPConnection.Response {
+        func handlers(_ url: DiscoveryURL) throws -> HTTPRoute.TLSHandlers? {
+            url.isSecure
+                ? try tls.dialling(url.host, settings: TLSSettings(), texts: [:], protocols: ["http/1.1"]) : nil
         }
-        let loop = group.next()
-        let promise = loop.makePromise(of: PlainResponse.self)
-        let server = proxy ?? url
-        let connect = { @Sendable in
-            ClientBootstrap(group: loop)
-                .connectTimeout(DiscoveryClientV2.connectTimeout)
-                // Some requests have no timeout, so a service that has vanished must be noticed.
-                .channelOption(.socketOption(.so_keepalive), value: 1)
-                .channelInitializer { channel in
-                    channel.eventLoop.makeCompletedFuture {
-                        if server.isSecure {
-                            try tls.secure(channel, host: server.host, timeout: DiscoveryClientV2.connectTimeout)
-                        }
-                        try channel.pipeline.syncOperations.addHTTPClientHandlers()
-                        try channel.pipeline.syncOperations.addHandler(
-                            ResponseCollector(
-                                promise, whenClosed: Failure(description: "the service has closed the connection"),
-                                limit: (
-                                    DiscoveryClientV2.responseLimit,
-                                    Failure(description: "the service's response is too long")
-                                )))
-                    }
-                }
-                .connect(host: server.host, port: server.port)
-        }
-        let channel: any Channel
-        do {
-            channel = try await (server.isSecure ? TLSDialler.secured(on: loop, connect) : connect()).get()
-        } catch {
-            promise.fail(error)
-            throw error
-        }
-        let timer = timeout.map { limit in
-            loop.scheduleTask(in: limit) { promise.fail(Failure(description: "the request to the service timed out")) }
-        }
-        var uri = path + (query.isEmpty ? "" : "?\(query)")
-        if proxy != nil { uri = "http://\(url.authority)\(uri)" }
-        var headers: HTTPHeaders = ["Host": url.authority, "Connection": "close"]
+        let route = try HTTPRoute(
+            to: .host(url.host, port: url.port), tls: handlers(url),
+            through: proxy.map { try .init(.host($0.host, port: $0.port), tls: handlers($0)) })
+        let connection = try await route.connect(timeout: DiscoveryClientV2.connectTimeout).get()
+        let late = HTTPConnection.Broken(description: "the request to the service timed out")
+        let timer = timeout.map { HTTPRoute.loop.scheduleTask(in: $0) { connection.close(late) } }
+        defer { timer?.cancel() }
+        var head = HTTPRequestHead(
+            version: .http1_1, method: method, uri: path + (query.isEmpty ? "" : "?\(query)"),
+            headers: ["Host": url.authority])
         let body = Array((form ?? "").utf8)
         if form != nil {
-            headers.add(name: "Content-Type", value: "application/x-www-form-urlencoded")
-            headers.add(name: "Content-Length", value: "\(body.count)")
+            head.headers.add(name: "Content-Type", value: "application/x-www-form-urlencoded")
+            head.headers.add(name: "Content-Length", value: "\(body.count)")
         }
-        channel.sendRequest(HTTPRequestHead(version: .http1_1, method: method, uri: uri, headers: headers), body: body)
-        defer {
-            timer?.cancel()
-            channel.close(promise: nil)
-        }
-        return try await promise.futureResult.get()
+        return try await connection.response(to: head, body: body, limit: DiscoveryClientV2.responseLimit)
     }
 }

@@ -1,5 +1,17 @@
-import EtcdObjectStore
 import NIOCore
+
+/// A proxy has not opened a tunnel.
+package struct TunnelRefusal: Error, CustomStringConvertible {
+    /// 0 if its response is not HTTP.
+    package let status: Int
+    let proxy: String
+    let target: String
+
+    package var description: String {
+        "the proxy \(proxy) gives no tunnel to \(target): "
+            + (status > 0 ? "status \(status)" : "its response is not HTTP")
+    }
+}
 
 /// Asks a proxy for a tunnel with CONNECT. For the handlers after this one, the connection begins when the proxy has agreed.
 final class ProxyTunnel: ChannelInboundHandler {
@@ -8,12 +20,12 @@ final class ProxyTunnel: ChannelInboundHandler {
     /// Proxies send a few headers.
     private static let maximumHeadSize = 64 << 10
 
-    private let proxy: Proxies.Proxy
+    private let proxy: HTTPRoute.Proxy
     private let target: String
     /// What has arrived of the response; nil once the tunnel is open.
     private var head: [UInt8]? = []
 
-    init(_ proxy: Proxies.Proxy, to endpoint: Endpoint) { (self.proxy, target) = (proxy, endpoint.hostAndPort) }
+    init(_ proxy: HTTPRoute.Proxy, to server: HTTPRoute.Address) { (self.proxy, target) = (proxy, server.text) }
 
     func channelActive(context: ChannelHandlerContext) {
         let authorization = proxy.authorization.map { "Proxy-Authorization: \($0)\r\n" } ?? ""
@@ -31,12 +43,7 @@ final class ProxyTunnel: ChannelInboundHandler {
         // In TLS the client speaks first, so nothing follows the head.
         if (200..<300).contains(status) { return context.fireChannelActive() }
         head = []
-        context.fireErrorCaught(
-            ObjectStoreError(
-                [403, 407].contains(status) ? .permanent : .transient,
-                "the proxy \(proxy.endpoint.authority) gives no tunnel to \(target): "
-                    + (status > 0 ? "status \(status)" : "its response is not HTTP")
-                    + "; check HTTPS_PROXY and NO_PROXY"))
+        context.fireErrorCaught(TunnelRefusal(status: status, proxy: proxy.address.text, target: target))
     }
 
     func channelReadComplete(context: ChannelHandlerContext) { if head == nil { context.fireChannelReadComplete() } }

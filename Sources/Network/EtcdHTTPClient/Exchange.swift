@@ -6,17 +6,8 @@ import NIOHTTP1
 final class Exchange: ChannelDuplexHandler {
     typealias InboundIn = HTTPClientResponsePart
     typealias OutboundIn = HTTPClientRequestPart
-
-    /// What has arrived of a response.
-    struct Arrival: Sendable {
-        var head: HTTPResponseHead?
-        var body: [UInt8] = []
-        var isComplete = false
-    }
-
-    struct Broken: Error, CustomStringConvertible {
-        var description: String
-    }
+    typealias Arrival = HTTPConnection.Arrival
+    private typealias Broken = HTTPConnection.Broken
 
     /// A body is written, and read ahead, by so many bytes.
     private static let chunkSize = 256 << 10
@@ -24,7 +15,7 @@ final class Exchange: ChannelDuplexHandler {
     /// has got. A first attempt gets no such time, so that a dead connection is soon given up.
     private static let slowestRate = 32 << 10
 
-    private let timeout: Duration
+    private let timeout: Duration?
     private var context: ChannelHandlerContext?
     private var arrival = Arrival()
     private var failure: (any Error)?
@@ -36,11 +27,10 @@ final class Exchange: ChannelDuplexHandler {
     private var isExpectingResponse = false
     private var keepsAlive = false
     private var isReadHeld = false
-    /// Whether any of the current request may have left. Before the TLS handshake is over, nothing has.
     private(set) var hasSent = false
 
     /// `timeout` is for any progress while somebody waits.
-    init(timeout: Duration) { self.timeout = timeout }
+    init(timeout: Duration?) { self.timeout = timeout }
 
     var isReusable: Bool { failure == nil && !isExpectingResponse && keepsAlive }
 
@@ -69,7 +59,6 @@ final class Exchange: ChannelDuplexHandler {
         context.flush()
     }
 
-    /// Completes `promise` with what has arrived since the last time, as soon as there is something.
     func fetch(_ promise: EventLoopPromise<Arrival>) {
         waiter = promise
         restartTimer()
@@ -94,8 +83,7 @@ final class Exchange: ChannelDuplexHandler {
 
     private func restartTimer() {
         timer?.cancel()
-        guard waiter != nil else { return }
-        let timeout = timeout + transitTime
+        guard waiter != nil, let timeout = timeout.map({ $0 + transitTime }) else { return }
         timer = context?.eventLoop.assumeIsolated().scheduleTask(in: TimeAmount(timeout)) {
             self.fail(Broken(description: "timeout: no progress for \(timeout)"))
         }
