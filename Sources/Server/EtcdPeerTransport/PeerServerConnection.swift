@@ -1,5 +1,6 @@
 import EtcdMembership
 import EtcdRaftMessages
+import EtcdSockets
 import NIOCore
 import NIOHTTP1
 
@@ -337,6 +338,8 @@ final class PeerServerConnection: ChannelInboundHandler, @unchecked Sendable {
     }
 
     func growSendBuffer(taken: Int) { if let channel { SendBuffer.grow(channel, taken: taken) } }
+
+    var acknowledgedBytes: UInt64 { channel.map { TCPInfo($0).acknowledgedBytes } ?? 0 }
 
     // MARK: Snapshots
 

@@ -28,6 +28,7 @@ final class StreamWriter: @unchecked Sendable {
     /// All that was written since the stream was opened, and how much of it the network had taken at the last look.
     private var writtenBytes = 0
     private var takenBytes = 0
+    private var acknowledgedBytes: UInt64 = 0
     private var lastWrite = NIODeadline.now()
     private var lastProgress = NIODeadline.now()
     private var hasWarned = false
@@ -168,9 +169,10 @@ final class StreamWriter: @unchecked Sendable {
     func tick(_ now: NIODeadline) {
         guard let connection else { return }
         if waitingBytes > 0 {
-            // A slow network takes a large batch bit by bit.
+            // A slow network takes a large batch bit by bit, and a full send buffer takes nothing until a third of it has drained.
             let taken = writtenBytes - connection.unwrittenBytes
-            if taken > takenBytes { lastProgress = now }
+            let acknowledged = exchange(&acknowledgedBytes, with: connection.acknowledgedBytes)
+            if taken > takenBytes || acknowledged != acknowledgedBytes { lastProgress = now }
             connection.growSendBuffer(taken: taken - takenBytes)
             takenBytes = taken
             if now - lastProgress > .milliseconds(core.settings.writeTimeout) { broken(TransportError.timedOut) }

@@ -1,3 +1,4 @@
+import EtcdSockets
 import NIOCore
 
 /// The memory that responses take until clients have read them: what is queued on all connections of a server, and what
@@ -62,7 +63,7 @@ final class UnreadResponses {
     /// Sets how the connection of a stalled client is closed. One that holds no more than its share, such as a paused
     /// watcher, is spared until the whole budget is used up.
     func onStall(of channel: any Channel, _ close: @escaping () -> Void) {
-        stall.linkTime = { LinkTime.microseconds(of: channel) }
+        stall.linkTime = { TCPInfo(channel).linkTime }
         stall.start { [budget, connection] in if !budget.hasRoom(for: connection) { close() } }
     }
 

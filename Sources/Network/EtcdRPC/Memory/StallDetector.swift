@@ -31,7 +31,7 @@ final class StallDetector: @unchecked Sendable {
     /// The seconds that went into the link instead.
     private var linkSeconds = 0
     private var onStall: (() -> Void)?
-    /// Reads the ``LinkTime`` of a reader's connection.
+    /// Reads `TCPInfo.linkTime` of a reader's connection.
     var linkTime: (() -> UInt64)?
     private var lastLinkTime: UInt64 = 0
 
