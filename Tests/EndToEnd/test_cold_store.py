@@ -111,6 +111,33 @@ def test_a_slow_read_of_the_store_causes_no_election(cold, call):
     assert [member.ask("Maintenance.Status").raftTerm for member in cluster.members] == [term] * 3
 
 
+def test_a_member_that_waits_within_an_entry_does_all_that_needs_no_store(cold):
+    cluster, disk = cold
+    member, other, _ = cluster.members
+    disk.slow_down(0, 0)
+    cluster.move_leader(other)
+    own, others = (each.ask("Maintenance.Status").header.member_id for each in (member, other))
+    slow_reads.uncache(member.process.pid, member.data_dir / "member/snap/db")
+    disk.slow_down(0.2, 0.2)
+    before = other.put("settled").header.revision
+    with ThreadPoolExecutor(1) as threads:
+        operations = [{"request_put": {"key": b"settled"}}, {"request_range": prefix("other")}]
+        slow = threads.submit(member.client.call, "KV.Txn", success=operations, timeout=120)
+        try:
+            wait_until(lambda: other.ask("Maintenance.Status").header.revision > before, "the entry to be committed")
+            wait_until(lambda: disk.reads > 5, "its reads")
+            assert len(member.ask("Cluster.MemberList").members) == 3
+            assert LEASE in [lease.ID for lease in member.ask("Lease.LeaseLeases").leases]
+            assert member.ask("Lease.LeaseTimeToLive", ID=LEASE).grantedTTL == 3600
+            other.ask("Maintenance.MoveLeader", targetID=own)
+            other.put("under the waiting leader")
+            member.ask("Maintenance.MoveLeader", targetID=others)
+            status = member.ask("Maintenance.Status")
+            assert (status.leader, status.header.revision, slow.done()) == (others, before, False)
+        finally:
+            disk.slow_down(0, 0)
+
+
 def test_watchers_that_wait_for_previous_values_hold_up_no_list(cold):
     cluster, disk = cold
     member, updates = cluster.members[0], 120

@@ -308,6 +308,7 @@ final class MemberProcess {
     func carryOut(_ dispatch: MemberLoop.Dispatch) {
         world.observer.turned(self, dispatch.appends)
         noteHanded(dispatch)
+        world.progress?.checkContexts(of: dispatch.messages, from: self)
         for message in dispatch.messages { world.send(message, from: machine) }
         for (message, database) in dispatch.snapshots { world.send(message, with: database, from: self) }
         if let end = dispatch.end { return stop(end) }
@@ -320,6 +321,7 @@ final class MemberProcess {
         for snapshot in dispatch.recorded { order(.record(snapshot)) }
         for errand in dispatch.errands { start(errand) }
         for renewal in dispatch.renewals { answer(renewal) }
+        for reply in dispatch.replies where isAlive { reply() }
     }
 
     private func carryOut(_ orders: MemberLoop.Orders) {

@@ -19,7 +19,7 @@ extension MemberProcess {
         _ make: (@escaping MemberRequest.Reply<Value>) -> MemberRequest, _ reply: @escaping (Value) -> Void
     ) {
         let request = make(self.reply(reply))
-        send(.perform { $0.loop.take(request: request) })
+        send(.loop(.request(request)))
     }
 
     /// A reply may be any closure here, where all is one thread.

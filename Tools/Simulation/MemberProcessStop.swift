@@ -23,7 +23,9 @@ extension MemberProcess {
         stopStage = .handingOver
         ask({ .prepareToStop($0) }) { [self] in
             // Clients get some time to finish their calls.
-            later(random.pick([0, 300, 20_000])) { [self] in endTurns() }
+            later(random.pick([0, 300, 20_000, 300_000])) { [self] in
+                ask({ .prepareToStop($0) }) { [self] in later(0, endTurns) }
+            }
         }
     }
 

@@ -51,7 +51,11 @@ extension MemberProcess {
     func standIn() {
         let events = mailbox.compactMap(\.forRaft)
         mailbox.removeAll { $0.forRaft != nil }
-        carryOut(loop.standIn(events, at: now))
+        var told: MemberOverview?
+        carryOut(loop.standIn(events + [.request(.overview(Self.reply { told = $0 }))], at: now))
+        world.recorder.check(
+            told?.header.revision == core.applier.store.publisher.latest().currentRevision,
+            "m\(machine.number) does not tell its published status while it waits for its store")
         let halfTick = Int64(machine.configuration.heartbeatMilliseconds) * 500
         wake(at: min(store.blocksUntil, world.simulator.now + halfTick))
     }

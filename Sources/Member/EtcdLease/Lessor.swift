@@ -5,7 +5,7 @@ import Synchronization
 ///
 /// Every member holds the same leases, but only the lessor of the leader, the primary, has expiry times: on the others
 /// a lease lasts until its revoke arrives through the log. The lessor has no clock; each call that needs the time is
-/// given `now`, in milliseconds of a monotonic clock. It has one owner, beside which only ``keysForStandIn(of:)`` may run.
+/// given `now`, in milliseconds of a monotonic clock. It has one owner, beside which only the methods for a stand-in may run.
 ///
 /// Memory per lease is a fixed row, an entry in a dictionary and one in a heap; grant, renew and revoke take O(log n).
 /// No call looks at all leases except ``leases()``: a new primary plans the expiry of each of them in steps.
@@ -168,6 +168,9 @@ package final class Lessor {
     package func keysForStandIn(of id: Int64) -> [[UInt8]] {
         changing.withLock { _ in slots[id].map { Array(rows[Int($0)].keys) } ?? [] }
     }
+
+    /// All leases in the order of their ids, for the same caller.
+    package func leasesForStandIn() -> [Int64] { changing.withLock { _ in Array(slots.keys) }.sorted() }
 
     /// Attaches `key` to lease `id`, and detaches it from `earlier`, the lease that it was attached to before, 0 for
     /// none.

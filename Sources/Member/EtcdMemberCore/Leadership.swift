@@ -1,5 +1,4 @@
 import EtcdAPI
-import EtcdMembership
 import EtcdRaft
 
 /// A leadership transfer that a request waits for.
@@ -15,18 +14,18 @@ extension MemberCore {
     /// failed.
     package func moveLeader(to target: UInt64, token: UInt64, now: Int64) throws(EtcdError) {
         guard isLeader else { throw .notLeader }
-        guard let member = applier.cluster.members[target], !member.isLearner else { throw .badLeaderTransferee }
+        guard confState.voters.contains(target) else { throw .badLeaderTransferee }
         raft.transferLeadership(to: target)
         handovers.append(LeadershipHandover(token: token, target: target, deadline: now + settings.requestTimeout))
     }
 
-    /// The voter that can best lead when this member stops: the one connected for longest. Nil when there is none, or
-    /// when this member does not lead.
+    /// The voter that can best lead when this member stops: the one connected for longest, of those that stay. Nil when there is
+    /// none, or when this member does not lead.
     package var successor: UInt64? {
         guard isLeader else { return nil }
-        let active = applier.cluster.sortedMembers.compactMap { member -> (id: UInt64, since: Int64)? in
-            guard member.id != settings.memberID, !member.isLearner else { return nil }
-            return peerActiveSince(member.id).map { (member.id, $0) }
+        let active = confState.voters.sorted().compactMap { id -> (id: UInt64, since: Int64)? in
+            guard id != settings.memberID, !stopping.contains(id) else { return nil }
+            return peerActiveSince(id).map { (id, $0) }
         }
         return active.min { $0.since < $1.since }?.id
     }
@@ -42,7 +41,7 @@ extension MemberCore {
             // Raft gives up on a transfer after an election timeout, but a target that is connected may still be writing its vote.
             // A transfer that a newer one has replaced is over.
             let isOver =
-                isLeader && transferee != handover.target
+                transferee != handover.target
                 && (transferee != 0 || peerActiveSince(handover.target) == nil)
             guard isOver || now >= handover.deadline else { return false }
             output.handovers.append((handover.token, .timeoutLeaderTransfer))

@@ -68,6 +68,10 @@ package final class MemberCore {
     package var mayUseStore = true
     /// Whether a stand-in has run Raft since ``followRaft()``.
     var wasStoodIn = false
+    /// The member when responses last left it.
+    var lastOverview: MemberOverview?
+    /// The members that are about to stop, by their last heartbeat responses to this leader; and this one, if it is.
+    var stopping: Set<UInt64> = []
     /// Whether the leader or the term has changed since the state machine was last told.
     private var hasNewLeader = false
     var requestIDs: RequestIDs
@@ -251,6 +255,7 @@ package final class MemberCore {
         // Only the vote requests of a transfer have a context.
         if message.type == .vote && !message.context.isEmpty { transferTerm = message.term }
         if message.type == .heartbeatResponse, confState.voters.contains(message.from) {
+            if message.reject != stopping.contains(message.from) { stopping.formSymmetricDifference([message.from]) }
             commitWatchdog.heard(from: message.from, index: message.index)
             let isWriting = PeerWrites.isMarkedAsWriting(message)
             standstill.heard(from: message.from, isWriting: isWriting, tick: watchdog.ticks)
@@ -372,7 +377,7 @@ package final class MemberCore {
             tellStateMachine()
             applyCommitted(now: now, &budget)
         } while raft.hasReady
-        applier.mayReadRanges = true
+        applier.mayReadSeveral = true
         if let damage = raft.damage { output.refusal = StartError("\(LostLog(damage, in: log))") }
         _ = applier.lessor.plan(limit: max(0, budget))
         if applier.isOutOfSpace { quota.raised() }
@@ -517,6 +522,7 @@ package final class MemberCore {
         followed = current
         followedSince = now
         hasNewLeader = true
+        stopping.formIntersection([settings.memberID])
         if isLeader, isTransferTerm { watchdog.tookOver() }
         peerWrites = PeerWrites(start: watchdog.ticks)
         if isLeader { electedAt = now }
@@ -539,6 +545,7 @@ package final class MemberCore {
         if message.type == .heartbeatResponse {
             (message.index, message.commit) = (commitWatchdog.durableIndex, digestedIndex)
             message.logTerm = connectedVoters
+            message.reject = stopping.contains(settings.memberID)
             if watchdog.isWriting { PeerWrites.markAsWriting(&message) }
         }
         if message.type == .vote || message.type == .preVoteResponse && !message.reject {
@@ -562,7 +569,7 @@ package final class MemberCore {
             apply(misreading?(entry) ?? entry, now: now, &budget)
         {
             // Responses and events leave when the turn ends, and should not wait for the reads of a later entry.
-            applier.mayReadRanges = false
+            applier.mayReadSeveral = false
             applyAllowance?.bytes -= entry.data.count
             brake.applied(bytes: entry.data.count)
             let responses = committed.removeFirst()

@@ -538,6 +538,16 @@ extension SimulatedMember {
         #expect(leader.takeReply(id) != nil, "what came meanwhile is proposed when the transfer is given up")
     }
 
+    @Test func aMemberThatStopsIsNoSuccessor() throws {
+        let group = try Group()
+        let (leader, others) = (group.leader, group.followers)
+        for (member, next) in zip(others, [others[1].id, nil]) {
+            member.loop.take(request: .prepareToStop {})
+            try group.tick(1)
+            #expect(leader.core.successor == next)
+        }
+    }
+
     @Test func theSuccessorIsTheVoterConnectedForLongest() throws {
         let group = try Group()
         let leader = group.leader

@@ -1,6 +1,7 @@
 import EtcdAPI
 import EtcdAuth
 import EtcdRaftMessages
+import Synchronization
 import Testing
 
 @testable import EtcdMemberCore
@@ -39,6 +40,7 @@ import Testing
             let dispatch = blocked.loop.standIn(events, at: blocked.now)
             let written = blocked.loop.standIn([.appended(dispatch.appends)], at: blocked.now)
             blocked.messages += dispatch.messages + written.messages
+            for reply in dispatch.replies + written.replies { reply() }
             _ = blocked.loop.standIn([.appended(written.appends)], at: blocked.now)
         }
     }
@@ -67,6 +69,51 @@ import Testing
         #expect(try leader.contents() == ["a": "1", "b": "2"])
     }
 
+    /// Runs `body` while `member` applies an entry.
+    private func block(_ member: SimulatedMember, of trio: Trio, _ body: @escaping () throws -> Void) throws {
+        let file = SlowFile()
+        file.body = body
+        member.core.storeUse = file
+        member.put("a", "1")
+        try trio.settle()
+        #expect(file.body == nil && file.failure == nil)
+    }
+
+    @Test func aMemberThatIsElectedMeanwhileServesTheOthers() throws {
+        let trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        let follower = try #require(trio.follower)
+        try block(follower, of: trio) {
+            leader.core.raft.transferLeadership(to: follower.core.settings.memberID)
+            try tick(trio, blocked: follower)
+            #expect(follower.core.isLeader)
+            let request = leader.put("b", "2")
+            try tick(trio, blocked: follower)
+            #expect(leader.takeReply(request) != nil)
+        }
+    }
+
+    @Test(arguments: [false, true]) func theLeaderHandsOverAndSaysSo(isStopping: Bool) throws {
+        let trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        try block(leader, of: trio) {
+            let target = try #require(leader.core.successor)
+            let told = Mutex<[String]>([])
+            func ask(_ request: MemberRequest) throws {
+                let dispatch = leader.loop.standIn([.request(request)], at: leader.now)
+                leader.messages += dispatch.messages
+                for reply in dispatch.replies { reply() }
+                try tick(trio, blocked: leader)
+            }
+            let tell: @Sendable (String) -> Void = { text in told.withLock { $0.append(text) } }
+            try ask(
+                isStopping ? .prepareToStop { tell("moved") } : .moveLeader(to: target) { tell($0?.message ?? "moved") }
+            )
+            try ask(.overview { tell("\($0.leader) leads") })
+            #expect(told.withLock { $0 } == ["moved", "\(target) leads"])
+        }
+    }
+
     /// "eva" may write no key. The last column is nil where the lease is renewed.
     @Test(
         arguments: [
@@ -87,7 +134,6 @@ import Testing
             leader.propose(.authEnable, [])
             try trio.settle()
         }
-        follower.loop.leases.prepareForStandIn(follower.core)
         try follower.core.applier.lessor.grant(id: 7, ttl: 5, now: 0)
         for key in keys { try follower.core.applier.lessor.attach(id: 7, key: Array(key.utf8)) }
         let file = SlowFile()
@@ -149,6 +195,8 @@ import Testing
         #expect(member.core.appliedIndex == member.core.committedIndex)
     }
 
+    private static let get = RequestOp.range(RangeRequest(key: [1]))
+
     /// Whether the entry behind a put is applied in the same turn, so that the put's response waits for it.
     @Test(
         arguments: [
@@ -156,8 +204,10 @@ import Testing
             (.range(RangeRequest(key: [1], rangeEnd: [0])), false),
             (.deleteRange(DeleteRangeRequest(key: [1], rangeEnd: [0])), true),
             (.txn(TxnRequest(failure: [.range(RangeRequest(key: [1], rangeEnd: [0]))])), false),
+            (.txn(TxnRequest(success: [get], failure: [get])), true),
+            (.txn(TxnRequest(success: [get, .range(RangeRequest(key: [2]))])), false),
         ] as [(RequestOp, Bool)])
-    func noResponseWaitsForTheRangesOfALaterEntry(operation: RequestOp, isInSameTurn: Bool) throws {
+    func noResponseWaitsForSeveralReadsOfALaterEntry(operation: RequestOp, isInSameTurn: Bool) throws {
         let member = try SimulatedMember()
         try member.elect()
         let before = member.core.appliedIndex
@@ -193,7 +243,6 @@ import Testing
         func renewal(_ lease: Int64) -> MemberLoop.Event {
             .renewals([Renewal(lease: lease, caller: nil, reply: .client(origin: 0, ticket: 1))])
         }
-        leader.loop.leases.prepareForStandIn(leader.core)
         leader.loop.take(renewal(7))
         #expect(leader.loop.standIn([renewal(8)], at: leader.now).errands.isEmpty)
         let heartbeat = Message(

@@ -1,4 +1,5 @@
 import EtcdAPI
+import EtcdRaftMessages
 
 /// Demands progress while lasting conditions are in force: responses in time, and one leader as long as its disk works.
 final class ProgressObserver {
@@ -23,6 +24,7 @@ final class ProgressObserver {
     private var large = Gauge()
     /// Requests without a response.
     private var waiting = 0
+    private var readContexts: Set<[UInt8]> = []
     private var holdUps = 0
     private var heldUpSince: Int64 = 0
     private var heldUpBefore: Int64 = 0
@@ -146,6 +148,14 @@ final class ProgressObserver {
     private static let timeouts: [EtcdError] = [.timeout, .timeoutWaitAppliedIndex]
 
     // MARK: The leader
+
+    /// A leader of etcd may serve a stale read if it gets the same context twice.
+    func checkContexts(of messages: [Message], from process: MemberProcess) {
+        for message in messages where message.type == .readIndex && message.from == process.core.settings.memberID {
+            let isNew = readContexts.insert(message.entries.first?.data ?? []).inserted
+            world.recorder.check(isNew, "m\(process.machine.number) repeats the context of a ReadIndex request")
+        }
+    }
 
     var isReplacing: Bool { stall != nil && stall?.replaced == nil }
 

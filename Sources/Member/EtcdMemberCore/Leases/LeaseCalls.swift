@@ -19,8 +19,6 @@ struct LeaseCalls {
         case query(Query)
         /// What this member says itself.
         case answeredHere(Query, LeaseAnswer)
-        /// What a stand-in has heard from the leader.
-        case answeredThere(Query, Result<LeaseAnswer, EtcdError>)
         /// Clients' renewals that this member cannot grant.
         case forward([Renewal])
         /// A request to the leader has ended.
@@ -33,8 +31,6 @@ struct LeaseCalls {
     }
 
     private var forwarding: LeaseForwarding<Client>
-    /// For a stand-in, which must not look at the state machine.
-    private var members: [UInt64: Member] = [:]
     /// What a leader's stand-in has taken, until the turn ends or the member no longer leads.
     private var kept: [Renewal] = []
 
@@ -51,14 +47,15 @@ struct LeaseCalls {
         let (core, now) = (context.core, context.now)
         switch input {
         case .list(let caller, let reply):
-            let granted = core.applier.lessor.leases()
-            if let refusal = LeasePermissions(core).refusal(of: caller, readingKeysOf: granted) {
+            let lessor = core.applier.lessor
+            let granted = context.isStandingIn ? lessor.leasesForStandIn() : lessor.leases()
+            if let refusal = LeasePermissions(context).refusal(of: caller, readingKeysOf: granted) {
                 return context.answer(reply, .failure(refusal))
             }
-            context.answer(reply, .success(WithHeader(header: core.header, value: granted)))
+            context.answer(reply, .success(WithHeader(header: context.header, value: granted)))
         case .query(let query):
             if let caller = query.caller,
-                let refusal = LeasePermissions(core).refusal(of: caller, readingKeysOf: [query.question.lease])
+                let refusal = LeasePermissions(context).refusal(of: caller, readingKeysOf: [query.question.lease])
             {
                 return finish(query, .failure(refusal), &context)
             }
@@ -66,7 +63,6 @@ struct LeaseCalls {
         case .answeredHere(let query, .notPrimary): forwarding.add(query.question, for: .query(query), now: now)
         case .answeredHere(let query, .timedOut): finish(query, .failure(.timeoutWaitAppliedIndex), &context)
         case .answeredHere(let query, let answer): finish(query, .success(answer), &context)
-        case .answeredThere(let query, let result): finish(query, result, &context)
         case .forward(let renewals):
             for renewal in renewals {
                 guard case .client(let origin, let ticket) = renewal.reply else {
@@ -84,17 +80,14 @@ struct LeaseCalls {
         if context.isStopping { end(&context) }
     }
 
-    /// To be called in each tick of a whole turn.
-    mutating func prepareForStandIn(_ core: MemberCore) { members = core.applier.cluster.members }
-
     /// The leader would end these leases while this member waits for its file. If it leads itself, it keeps the renewals.
     mutating func forwardAsStandIn(_ renewals: [Renewal], _ context: inout LoopContext) {
         kept += renewals
         guard !context.core.isLeader, !kept.isEmpty else { return }
-        let permissions = LeasePermissions(context.core)
+        let permissions = LeasePermissions(context)
         let permitted = takeKept().filter { renewal in
             guard case .client(let origin, let ticket) = renewal.reply,
-                let refusal = permissions.standInRefusal(of: renewal.caller ?? .nobody, renewing: renewal.lease)
+                let refusal = permissions.refusal(of: renewal.caller ?? .nobody, renewing: renewal.lease)
             else { return true }
             context.renewals.append(
                 RenewalAnswer(origin: origin, ticket: ticket, lease: renewal.lease, outcome: .refused(refusal)))
@@ -111,7 +104,8 @@ struct LeaseCalls {
         let core = context.core
         let leader =
             context.isStandingIn
-            ? members[core.leader].flatMap { $0.peerURLs.isEmpty ? nil : $0 } : core.addressableLeader
+            ? core.settledOverview.cluster.members[core.leader].flatMap { $0.peerURLs.isEmpty ? nil : $0 }
+            : core.addressableLeader
         let (requests, replies) = forwarding.advance(
             leader: leader.map { .init(id: $0.id, term: core.term) }, now: context.now)
         deliver(replies, &context)
@@ -138,8 +132,6 @@ struct LeaseCalls {
     private func deliver(_ replies: [LeaseForwarding<Client>.Reply], _ context: inout LoopContext) {
         for reply in replies {
             switch reply.client {
-            case .query(let query) where context.isStandingIn:
-                context.add(.deferred(.leases(.answeredThere(query, reply.result))))
             case .query(let query): finish(query, reply.result, &context)
             case .renewal(let origin, let ticket):
                 let outcome: RenewalOutcome =
@@ -156,13 +148,13 @@ struct LeaseCalls {
     }
 
     private func finish(_ query: Query, _ result: Result<LeaseAnswer, EtcdError>, _ context: inout LoopContext) {
-        let core = context.core
+        let (permissions, header) = (LeasePermissions(context), context.header)
         let response = result.flatMap { answer -> Result<WithHeader<LeaseReport?>, EtcdError> in
             let report: LeaseReport? = if case .report(let report) = answer { report } else { nil }
-            if let caller = query.caller, let refusal = LeasePermissions(core).refusal(of: caller, reading: report) {
+            if let caller = query.caller, let refusal = permissions.refusal(of: caller, reading: report) {
                 return .failure(refusal)
             }
-            return .success(WithHeader(header: core.header, value: report))
+            return .success(WithHeader(header: header, value: report))
         }
         context.answer(query.reply, response)
     }

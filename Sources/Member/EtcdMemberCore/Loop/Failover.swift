@@ -20,7 +20,7 @@ struct Failover {
         var deadline: Int64?
     }
 
-    private(set) var term: UInt64 = 0
+    private var term: UInt64 = 0
     private var link: Link?
     /// The oldest first.
     private var stranded: [Stranded] = []
@@ -30,13 +30,11 @@ struct Failover {
     /// When the next requests fail. A quick failover also ends the longer wait after a slow one before it.
     var deadline: Int64 { stranded.reduce(.max) { min($0, $1.deadline ?? .max) } }
 
-    /// Follows the term. The requests and questions that the last one has left open are stranded. Returns whether it is new.
-    fileprivate mutating func noteTerm(of core: MemberCore, waiting: @autoclosure () -> Set<UInt64>) -> Bool {
-        let isNew = core.term != term
-        if isNew { strand(waiting(), isHandedOver: core.isTransferTerm) }
+    /// Follows the term. The requests and questions that the last one has left open are stranded.
+    fileprivate mutating func noteTerm(of core: MemberCore, waiting: @autoclosure () -> Set<UInt64>) {
+        if core.term != term { strand(waiting(), isHandedOver: core.isTransferTerm) }
         term = core.term
         if link == nil, core.leader != 0, !core.isLeader { link = (core.leader, core.peerActiveSince(core.leader)) }
-        return isNew
     }
 
     private mutating func strand(_ requests: Set<UInt64>, isHandedOver: Bool) {
@@ -78,10 +76,7 @@ extension MemberLoop {
     }
 
     /// To be called before anything is proposed, so that what goes to the new leader is told from what went to the old one.
-    func noteTerm() {
-        guard failover.noteTerm(of: core, waiting: requestsWithRaft), requests.waitsForAlarm else { return }
-        core.proposeSpaceAlarmAgain(now: now)
-    }
+    func noteTerm() { failover.noteTerm(of: core, waiting: requestsWithRaft) }
 
     /// Adds a failure to `output` for each request that a failover has left without a result.
     func failStranded(_ output: inout MemberCore.Output) {

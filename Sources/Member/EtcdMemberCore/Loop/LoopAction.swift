@@ -72,6 +72,8 @@ struct LoopContext: ~Copyable {
     /// When a request that begins now times out.
     var requestDeadline: Int64 { now + core.settings.requestTimeout }
 
+    var header: ResponseHeader { isStandingIn ? core.settledOverview.header : core.header }
+
     mutating func add(_ action: LoopAction) { actions.append(action) }
 
     mutating func answer<Value>(_ reply: @escaping MemberRequest.Reply<Value>, _ value: Value) {

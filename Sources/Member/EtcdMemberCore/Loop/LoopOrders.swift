@@ -34,9 +34,11 @@ extension MemberLoop {
         package var appends: [Message] = []
         /// Snapshots whose files are on disk, and of which the log is to have a record.
         package var recorded: [Snapshot] = []
-        /// Only a stand-in orders these two here.
+        /// Only a stand-in has the rest, which is as in ``Orders``.
         package var errands: [Errand] = []
         package var renewals: [RenewalAnswer] = []
+        package var replies: [() -> Void] = []
+        package var leaderEnded = false
     }
 
     /// The second half of what a turn orders, in the order of the fields.
@@ -76,6 +78,9 @@ extension MemberLoop {
         package var stopsAsRemoved = false
         /// Set when the process must end now.
         package var end: EndReason?
+
+        /// Whether the leader was forgotten in this turn because its process has ended.
+        package var leaderEnded: Bool { notes.contains(where: \.isLeaderEnded) }
     }
 
     /// A leader's snapshot that is to replace this member's state; see ``StateMachineFiles/restore(_:publisher:)``.
@@ -129,4 +134,6 @@ package enum MemberNote {
     /// A downgrade to this version has begun, or has ended.
     case downgrade(to: ClusterVersion?)
     case readyToDowngrade(to: ClusterVersion)
+
+    var isLeaderEnded: Bool { if case .leaderEnded = self { true } else { false } }
 }

@@ -17,7 +17,7 @@ import EtcdRepair
 /// Synchronous, with one owner and no clock, thread or socket. The owner collects events and lets turns pass:
 ///
 ///     loop.wake(at: now)
-///     for event in events { loop.take(event) }   // also requests, and errands that are done
+///     for event in events { loop.take(event) }   // also errands that are done
 ///     carry out loop.advance()      // other members and the log, which work while this member goes on
 ///     carry out loop.settle()       // responses, and everything else that follows from what was applied
 ///     carry out loop.nextCommit()
@@ -28,6 +28,8 @@ package final class MemberLoop {
     package enum Event: Sendable {
         case proposals(Proposals)
         case reads(Reads)
+        /// It is large, and every event would be as large without a box.
+        indirect case request(MemberRequest)
         /// Clients renew leases.
         case renewals([Renewal])
         /// The errand with `ticket` is done, with ``Errand/Outcome/leases(_:)``.
@@ -177,6 +179,7 @@ package final class MemberLoop {
         renewals = LeaseRenewals(LeaseClock(heartbeat: intervals.heartbeat, election: election, now: now))
         integrity = Integrity(configuration.corruptionChecks)
         storeV2 = StoreV2Requests(isServed: configuration.v2.isEnabled)
+        core.lastOverview = overview
     }
 
     // MARK: Input
@@ -199,6 +202,7 @@ package final class MemberLoop {
     package func take(_ event: Event) {
         switch event {
         case .proposals(let batch): requests.add(batch)
+        case .request(let request): take(request: request)
         case .reads(let batch): wait(for: .clients(batch))
         case .renewals(let batch) where isStandingIn: run { leases.forwardAsStandIn(batch, &$0) }
         case .renewals(let batch): run { renewals.renew(batch, &$0) }
@@ -317,6 +321,7 @@ package final class MemberLoop {
         for (view, _) in output.compactedViews where !core.isOnlyMember {
             uncompacted.keep(view.hashes, until: now + core.settings.requestTimeout)
         }
+        core.lastOverview = overview
         if output.restored { followRestoration() }
         failStranded(&output)
         run { membership.follow(output, &$0) }
@@ -418,7 +423,6 @@ package final class MemberLoop {
         owesTick = false
         pending.hasTicked = true
         renewals.clock.note(isCutOff: renewals.rounds.isCutOff(core, now: now))
-        leases.prepareForStandIn(core)
         advanceFirstElection()
         pending.timedOutRequests += requests.expire(core, now: now, &pending.answers)
         expireReads()

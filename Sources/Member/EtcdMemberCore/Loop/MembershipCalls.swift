@@ -53,6 +53,8 @@ struct MembershipCalls {
     private var ownRemovals: Set<UInt64> = []
     private var handovers: [UInt64: Handover] = [:]
     private var lastHandover: UInt64 = 0
+    /// The last term in which a stop has tried to hand over.
+    private var stoppedTerm: UInt64?
 
     /// When ``Input/removed`` is due.
     var deadline: Int64 { if case .leaving(let time) = state { time } else { .max } }
@@ -80,7 +82,8 @@ struct MembershipCalls {
             context.add(.membership(.transfer(to: target, then: then)))
         case .transfer(let target, let then): transfer(to: target, then: then, &context)
         case .handOver(let reply):
-            guard core.isLeader, core.confState.voters.count > 1 else { return context.answer(reply, ()) }
+            guard core.isLeader, core.confState.voters.count > 1, exchange(&stoppedTerm, with: core.term) != core.term
+            else { return context.answer(reply, ()) }
             guard let successor = core.successor else {
                 context.add(.note(.noSuccessor))
                 return context.answer(reply, ())
@@ -157,14 +160,19 @@ struct MembershipCalls {
             ownRemovals.remove(result.id)
             if let then = changes.removeValue(forKey: result.id) { context.add(.deferred(then(result.members))) }
         }
-        for (token, error) in output.handovers {
+        follow(handovers: output.handovers, &context)
+        if output.removedSelf, case .member = state { state = .leaving(until: context.now + Self.removalDelay) }
+    }
+
+    mutating func follow(handovers ended: [(token: UInt64, error: EtcdError?)], _ context: inout LoopContext) {
+        for (token, error) in ended {
             guard let handover = handovers.removeValue(forKey: token) else { continue }
-            // What came during the transfer goes to the new leader.
+            // What came during the transfer goes to the new leader, before the reply lets this member stop.
             if !context.core.isLeader { context.add(.proposeAll) }
             context.add(.note(.movedLeader(from: handover.from, to: handover.to, error)))
-            context.add(.deferred(handover.then(error)))
+            let next = handover.then(error)
+            if context.isStandingIn, case .reply = next { context.add(next) } else { context.add(.deferred(next)) }
         }
-        if output.removedSelf, case .member = state { state = .leaving(until: context.now + Self.removalDelay) }
     }
 
     /// The member stops.

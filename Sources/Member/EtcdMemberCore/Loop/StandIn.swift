@@ -14,6 +14,7 @@ extension MemberLoop.Event {
     package var isForStandIn: Bool {
         switch self {
         case .messages, .appended, .unreachable, .gone, .connected, .renewals, .leasesAnswered: true
+        case .request(let request): request.isForStandIn
         case .proposals, .reads, .committed, .restored, .snapshotSaved, .defragmented, .databaseRemoved,
             .snapshotReported, .versions, .removedByPeers, .decided, .snapshotCompared:
             false
@@ -21,23 +22,51 @@ extension MemberLoop.Event {
     }
 }
 
+extension MemberRequest {
+    /// Those that etcd serves while an entry is being applied, since they need only Raft, the leases or what was last applied.
+    fileprivate var isForStandIn: Bool {
+        switch self {
+        case .overview, .raftStatus, .moveLeader, .prepareToStop, .timeToLive, .leases: true
+        case .database, .defragment, .condition, .backup, .changeMembers, .changeMembersAnonymously, .downgrade,
+            .checkAttaching, .leasesForPeer, .promoteForPeer, .reportHistory, .offerStore, .readStoreV2,
+            .proposeStoreV2,
+            .watchStoreV2, .endWatchStoreV2, .statisticsOfStoreV2, .diskFailed:
+            false
+        }
+    }
+}
+
+extension MemberCore {
+    /// Raft as it is now, and the state machine as responses have last shown it.
+    var settledOverview: MemberOverview {
+        guard var overview = lastOverview else { invariantFailure("a stand-in runs for a core without a loop") }
+        overview.header.raftTerm = term
+        overview.leader = leader
+        overview.committedIndex = committedIndex
+        return overview
+    }
+}
+
 extension MemberLoop {
-    /// Raft's part of a turn, while a whole one waits for the file (``StoreUse``) or between two: heartbeats, votes, appends and
-    /// forwarded proposals go on however slow the store is, and a follower forwards renewals. What is committed meanwhile is applied by the next whole turn.
+    /// Raft's part of a turn, while a whole one waits for the file (``StoreUse``) or between two: heartbeats, elections, appends and
+    /// forwarded proposals go on however slow the store is, and so do the requests that do not need it. What is
+    /// committed meanwhile is applied by the next whole turn.
     package func standIn(_ events: [Event], at now: Int64, stamp: Int64 = 0) -> Dispatch {
         wakeRaft(at: now, stamp: stamp)
         let mayUseStore = exchange(&core.mayUseStore, with: false)
         isStandingIn = true
         defer { (core.mayUseStore, isStandingIn) = (mayUseStore, false) }
-        let orderedErrands = pending.errands.count
+        let (orderedErrands, noted) = (pending.errands.count, pending.notes.count)
         for event in events {
             invariant(event.isForStandIn, "a stand-in was given an event for the state machine")
             take(event)
         }
         if timers.takeTick(now: now) { tickRaft() }
         requests.limitUncommitted(now: now, pace: pace)
-        // What goes to a new leader must be told from what went to the old one, which a whole turn does.
-        if core.term == failover.term { requests.propose(to: core, now: now, stamp: stamp) }
+        core.finishHandovers(now: now)
+        run { membership.follow(handovers: exchange(&core.output.handovers, with: []), &$0) }
+        noteTerm()
+        requests.propose(to: core, now: now, stamp: stamp)
         let (messages, appends) = core.processRaft(now: now)
         order(messages: messages, appends: appends)
         if !core.isLeader {
@@ -54,6 +83,8 @@ extension MemberLoop {
         dispatch.errands = Array(pending.errands[orderedErrands...])
         pending.errands.removeLast(dispatch.errands.count)
         dispatch.renewals = exchange(&pending.renewals, with: [])
+        dispatch.replies = exchange(&pending.replies, with: [])
+        dispatch.leaderEnded = pending.notes[noted...].contains(where: \.isLeaderEnded)
         return dispatch
     }
 }

@@ -1,12 +1,16 @@
 import EtcdRaftMessages
 
 /// Raft does not tell a follower that the leader has got its proposals. But a ReadIndex request travels behind them, and every leader
-/// returns its context. That of a receipt is longer than that of a read, and differs between members as etcd requires.
+/// returns its context. That of a receipt is longer than that of a read.
 extension MemberCore {
     private static let receiptLength = 16
 
+    /// No context is used twice: a leader of etcd takes a late heartbeat response to the first use as its confirmation of all reads up
+    /// to the second.
     func askForReceipt(of flight: UInt64) {
-        raft.readIndex([flight, settings.memberID].flatMap { withUnsafeBytes(of: $0.bigEndian) { [UInt8]($0) } })
+        raft.readIndex(
+            [flight, settings.memberID &+ nextRequestID()].flatMap { withUnsafeBytes(of: $0.bigEndian) { [UInt8]($0) } }
+        )
     }
 
     /// The flight that `context` is the receipt of; nil for the context of a read.
@@ -27,8 +31,7 @@ extension MemberLoop {
             // Without receipts a follower keeps its writes for the next leader, and this one has little to pass on.
             return message.entries.first.flatMap { MemberCore.flight(ofReceipt: $0.data) } != nil
         case .propose where message.entries.contains(where: { $0.type != .normal }), .transferLeader:
-            // A stand-in cannot tell what went to the last leader from what goes to this one.
-            if core.isLeader, core.term == failover.term { proposeAll() }
+            if core.isLeader { proposeAll() }
         case .propose: return requests.add(forwarded: message, to: core, now: now)
         default: break
         }

@@ -31,6 +31,8 @@ struct RequestQueue {
     /// Requests that the quota refuses. They are answered once the cluster-wide NOSPACE alarm is raised: a client that
     /// asks for the alarms after its refusal finds it, as it does with etcd.
     private var refusedForSpace: [Waiter] = []
+    /// The term of the last admission.
+    private var term: UInt64 = 0
 
     /// What is in flight, in the order of its numbers. A leader's flight lands when the `index` of its last entry is committed.
     /// A follower's lands when the leader is known to have got it or a later one: only the link is its to keep short, and the
@@ -74,8 +76,6 @@ struct RequestQueue {
         return proposed.compactMap { $1.deadline == .max || held.contains($0) ? nil : $0 }
     }
 
-    var waitsForAlarm: Bool { !refusedForSpace.isEmpty }
-
     // MARK: Arrival
 
     mutating func add(_ batch: MemberLoop.Proposals) { backlog.append(batch) }
@@ -104,6 +104,9 @@ struct RequestQueue {
         _ core: MemberCore, now: Int64, stamp: Int64, elsewhere: Int, pace: MemberLoop.Pace,
         _ answers: inout MemberLoop.Answers
     ) {
+        if exchange(&term, with: core.term) != core.term, !refusedForSpace.isEmpty {
+            core.proposeSpaceAlarmAgain(now: now)
+        }
         queue.limits.uncommitted.bytes = core.applier.backend.pendingBytes
         limitUncommitted(now: now, pace: pace)
         guard !backlog.isEmpty else { return }

@@ -61,7 +61,8 @@ package enum MemberRequest: Sendable {
     /// The reply is the text of `/v2/stats/store`.
     case statisticsOfStoreV2(Reply<[UInt8]>)
 
-    /// The member is about to stop. The reply comes when another member leads, or none can.
+    /// The member is about to stop. The reply comes when another member leads, or none can. To be asked again when its clients are gone, since it
+    /// may have been elected meanwhile.
     case prepareToStop(Reply<Void>)
     /// The disk has failed. The reply comes when this member no longer leads, or no other can.
     case diskFailed(Reply<Void>)
@@ -108,7 +109,7 @@ extension MemberLoop {
     /// Takes a request, as ``take(_:)`` takes an event.
     package func take(request: MemberRequest) {
         switch request {
-        case .overview(let reply): answer(reply, MemberOverview(core, isReady: integrity.isReady))
+        case .overview(let reply): answer(reply, isStandingIn ? core.settledOverview : overview)
         case .raftStatus(let reply): answer(reply, core.raft.status)
         case .database(let reply): afterNextCommit { [unowned self] in answer(reply, DatabaseCopy(core)) }
         case .defragment(let reply): perform(.defragment(then: LoopAction.replying(reply)))
@@ -142,10 +143,13 @@ extension MemberLoop {
         case .prepareToStop(let reply):
             integrity.stopJudging()
             renewals.clock.stop()
+            core.stopping.insert(core.settings.memberID)
             perform(.membership(.handOver(reply)))
         case .diskFailed(let reply): diskFailed { [unowned self] in answer(reply, ()) }
         }
     }
+
+    var overview: MemberOverview { MemberOverview(core, isReady: integrity.isReady) }
 
     /// Orders `reply` to be called with `value`.
     func answer<Value>(_ reply: @escaping MemberRequest.Reply<Value>, _ value: Value) {
@@ -163,7 +167,7 @@ extension MemberCore {
 }
 
 extension MemberOverview {
-    fileprivate init(_ core: MemberCore, isReady: Bool) {
+    init(_ core: MemberCore, isReady: Bool) {
         let (applier, header) = (core.applier, core.header)
         self.init(
             header: header, cluster: applier.cluster, leader: core.leader, committedIndex: core.committedIndex,

@@ -126,8 +126,3 @@ final class ConditionLog {
         return fields
     }
 }
-
-extension MemberLoop.Orders {
-    /// Whether the leader was forgotten in this turn because its process has ended.
-    var leaderEnded: Bool { notes.contains { if case .leaderEnded = $0 { true } else { false } } }
-}

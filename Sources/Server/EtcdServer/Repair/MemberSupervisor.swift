@@ -150,9 +150,12 @@ final class MemberRun: Sendable {
     let ready = ReadySignal()
     /// The member is to stop, or is damaged.
     let interrupted = ReadySignal()
-    let handedOver = ReadySignal()
+    /// A stop hands leadership over before its clients go, and after.
+    let handedOver = (first: ReadySignal(), last: ReadySignal())
     private let state = Mutex<(damage: DatabaseDamage?, servesClients: Bool)>((nil, true))
+    private let hasLoopEnded = Atomic(false)
 
+    var isLost: Bool { hasLoopEnded.load(ordering: .acquiring) }
     var damage: DatabaseDamage? { state.withLock { $0.damage } }
     var servesClients: Bool { state.withLock { $0.servesClients } }
 
@@ -168,9 +171,15 @@ final class MemberRun: Sendable {
     }
 
     /// The member's loop has ended, and answers nothing more.
+    func loopEnded() {
+        hasLoopEnded.store(true, ordering: .releasing)
+        handedOver.first.signal()
+        handedOver.last.signal()
+    }
+
     func end(with damage: DatabaseDamage) {
         state.withLock { $0.damage = damage }
-        handedOver.signal()
+        loopEnded()
         interrupt()
     }
 }

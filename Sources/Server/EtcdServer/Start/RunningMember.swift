@@ -243,19 +243,26 @@ final class RunningMember: @unchecked Sendable {
     /// Transfers leadership, stops serving, finishes the calls in flight, and closes the files.
     func stop() async {
         notice.memberStops()
-        threads.member.ask(.prepareToStop { [run] in run.handedOver.signal() })
-        await run.handedOver.wait()
-        await close(within: .milliseconds(parts.loop.core.settings.requestTimeout), isLost: run.damage != nil)
+        let limit = TimeAmount.milliseconds(parts.loop.core.settings.requestTimeout)
+        await handOver(run.handedOver.first)
+        try? await clients.shutdown(limit: limit)
+        await handOver(run.handedOver.last)
+        await close(within: limit, isLost: run.isLost)
+    }
+
+    private func handOver(_ done: ReadySignal) async {
+        threads.member.ask(.prepareToStop { done.signal() })
+        await done.wait()
     }
 
     /// Takes down what is left of a member that cannot go on. What it has not committed stays in the log.
     func abandon() async {
         notice.memberStops()
+        try? await clients.shutdown()
         await close(within: .zero, isLost: true)
     }
 
     private func close(within limit: TimeAmount, isLost: Bool) async {
-        try? await clients.shutdown(limit: limit)
         ListeningSocket.removeFiles(of: configuration)
         await backup?.stop(flushes: !isLost)
         certificates.stop()

@@ -36,6 +36,7 @@ final class MemberEnd: Sendable {
         (error as? LostLog)?.mark(paths, on: POSIXDisk())
         logger.critical("\(what)", metadata: ["error": .string("\(error)")])
         ended("\(what): \(error)")
+        run.loopEnded()
     }
 
     /// Exits the process without running exit handlers: other threads still use what those would tear down.

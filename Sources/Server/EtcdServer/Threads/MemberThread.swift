@@ -23,8 +23,7 @@ final class MemberThread: @unchecked Sendable {
         case loop(MemberLoop.Event)
         /// Raft's messages from another member.
         case received(ReceivedMessages)
-        /// These two are large, and every event would be as large without a box.
-        indirect case request(MemberRequest)
+        /// It is large, and every event would be as large without a box.
         indirect case errandDone(ticket: UInt64, Errand.Outcome)
         case stop
         /// Stop without finishing anything: another thread of the member cannot continue.
@@ -34,7 +33,7 @@ final class MemberThread: @unchecked Sendable {
             switch self {
             case .received: true
             case .loop(let event): event.isForStandIn
-            case .request, .errandDone, .stop, .abandon: false
+            case .errandDone, .stop, .abandon: false
             }
         }
     }
@@ -151,6 +150,11 @@ final class MemberThread: @unchecked Sendable {
             let core = parts.loop.core
             carryOut(dispatch, leader: core.leader)
             for errand in dispatch.errands { start(errand, by: parts.errands) }
+            parts.status.term.store(core.term, ordering: .relaxed)
+            parts.status.committedIndex.store(core.committedIndex, ordering: .relaxed)
+            parts.leaders.note(hasLeader: core.leader != 0, leaderEnded: dispatch.leaderEnded, now: parts.loop.now)
+            noteLeader(core.leader)
+            for reply in dispatch.replies { reply() }
             guard !dispatch.renewals.isEmpty else { return }
             let header = ResponseHeader(
                 clusterID: parts.status.clusterID, memberID: parts.status.memberID,
@@ -169,12 +173,12 @@ final class MemberThread: @unchecked Sendable {
             storeV2?.countReceived(received.messages)
             received.taken()
             return .messages(received.messages)
-        case .request, .errandDone, .stop, .abandon: return nil
+        case .errandDone, .stop, .abandon: return nil
         }
     }
 
     /// Hands `request` to the loop. Its reply is called within a turn, so it must not wait for anything.
-    func ask(_ request: MemberRequest) { mailbox.send(.request(request)) }
+    func ask(_ request: MemberRequest) { mailbox.send(.loop(.request(request))) }
 
     /// Starts the thread.
     func start(_ parts: sending Parts) -> ServiceThread {
@@ -245,11 +249,10 @@ final class MemberThread: @unchecked Sendable {
 
     private func handle(_ event: Event) -> Bool {
         switch event {
-        case .loop, .received: if let event = raftEvent(event) { loop.take(event) }
-        case .request(let request):
+        case .loop, .received:
             // The metrics agree with the sizes that a client was told.
-            if case .overview = request { noteSize() }
-            loop.take(request: request)
+            if case .loop(.request(.overview)) = event { noteSize() }
+            if let event = raftEvent(event) { loop.take(event) }
         case .errandDone(let ticket, let outcome): loop.finishErrand(ticket, outcome)
         case .stop: return false
         case .abandon:
@@ -363,7 +366,7 @@ final class MemberThread: @unchecked Sendable {
         if orders.hasTicked || orders.applied.leaderChanged {
             running.leaders.note(hasLeader: core.leader != 0, leaderEnded: orders.leaderEnded, now: loop.now)
         }
-        if orders.applied.leaderChanged { noteLeader() }
+        if orders.applied.leaderChanged { noteLeader(core.leader) }
     }
 
     private var peerClocks: [PeerClock] {
@@ -378,8 +381,7 @@ final class MemberThread: @unchecked Sendable {
         return usage.ru_majflt + usage.ru_inblock
     }
 
-    private func noteLeader() {
-        let leader = core.leader
+    private func noteLeader(_ leader: UInt64) {
         guard running.status.leader.exchange(leader, ordering: .relaxed) != leader, leader != 0 else { return }
         running.status.leaderChanges.add(1, ordering: .relaxed)
     }
