@@ -3,7 +3,7 @@ import Synchronization
 
 /// Address space for a file's largest size, of which only what was written takes memory. It reads as zeros elsewhere.
 final class MemoryRegion: FileMapping, @unchecked Sendable {
-    private static let pageSize = 4096
+    private static let pageSize = Int(getpagesize())
     /// Up to this many bytes are cleared by writing zeros. More go back to the kernel, so that holes take no memory.
     private static let smallBytes = 1 << 20
     /// About as many as the simulator's disks give up at the end of a few runs.
