@@ -122,7 +122,7 @@ def test_a_member_that_waits_within_an_entry_does_all_that_needs_no_store(cold):
     before = other.put("settled").header.revision
     with ThreadPoolExecutor(1) as threads:
         operations = [{"request_put": {"key": b"settled"}}, {"request_range": prefix("other")}]
-        slow = threads.submit(member.client.call, "KV.Txn", success=operations, timeout=120)
+        threads.submit(member.client.call, "KV.Txn", success=operations, timeout=120)
         try:
             wait_until(lambda: other.ask("Maintenance.Status").header.revision > before, "the entry to be committed")
             wait_until(lambda: disk.reads > 5, "its reads")
@@ -133,9 +133,34 @@ def test_a_member_that_waits_within_an_entry_does_all_that_needs_no_store(cold):
             other.put("under the waiting leader")
             member.ask("Maintenance.MoveLeader", targetID=others)
             status = member.ask("Maintenance.Status")
-            assert (status.leader, status.header.revision, slow.done()) == (others, before, False)
+            assert (status.leader, status.header.revision) == (others, before)
+            # A write goes to the log at once and times out. Held back, it would overwrite later ones.
+            assert "request timed out" in str(member.client.call("KV.Put", key=b"meanwhile", value=b"1", timeout=30))
+            assert other.get("meanwhile") == "1"
         finally:
             disk.slow_down(0, 0)
+
+
+@pytest.mark.parametrize("reader", ["get", "list", "watcher"])
+def test_no_event_loop_waits_for_the_first_read_of_the_disk(cold, reader):
+    cluster, disk = cold
+    member, other, _ = cluster.members
+    disk.slow_down(0, 0)
+    member.put("settled")
+    with contextlib.closing(member.client.watch()) as stream, ThreadPoolExecutor(1) as threads:
+        stream.created(key=b"other/1999", prev_kv=True)
+        slow_reads.uncache(member.process.pid, member.data_dir / "member/snap/db")
+        disk.slow_down(2 * FIRST_READ, 0)
+        if reader == "watcher":
+            other.put("other/1999", VALUE.decode())
+            read = threads.submit(lambda: stream.events(1)[0].prev_kv)
+        else:
+            read = threads.submit(lambda: member.ask("KV.Range", key=b"page/7", range_end=b"page/8" * (reader == "list")).kvs[0])
+        wait_until(lambda: disk.reads, "a read of the disk")
+        for _ in range(20):
+            member.ask("Maintenance.Status")
+        assert not read.done()
+        assert read.result().value == VALUE
 
 
 def test_watchers_that_wait_for_previous_values_hold_up_no_list(cold):

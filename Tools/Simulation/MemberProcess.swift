@@ -290,7 +290,7 @@ final class MemberProcess {
         wake(at: max(simulator.now + 1, (next - machine.clockOffset) * 1_000))
     }
 
-    private func noteTaken(_ batch: MemberLoop.Proposals) {
+    func noteTaken(_ batch: MemberLoop.Proposals) {
         for proposal in batch.proposals where proposal.kind != .compaction { calls[proposal.ticket]?.takenAt = now }
     }
 
@@ -321,6 +321,7 @@ final class MemberProcess {
         for snapshot in dispatch.recorded { order(.record(snapshot)) }
         for errand in dispatch.errands { start(errand) }
         for renewal in dispatch.renewals { answer(renewal) }
+        deliver(dispatch.answers)
         for reply in dispatch.replies where isAlive { reply() }
     }
 
@@ -332,13 +333,7 @@ final class MemberProcess {
         if !orders.applied.membership.isEmpty, !world.settings.hasOperator { world.observer.checkMembers(of: self) }
         for work in orders.backendWork { order(work) }
         if orders.applied.restored { followRestoration() }
-        for answer in orders.answers.byOrigin.joined() {
-            guard let call = calls.removeValue(forKey: answer.ticket) else { continue }
-            let waited = now - (call.takenAt ?? now)
-            if !world.settings.hasOperator { world.answers.answered(call.id, answer.reply, by: self, after: waited) }
-            judgeWait(of: call.id, answer.reply)
-            call.reply(answer.reply)
-        }
+        deliver(orders.answers)
         if orders.hasTicked { checkWaiting() }
         for (batch, error) in orders.reads { reads.removeValue(forKey: batch.ticket)?(error) }
         for renewal in orders.renewals { answer(renewal) }
@@ -355,6 +350,16 @@ final class MemberProcess {
         // All members are of one version here.
         let servers = orders.asksVersions.map { _ in ClusterVersion.server as ClusterVersion? }
         later(random.delay(around: 2_000)) { [self] in send(.loop(.versions(servers))) }
+    }
+
+    private func deliver(_ answers: MemberLoop.Answers) {
+        for answer in answers.byOrigin.joined() {
+            guard let call = calls.removeValue(forKey: answer.ticket) else { continue }
+            let waited = now - (call.takenAt ?? now)
+            if !world.settings.hasOperator { world.answers.answered(call.id, answer.reply, by: self, after: waited) }
+            judgeWait(of: call.id, answer.reply)
+            call.reply(answer.reply)
+        }
     }
 
     private func answer(_ renewal: RenewalAnswer) {

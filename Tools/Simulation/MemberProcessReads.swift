@@ -13,7 +13,7 @@ extension MemberProcess {
         do throws(EtcdError) { try RequestCheck.check(request) } catch { return reply(.failure(error)) }
         read(isSerializable: request.serializable, reply) { [self] view throws(EtcdError) in
             try permit(request, caller(login))
-            guard world.lasting == nil, random.one(in: Self.largeOneIn) else {
+            guard world.lasting == nil, random.one(in: Self.largeOneIn) || DiskReads(request, on: view) == .many else {
                 return reply(.success(try RangeQuery.run(request, on: view, header: header)))
             }
             prepare(try ReadAnswer(request, on: view, header: header), reply)

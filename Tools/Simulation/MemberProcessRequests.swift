@@ -41,8 +41,8 @@ extension MemberProcess {
     /// Carries out what `orders` say about requests.
     func followRequests(_ orders: MemberLoop.Orders) {
         followAutopilot(orders)
-        // Every second machine reads from its disk all the time.
-        if orders.hasTicked { store.misses.note(reads: machine.number % 2 * Int(now), core, now: now) }
+        // Every second machine reads from its disk all the time, and the others have all cached.
+        if orders.hasTicked, machine.number % 2 == 1 { store.misses.note(reads: Int(now), core, now: now) }
         for case .integrity(.check(let note)) in orders.notes { judge(note) }
         for case .integrity(.compared(.agreed, let revision, let differing)) in orders.notes {
             world.recorder.note(.historyCompared, machine.number, UInt64(revision), UInt64(differing.count))

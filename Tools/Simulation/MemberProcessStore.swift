@@ -29,7 +29,7 @@ extension MemberProcess {
 
     fileprivate func storeUseBegins() {
         guard core.mayUseStore else { return }
-        if !store.late.isEmpty { carryOut(loop.standIn(takeLate(), at: now)) }
+        if !store.late.isEmpty { standIn(for: takeLate()) }
         let simulator = world.simulator
         guard simulator.now < store.readsEndAt else { return }
         // The turn stays on the stack while the world goes on. So its process must not end meanwhile, as it might among faults.
@@ -52,12 +52,17 @@ extension MemberProcess {
         let events = mailbox.compactMap(\.forRaft)
         mailbox.removeAll { $0.forRaft != nil }
         var told: MemberOverview?
-        carryOut(loop.standIn(events + [.request(.overview(Self.reply { told = $0 }))], at: now))
+        standIn(for: events + [.request(.overview(Self.reply { told = $0 }))])
         world.recorder.check(
             told?.header.revision == core.applier.store.publisher.latest().currentRevision,
             "m\(machine.number) does not tell its published status while it waits for its store")
         let halfTick = Int64(machine.configuration.heartbeatMilliseconds) * 500
         wake(at: min(store.blocksUntil, world.simulator.now + halfTick))
+    }
+
+    private func standIn(for events: [MemberLoop.Event]) {
+        for case .proposals(let batch) in events { noteTaken(batch) }
+        carryOut(loop.standIn(events, at: now))
     }
 
     /// Now and then keeps the last of Raft's events for a stand-in within the turn.

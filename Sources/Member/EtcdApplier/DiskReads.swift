@@ -22,10 +22,6 @@ package enum DiskReads: Sendable {
     }
 
     private init(on view: StoreView, _ ask: (inout Count) -> Void) {
-        guard view.isCold else {
-            self = .zero
-            return
-        }
         var count = Count(view: view)
         ask(&count)
         self = count.missing == 0 ? .zero : count.missing <= Self.fewPages ? .few : .many
@@ -53,14 +49,17 @@ package enum DiskReads: Sendable {
         }
 
         private mutating func add(_ key: [UInt8], _ end: [UInt8], at revision: Int64 = 0, limit: Int = .max) {
-            var (missing, left) = (missing, min(limit, unasked))
-            guard left > 0, missing <= DiskReads.fewPages else { return }
-            let (view, most) = (view, left)
-            // A range that the store refuses reads nothing.
-            try? view.scanKeys(from: key, to: end.isEmpty ? key + [0] : end, revision: revision) { pair in
-                if !view.isCached(pair) { missing += 1 }
-                left -= 1
-                return left > 0 && missing <= DiskReads.fewPages
+            let (view, most) = (view, min(limit, unasked))
+            guard most > 0, missing <= DiskReads.fewPages else { return }
+            var (missing, left) = (missing, most)
+            _ = view.isCached(key: key, end: end, revision: revision, limit: most) {
+                // A range that the store refuses reads nothing.
+                try? view.scanKeys(from: key, to: end.isEmpty ? key + [0] : end, revision: revision) { pair in
+                    if !view.isCached(pair) { missing += 1 }
+                    left -= 1
+                    return left > 0 && missing <= DiskReads.fewPages
+                }
+                return missing == self.missing
             }
             (self.missing, unasked) = (missing, unasked - (most - left))
         }

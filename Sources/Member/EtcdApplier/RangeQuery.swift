@@ -20,41 +20,6 @@ package enum RangeQuery {
         try answer(request, on: view, header: header, upTo: most)
     }
 
-    /// The same for a read that was begun while the file did not seem cold, so that nobody has asked for its pages. It is also nil
-    /// if the file turns out to be cold, which the read's own first misses show.
-    package static func runUnlessCold(
-        _ request: RangeRequest, on view: StoreView, header: ResponseHeader, upTo most: Int
-    ) throws(EtcdError) -> [UInt8]? {
-        let source = WarmView(view)
-        let response = try answer(request, on: source, header: header, upTo: most)
-        return source.hasGivenUp ? nil : response
-    }
-
-    private final class WarmView: RangeSource {
-        private let view: StoreView
-        private(set) var hasGivenUp = false
-
-        init(_ view: StoreView) { self.view = view }
-
-        var visibleRevision: Int64 { view.currentRevision }
-        var compactedRevision: Int64 { view.compactedRevision }
-
-        func range(
-            key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int, countOnly: Bool, visit: (RawKeyValue) -> Void
-        ) throws(StoreError) -> (count: Int, revision: Int64) {
-            let count = try view.rangeUnlessCold(
-                key: key, end: end, revision: revision, limit: limit, countOnly: countOnly, visit: visit)
-            if count == nil { hasGivenUp = true }
-            return (count ?? 0, view.currentRevision)
-        }
-
-        func scan(
-            from key: [UInt8], to end: [UInt8], revision: Int64, visit: (RawKeyValue) -> Bool
-        ) throws(StoreError) {
-            try view.scan(from: key, to: end, revision: revision, visit: visit)
-        }
-    }
-
     /// The encoded response, however long.
     static func answer(
         _ request: RangeRequest, on source: some RangeSource, header: ResponseHeader

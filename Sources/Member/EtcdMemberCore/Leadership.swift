@@ -49,11 +49,13 @@ extension MemberCore {
         }
     }
 
-    /// The voter with the longest log, of those that this leader has heard from recently; nil if there is none.
+    /// The voter with the longest log, of those that this leader has heard from recently; nil if there is none. One that stops is
+    /// the last choice.
     var bestFollower: UInt64? {
         let candidates = raft.status.progress.filter { id, progress in
             id != settings.memberID && !progress.isLearner && progress.recentlyActive
         }
-        return candidates.max { ($0.value.match, $0.key) < ($1.value.match, $1.key) }?.key
+        let staying = candidates.filter { !stopping.contains($0.key) }
+        return (staying.isEmpty ? candidates : staying).max { ($0.value.match, $0.key) < ($1.value.match, $1.key) }?.key
     }
 }

@@ -36,7 +36,7 @@ extension MemberCore {
     /// The limit of learners under which `change` ends as it did in the cluster.
     func maximumLearners(for change: ConfigurationChange, _ entry: Entry) -> Int {
         guard change.type == .addLearnerNode else { return settings.maximumLearners }
-        let stored = applier.storedMemberIDs
+        let stored = usingStore { applier.storedMemberIDs }
         // The list of another cluster tells nothing.
         let isOwnList = stored.contains(settings.memberID)
         let isListed = learners.listed.contains(change.nodeID) || isOwnList && stored.contains(change.nodeID)
@@ -49,7 +49,7 @@ extension MemberCore {
     /// Additions of one URL in one second have the same ID, so a listed member may come from a later one. A learner cannot come
     /// from the addition of a voter.
     private func mayBeAddedLater(_ id: UInt64, after index: UInt64) -> Bool {
-        let stored = applier.storedMembers.first { $0.id == id }
+        let stored = usingStore { applier.storedMembers }.first { $0.id == id }
         guard index < log.lastIndex, stored != nil || learners.listed.contains(id) else { return false }
         guard let later = try? log.entries(index + 1..<log.lastIndex + 1, maximumSize: .max) else { return true }
         return later.contains { entry in

@@ -18,7 +18,7 @@ extension MemberCore {
     private func isConnected(to leader: UInt64, since start: Int64) -> Bool {
         func isConnected(_ id: UInt64) -> Bool { peerActiveSince(id).map { $0 < start } ?? false }
         guard leader == settings.memberID else { return isConnected(leader) }
-        let ids = applier.cluster.members.keys
+        let ids = confState.voters
         return ids.count { $0 == settings.memberID || isConnected($0) } > ids.count / 2
     }
 }

@@ -6,9 +6,11 @@ extension BackendView {
     package var isCold: Bool { file.keyBucket.isCold }
 
     /// Whether the change can be read without waiting for the disk.
-    package func isCached(_ change: RevisionKey) -> Bool {
-        guard let fetching = file.keyBucket.fetching else { return true }
-        return change.withBytes { fetching.isCached($0) }
+    package func isCached(_ change: RevisionKey) -> Bool { change.withBytes { file.keyBucket.isCached($0) } }
+
+    /// See ``Residency/isCached(_:ask:)``.
+    package func isCached(read hash: UInt64, ask: () -> Bool) -> Bool {
+        file.keyBucket.residency.isCached(hash, ask: ask)
     }
 
     /// Reads the leaves of `changes` together.

@@ -11,6 +11,7 @@ import Synchronization
 /// (`PageView`). A ``WriteTransaction`` turns the pages that it changes into nodes (`WritableBucket`, `Node`), and its
 /// commit turns the nodes back into pages (`Rebalancing.swift`). `Format.swift` describes the file.
 public final class Database: @unchecked Sendable {
+    package let residency = Residency()
     private let cold = Atomic(false)
     /// Whether the system's cache may lack pages of the file, so that ``LeafFetching`` pays. A hint, which any thread may set.
     package var isCold: Bool {

@@ -23,18 +23,9 @@ package struct LeafFetching {
     }
 
     /// The first page of the leaf where `key` belongs.
-    package func leaf(of key: UnsafeRawBufferPointer) -> UInt64? { descend(to: key) { _ in true } }
-
-    /// Whether `key` can be looked up without waiting for the disk. Asking does not wait for a branch either.
-    package func isCached(_ key: UnsafeRawBufferPointer) -> Bool {
-        descend(to: key, while: isCached(page:)).map(isCached(page:)) ?? true
-    }
-
-    /// The leaf where `key` belongs, or the first branch below the root that `mayRead` refuses.
-    private func descend(to key: UnsafeRawBufferPointer, while mayRead: (UInt64) -> Bool) -> UInt64? {
+    package func leaf(of key: UnsafeRawBufferPointer) -> UInt64? {
         var id = root.id
-        for level in 0..<depth {
-            if level > 0, id < space.pageCount, !mayRead(id) { break }
+        for _ in 0..<depth {
             guard let page = try? space.unverifiedPage(id), !page.isLeaf,
                 let index = try? page.childIndex(for: ByteView(key))
             else { return nil }
@@ -43,28 +34,16 @@ package struct LeafFetching {
         return id < space.pageCount ? id : nil
     }
 
-    /// With the pages that it overflows into.
-    private func isCached(page: UInt64) -> Bool {
-        guard space.mapping.isCached(range(page, space.pageSize)) else { return false }
-        guard let count = try? space.unverifiedPage(page).byteCount, count > space.pageSize else { return true }
-        return space.mapping.isCached(range(page, count))
-    }
-
     /// Begins to read a leaf that has a value of `bytes`, without waiting. Below 16 pages such values come in pairs (`Node.cuts`).
     package func begin(_ leaf: UInt64, withValueOf bytes: Int) {
         let count = bytes < 16 * space.pageSize ? 2 * bytes : bytes
-        space.mapping.willRead(range(leaf, (count / space.pageSize + 1) * space.pageSize))
+        space.mapping.willRead(space.bytes((count / space.pageSize + 1) * space.pageSize, from: leaf))
     }
 
     /// Waits for the leaf's header, and begins to read whatever is missing of the rest.
     package func complete(_ leaf: UInt64) {
         guard let count = try? space.unverifiedPage(leaf).byteCount, count > space.pageSize else { return }
-        space.mapping.willRead(range(leaf, count))
-    }
-
-    private func range(_ leaf: UInt64, _ count: Int) -> Range<Int> {
-        let start = Int(leaf) * space.pageSize
-        return start..<min(start + count, Int(space.pageCount) * space.pageSize)
+        space.mapping.willRead(space.bytes(count, from: leaf))
     }
 }
 

@@ -42,17 +42,15 @@ struct RangeReader {
     }
 
     /// Visits up to `limit` (0: all) key-values of the range in key order and returns how many the whole range has.
-    /// Once `goesOn` returns false, no more are read, and the count means nothing.
     func range(
-        _ range: KeyRange, at requested: Int64, limit: Int, countOnly: Bool, visit: (RawKeyValue) -> Void,
-        while goesOn: () -> Bool = { true }
+        _ range: KeyRange, at requested: Int64, limit: Int, countOnly: Bool, visit: (RawKeyValue) -> Void
     ) throws(StoreError) -> Int {
         let revision = try revision(for: requested)
         if range.end == nil {
             guard let (key, state) = index.entry(of: range.start, at: revision) else { return 0 }
             var place = RevisionPlace()
             if countOnly { return 1 }
-            if state.storedCount > Self.pageBytes, !backend.isCached(state.revisionKey) {
+            if state.storedCount > Self.pageBytes, backend.isCold, !backend.isCached(state.revisionKey) {
                 backend.fetch([(state.revisionKey, state.storedCount)])
             }
             _ = try self.visit(key, state, near: &place) {
@@ -65,7 +63,7 @@ struct RangeReader {
         if countOnly { return index.count(from: range.start, to: range.bound, at: revision) }
         let count = try walk(range, at: revision, limit: limit > 0 ? limit : .max) {
             visit($0)
-            return goesOn()
+            return true
         }
         if limit > 0 && count > limit { return index.count(from: range.start, to: range.bound, at: revision) }
         return count

@@ -1,4 +1,5 @@
 import EtcdBackend
+import EtcdChecksum
 import EtcdWireFormat
 import Synchronization
 
@@ -62,26 +63,6 @@ public final class StoreView: Sendable {
         }
         return (count, currentRevision)
     }
-
-    /// Visits a range and returns its count, or gives up and returns nil if the file ``isCold`` after some of its pairs.
-    package func rangeUnlessCold(
-        key: [UInt8], end: [UInt8]?, revision: Int64, limit: Int, countOnly: Bool, visit: (RawKeyValue) -> Void
-    ) throws(StoreError) -> Int? {
-        var (visited, hasGivenUp) = (0, false)
-        let count = try withRange(key, end) { (range) throws(StoreError) in
-            try reader.range(
-                range, at: revision, limit: limit, countOnly: countOnly, visit: visit,
-                while: {
-                    visited += 1
-                    if visited.isMultiple(of: Self.pairsBetweenChecks), isCold { hasGivenUp = true }
-                    return !hasGivenUp
-                })
-        }
-        return hasGivenUp ? nil : count
-    }
-
-    /// So many reads take a fraction of a second on a slow disk.
-    private static let pairsBetweenChecks = 8
 
     /// Visits the key-values of a range in ascending key order until `visit` returns false, for reading a large range
     /// in chunks.
@@ -247,7 +228,7 @@ public final class StoreView: Sendable {
         HashView(index: index, currentRevision: currentRevision, compactedRevision: compactedRevision)
     }
 
-    /// Whether reads may have to wait for the disk.
+    /// Whether the process has lately read from a disk.
     package var isCold: Bool { backend.isCold }
 
     /// Whether the key-value of `pair` can be read without waiting for the disk.
@@ -260,15 +241,21 @@ public final class StoreView: Sendable {
         backend.isCached(RevisionKey(main: revision.main, sub: revision.sub))
     }
 
+    /// The result of `ask` about the first `limit` pairs of a range, unless they were lately found cached.
+    package func isCached(key: [UInt8], end: [UInt8], revision: Int64, limit: Int, ask: () -> Bool) -> Bool {
+        let numbers = withUnsafeBytes(of: (revision, limit)) { CRC32C.update(0, $0) }
+        return backend.isCached(
+            read: UInt64(CRC32C.update(numbers, key)) << 32 | UInt64(CRC32C.update(0, end)), ask: ask)
+    }
+
     /// The length of the key-value that `key` has at `revision`, if reading it would wait for the disk.
     package func coldCount(of key: [UInt8], at revision: Int64) -> Int? {
-        guard isCold, let state = state(of: key, at: revision), !backend.isCached(state.revisionKey) else { return nil }
+        guard let state = state(of: key, at: revision), !backend.isCached(state.revisionKey) else { return nil }
         return state.storedCount
     }
 
     /// Whether the changes from `revision` on seem to be cached, by samples that lie the closer the nearer they are to it.
     package func isHistoryCached(from revision: Int64) -> Bool {
-        guard isCold else { return true }
         let first = max(0, revision)
         return sequence(first: max(0, currentRevision - first)) { $0 > 0 ? $0 / 2 : nil }
             .allSatisfy { backend.isCached(RevisionKey(main: first + $0, sub: 0)) }

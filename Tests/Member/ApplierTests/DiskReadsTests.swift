@@ -20,9 +20,17 @@ import Testing
             _ = store.put(key: key, value: [UInt8](repeating: 1, count: 1_000), lease: 0)
             _ = store.end()
         }
-        try store.backend.commitNow()
+        store.backend.database.residency.beginPeriod()
+        // Until the root lies on a cached page.
+        for size in 0..<20 {
+            store.begin()
+            _ = store.put(key: [1], value: [UInt8](repeating: 1, count: 40 * size), lease: 0)
+            _ = store.end()
+            try store.backend.commitNow()
+            let view = store.publish()
+            if Self.keys.contains(where: { view.coldCount(of: $0, at: .max) == nil }) { break }
+        }
         view = store.publish()
-        store.backend.database.isCold = true
     }
 
     private func judge(_ text: String) -> DiskReads {
@@ -54,6 +62,7 @@ import Testing
 
     @Test(arguments: [1, 5_000, 100_000, 1 << 20], [false, true])
     func anUncachedListIsWrittenInSmallSteps(limit: Int, isSorted: Bool) throws {
+        store.backend.database.isCold = true
         var request = RangeRequest(key: [0], rangeEnd: [0])
         if isSorted { request.sortOrder = .descend }
         func prepared() throws -> ReadAnswer {
@@ -77,28 +86,10 @@ import Testing
         #expect(written == whole)
     }
 
-    @Test(arguments: [false, true]) func aListGivesUpOnceTheFileIsCold(isSorted: Bool) throws {
-        var request = RangeRequest(key: [0], rangeEnd: [0])
-        request.limit = 100
-        if isSorted { request.sortOrder = .descend }
-        let cold = try RangeQuery.runUnlessCold(request, on: view, header: ResponseHeader(), upTo: .max)
-        #expect(cold == nil)
-
-        store.backend.database.isCold = false
-        let warm = try RangeQuery.runUnlessCold(request, on: view, header: ResponseHeader(), upTo: .max)
-        let whole: [UInt8] = try RangeQuery.run(request, on: view, header: ResponseHeader())
-        #expect(warm == whole)
-
-        var visited = 0
-        let count = try view.rangeUnlessCold(key: [0], end: [0], revision: 0, limit: 0, countOnly: false) { _ in
-            visited += 1
-            if visited == 20 { store.backend.database.isCold = true }
-        }
-        #expect(count == nil && visited == 24)
-    }
-
-    @Test func nothingIsAskedWhileTheProcessReadsNoDisk() {
-        store.backend.database.isCold = false
-        #expect(judge("get k end=0") == .zero)
+    @Test func onlyWhatIsCachedIsRememberedAndOnlyForAPeriod() {
+        let residency = store.backend.database.residency
+        #expect([false, true, false].map { told in residency.isCached(.max) { told } } == [false, true, true])
+        residency.beginPeriod()
+        #expect(!residency.isCached(.max) { false })
     }
 }

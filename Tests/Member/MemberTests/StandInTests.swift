@@ -114,6 +114,21 @@ import Testing
         }
     }
 
+    @Test func aPeersRenewalIsSentOnOnceAnotherLeads() throws {
+        let trio = try Trio(seed: 1)
+        let leader = try trio.elect()
+        try block(leader, of: trio) {
+            let told = Mutex("")
+            let request = MemberRequest.leasesForPeer([LeaseQuestion(.renewal, 7)]) { answers in
+                told.withLock { $0 = "\(answers[0])" }
+            }
+            #expect(leader.loop.standIn([.request(request)], at: leader.now).replies.isEmpty)
+            leader.core.raft.transferLeadership(to: try #require(leader.core.successor))
+            try tick(trio, blocked: leader)
+            #expect(told.withLock { $0 } == "notPrimary")
+        }
+    }
+
     /// "eva" may write no key. The last column is nil where the lease is renewed.
     @Test(
         arguments: [

@@ -159,7 +159,8 @@ struct LeaseRenewals {
         }
         guard !renewals.isEmpty else { return }
         let (core, now, arrival) = (context.core, context.now, clock.heard)
-        let (lessor, isConfirmed) = (core.applier.lessor, rounds.confirm(core, now: now))
+        // A stand-in cannot ask the lessor, so all wait for the next turn or the next leader.
+        let (lessor, isConfirmed) = (core.applier.lessor, !context.isStandingIn && rounds.confirm(core, now: now))
         core.leaseChanges.update(core.raft, applied: core.appliedIndex)
         var doubtful: [Renewal] = []
         var certain: [Renewal] = []

@@ -1,4 +1,4 @@
-/// Decides when reads of the store ask first whether their pages are cached. That costs system calls, so it is done only while the
+/// Decides when long reads of the store ask for their pages ahead of their use. That costs system calls, so it is done only while the
 /// process reads from a disk at all.
 package struct CacheMisses {
     /// How long the last read counts, in milliseconds: far longer than the pauses between the pages of a list.
@@ -13,5 +13,6 @@ package struct CacheMisses {
     package mutating func note(reads count: Int, _ core: MemberCore, now: Int64) {
         if exchange(&reads, with: count) != count { coldUntil = now + Self.memory }
         core.applier.backend.database.isCold = now < coldUntil
+        core.applier.backend.database.residency.beginPeriod()
     }
 }

@@ -35,6 +35,7 @@ extension MemberLoop {
         /// Snapshots whose files are on disk, and of which the log is to have a record.
         package var recorded: [Snapshot] = []
         /// Only a stand-in has the rest, which is as in ``Orders``.
+        package var answers = Answers()
         package var errands: [Errand] = []
         package var renewals: [RenewalAnswer] = []
         package var replies: [() -> Void] = []

@@ -254,7 +254,7 @@ package final class MemberLoop {
         waitingRequests + waitingOutsideQueue < pace.maximumWaiting ? nil : .tooManyRequests
     }
 
-    private var waitingOutsideQueue: Int { requestsElsewhere + logged.count + storeV2.count }
+    var waitingOutsideQueue: Int { requestsElsewhere + logged.count + storeV2.count }
 
     /// To be called when the core was asked for something outside a turn.
     package func asksForTurn() { wantsTurn = true }

@@ -13,9 +13,9 @@ extension MemberLoop.Event {
     /// Whether a stand-in takes it.
     package var isForStandIn: Bool {
         switch self {
-        case .messages, .appended, .unreachable, .gone, .connected, .renewals, .leasesAnswered: true
+        case .messages, .appended, .unreachable, .gone, .connected, .proposals, .renewals, .leasesAnswered: true
         case .request(let request): request.isForStandIn
-        case .proposals, .reads, .committed, .restored, .snapshotSaved, .defragmented, .databaseRemoved,
+        case .reads, .committed, .restored, .snapshotSaved, .defragmented, .databaseRemoved,
             .snapshotReported, .versions, .removedByPeers, .decided, .snapshotCompared:
             false
         }
@@ -26,9 +26,9 @@ extension MemberRequest {
     /// Those that etcd serves while an entry is being applied, since they need only Raft, the leases or what was last applied.
     fileprivate var isForStandIn: Bool {
         switch self {
-        case .overview, .raftStatus, .moveLeader, .prepareToStop, .timeToLive, .leases: true
+        case .overview, .raftStatus, .moveLeader, .prepareToStop, .timeToLive, .leases, .leasesForPeer: true
         case .database, .defragment, .condition, .backup, .changeMembers, .changeMembersAnonymously, .downgrade,
-            .checkAttaching, .leasesForPeer, .promoteForPeer, .reportHistory, .offerStore, .readStoreV2,
+            .checkAttaching, .promoteForPeer, .reportHistory, .offerStore, .readStoreV2,
             .proposeStoreV2,
             .watchStoreV2, .endWatchStoreV2, .statisticsOfStoreV2, .diskFailed:
             false
@@ -49,7 +49,7 @@ extension MemberCore {
 
 extension MemberLoop {
     /// Raft's part of a turn, while a whole one waits for the file (``StoreUse``) or between two: heartbeats, elections, appends and
-    /// forwarded proposals go on however slow the store is, and so do the requests that do not need it. What is
+    /// proposals go on however slow the store is, and so do the requests that do not need it. What is
     /// committed meanwhile is applied by the next whole turn.
     package func standIn(_ events: [Event], at now: Int64, stamp: Int64 = 0) -> Dispatch {
         wakeRaft(at: now, stamp: stamp)
@@ -61,8 +61,14 @@ extension MemberLoop {
             invariant(event.isForStandIn, "a stand-in was given an event for the state machine")
             take(event)
         }
-        if timers.takeTick(now: now) { tickRaft() }
-        requests.limitUncommitted(now: now, pace: pace)
+        var answers = Answers()
+        requests.admit(
+            core, now: now, stamp: stamp, elsewhere: waitingOutsideQueue, pace: pace, settled: core.lastOverview,
+            &answers)
+        if timers.takeTick(now: now) {
+            tickRaft()
+            pending.timedOutRequests += requests.expire(core, now: now, &answers)
+        }
         core.finishHandovers(now: now)
         run { membership.follow(handovers: exchange(&core.output.handovers, with: []), &$0) }
         noteTerm()
@@ -83,6 +89,7 @@ extension MemberLoop {
         dispatch.errands = Array(pending.errands[orderedErrands...])
         pending.errands.removeLast(dispatch.errands.count)
         dispatch.renewals = exchange(&pending.renewals, with: [])
+        dispatch.answers = answers
         dispatch.replies = exchange(&pending.replies, with: [])
         dispatch.leaderEnded = pending.notes[noted...].contains(where: \.isLeaderEnded)
         return dispatch

@@ -31,8 +31,8 @@ struct RequestQueue {
     /// Requests that the quota refuses. They are answered once the cluster-wide NOSPACE alarm is raised: a client that
     /// asks for the alarms after its refusal finds it, as it does with etcd.
     private var refusedForSpace: [Waiter] = []
-    /// The term of the last admission.
-    private var term: UInt64 = 0
+    /// The term in which the alarm for those was last seen to; nil if a stand-in has left that to the next turn.
+    private var alarmTerm: UInt64?
 
     /// What is in flight, in the order of its numbers. A leader's flight lands when the `index` of its last entry is committed.
     /// A follower's lands when the leader is known to have got it or a later one: only the link is its to keep short, and the
@@ -99,15 +99,18 @@ struct RequestQueue {
         return true
     }
 
-    /// Accepts or refuses the requests that have arrived. `elsewhere` counts requests that wait outside this queue.
+    /// Accepts or refuses the requests that have arrived. `elsewhere` counts requests that wait outside this queue. A stand-in
+    /// goes by what is `settled`, and leaves the state machine alone.
     mutating func admit(
         _ core: MemberCore, now: Int64, stamp: Int64, elsewhere: Int, pace: MemberLoop.Pace,
-        _ answers: inout MemberLoop.Answers
+        settled: MemberOverview? = nil, _ answers: inout MemberLoop.Answers
     ) {
-        if exchange(&term, with: core.term) != core.term, !refusedForSpace.isEmpty {
-            core.proposeSpaceAlarmAgain(now: now)
+        if settled == nil {
+            if exchange(&alarmTerm, with: core.term) != core.term, !refusedForSpace.isEmpty {
+                core.proposeSpaceAlarmAgain(now: now)
+            }
+            queue.limits.uncommitted.bytes = core.applier.backend.pendingBytes
         }
-        queue.limits.uncommitted.bytes = core.applier.backend.pendingBytes
         limitUncommitted(now: now, pace: pace)
         guard !backlog.isEmpty else { return }
         // Those that have waited come first.
@@ -121,7 +124,9 @@ struct RequestQueue {
                     arrival: batch.arrival, proposed: stamp)
                 if count + elsewhere >= pace.maximumWaiting {
                     waiter.answer(.failure(.tooManyRequests), &answers)
-                } else if proposal.cost > 0 && !core.hasSpace(for: proposal.cost, now: now) {
+                } else if proposal.cost > 0
+                    && !hasSpace(for: proposal.cost, core, settledSize: settled?.fileSize, now: now)
+                {
                     refusedForSpace.append(waiter)
                 } else {
                     proposed[proposal.id] = waiter
@@ -135,9 +140,16 @@ struct RequestQueue {
         backlog.removeAll()
     }
 
+    private mutating func hasSpace(for cost: Int, _ core: MemberCore, settledSize: Int?, now: Int64) -> Bool {
+        guard let settledSize else { return core.hasSpace(for: cost, now: now) }
+        if core.quota.fits(cost: cost, size: settledSize) { return true }
+        alarmTerm = nil
+        return false
+    }
+
     /// Large entries wait while the backend has too much to commit. A slow commit costs memory before it costs timeouts, and the
     /// other entries have room beyond what the large ones can fill.
-    mutating func limitUncommitted(now: Int64, pace: MemberLoop.Pace) {
+    private mutating func limitUncommitted(now: Int64, pace: MemberLoop.Pace) {
         let bytes = queue.limits.uncommitted.bytes
         backendFullSince = bytes + queue.unapplied < pace.uncommittedBytes ? nil : backendFullSince ?? now
         let isSlow = now - (backendFullSince ?? now) >= pace.longestHold

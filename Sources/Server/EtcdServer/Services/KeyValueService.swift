@@ -110,15 +110,13 @@ final class KeyValueService: Sendable {
             } refused: {
                 reads.noteRefusedRange(arrival: arrival)
             }
-            let wasCold = view.isCold
-            var diskReads = DiskReads(request, on: view)
+            let diskReads = DiskReads(request, on: view)
             if diskReads == .zero, isSmall(request, view), hasRoom(call, view, for: { $0.of(request) }),
-                let response = try run(request, on: view, header, arrival, wasCold: wasCold)
+                let response = try run(request, on: view, header, arrival)
             {
                 try authority.confirm(checked)
                 return call.respond(response)
             }
-            if !wasCold { diskReads = DiskReads(request, on: view) }
             large.answer(
                 call, diskReads, confirming: { [authority] () throws(EtcdError) in try authority.confirm(checked) },
                 observing: { [reads] in reads.noteRange(request, arrival: arrival, $0) }
@@ -150,15 +148,12 @@ final class KeyValueService: Sendable {
         }
     }
 
-    /// The whole response, or nil when it is large, or a list that has found the file cold after all.
+    /// The whole response, or nil when it is large.
     private func run(
-        _ request: RangeRequest, on view: StoreView, _ header: ResponseHeader, _ arrival: Int64, wasCold: Bool
+        _ request: RangeRequest, on view: StoreView, _ header: ResponseHeader, _ arrival: Int64
     ) throws(EtcdError) -> [UInt8]? {
         try reads.range(request, arrival: arrival) { () throws(EtcdError) in
-            if wasCold || request.rangeEnd.isEmpty {
-                return try RangeQuery.run(request, on: view, header: header, upTo: LargeReads.chunkBytes)
-            }
-            return try RangeQuery.runUnlessCold(request, on: view, header: header, upTo: LargeReads.chunkBytes)
+            try RangeQuery.run(request, on: view, header: header, upTo: LargeReads.chunkBytes)
         }
     }
 

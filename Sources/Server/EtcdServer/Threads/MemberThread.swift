@@ -154,6 +154,9 @@ final class MemberThread: @unchecked Sendable {
             parts.status.committedIndex.store(core.committedIndex, ordering: .relaxed)
             parts.leaders.note(hasLeader: core.leader != 0, leaderEnded: dispatch.leaderEnded, now: parts.loop.now)
             noteLeader(core.leader)
+            for (origin, batch) in dispatch.answers.byOrigin.enumerated() where !batch.isEmpty {
+                parts.batchers[origin].deliver(batch, durable: now, applied: now, visiting: nil)
+            }
             for reply in dispatch.replies { reply() }
             guard !dispatch.renewals.isEmpty else { return }
             let header = ResponseHeader(
