@@ -2,6 +2,7 @@
 
 import contextlib
 import random
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -146,6 +147,8 @@ def test_no_event_loop_waits_for_the_first_read_of_the_disk(cold, reader):
     cluster, disk = cold
     member, other, _ = cluster.members
     disk.slow_down(0, 0)
+    # The member remembers for a heartbeat interval what it has found cached, and nothing shows when that is over.
+    time.sleep(0.5)
     member.put("settled")
     with contextlib.closing(member.client.watch()) as stream, ThreadPoolExecutor(1) as threads:
         stream.created(key=b"other/1999", prev_kv=True)
