@@ -42,7 +42,10 @@ extension MemberProcess {
     func followRequests(_ orders: MemberLoop.Orders) {
         followAutopilot(orders)
         // Every second machine reads from its disk all the time, and the others have all cached.
-        if orders.hasTicked, machine.number % 2 == 1 { store.misses.note(reads: Int(now), core, now: now) }
+        if orders.hasTicked, machine.number % 2 == 1 {
+            store.misses.note(reads: Int(now), core, now: now)
+            core.applier.store.publisher.latest().forgetWhatIsCached()
+        }
         for case .integrity(.check(let note)) in orders.notes { judge(note) }
         for case .integrity(.compared(.agreed, let revision, let differing)) in orders.notes {
             world.recorder.note(.historyCompared, machine.number, UInt64(revision), UInt64(differing.count))

@@ -61,8 +61,8 @@ package final class Applier {
     /// If false, only puts and updates that need nothing from the backend's file are applied. Any other entry stays
     /// ``Progress/unfinished`` and changes nothing.
     package var mayReadFile = true
-    /// If false, the same holds for a request that may read several pairs.
-    package var mayReadSeveral = true
+    /// If false, the same holds for a request whose reads are not known to be cached.
+    package var mayWaitForDisk = true
     /// Whether the request that is being applied gets a response.
     var answers = true
 
@@ -290,13 +290,13 @@ package final class Applier {
         case .put: return try put(request.request).map { .message($0) }
         case .deleteRange:
             let deletion = try decode { () throws(WireError) in try DeleteRangeRequest(decoding: request.request) }
-            guard mayReadSeveral || deletion.reads != .several else { return nil }
+            guard mayWaitForDisk || deletion.reads.areCached(in: store) else { return nil }
             return try step(DeleteRangeSteps(deletion), &budget)
         case .txn:
             if let response = update(request.request) { return .message(response) }
             guard mayReadFile else { return nil }
             let txn = try transaction(request.request)
-            guard mayReadSeveral || txn.reads != .several else { return nil }
+            guard mayWaitForDisk || txn.reads.areCached(in: store) else { return nil }
             if alarms.isOutOfSpace && RequestCost.appliedTxn(txn, seriesRules) > 0 { throw .noSpace }
             return try step(TxnSteps(txn), &budget)
         case .range:

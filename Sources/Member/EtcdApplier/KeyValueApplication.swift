@@ -10,6 +10,7 @@ extension Applier {
         let view = try decode { () throws(WireError) in try PutRequestView(bytes) }
         guard mayWrite(view) else { return nil }
         guard view.isPlain else {
+            guard mayWaitForDisk || store.isCached(view.key) else { return nil }
             return try put(try decode { () throws(WireError) in try PutRequest(decoding: bytes) })
         }
         if alarms.isOutOfSpace { throw .noSpace }

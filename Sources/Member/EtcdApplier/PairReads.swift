@@ -1,10 +1,20 @@
 import EtcdAPI
+import EtcdMVCC
 
 /// Which pairs a request may read from the file.
 enum PairReads: Equatable {
     case none
     case one(key: [UInt8])
     case several
+
+    /// Asking about several would cost more than the turn that it saves.
+    func areCached(in store: Store) -> Bool {
+        switch self {
+        case .none: true
+        case .one(let key): key.withUnsafeBytes(store.isCached)
+        case .several: false
+        }
+    }
 
     fileprivate init(_ key: [UInt8], to end: [UInt8]) { self = end.isEmpty ? .one(key: key) : .several }
 

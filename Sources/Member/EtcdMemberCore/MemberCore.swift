@@ -268,7 +268,7 @@ package final class MemberCore {
         if start.isOnlyVoter, appliedIndex < start.commit, [.append, .heartbeat, .snapshot].contains(message.type) {
             return
         }
-        if isOnlyVoter, history.ignores(message, members: applier.cluster) { return }
+        if isOnlyVoter, history.ignores(message, members: lastOverview?.cluster ?? applier.cluster) { return }
         guard history.follows(message) else { return }
         if message.type == .append, let refusal = refusal(ofAppend: message) { return output.refusal = refusal }
         if message.type == .append, message.term >= term { announcedCommit = message.commit }
@@ -377,7 +377,7 @@ package final class MemberCore {
             tellStateMachine()
             applyCommitted(now: now, &budget)
         } while raft.hasReady
-        applier.mayReadSeveral = true
+        applier.mayWaitForDisk = true
         if let damage = raft.damage { output.refusal = StartError("\(LostLog(damage, in: log))") }
         _ = applier.lessor.plan(limit: max(0, budget))
         if applier.isOutOfSpace { quota.raised() }
@@ -455,16 +455,13 @@ package final class MemberCore {
 
     private func releaseHeld(now: Int64) {
         guard !held.isEmpty else { return }
-        if tryPropose(held.map(\.data)) {
-            held.removeAll()
-            return
-        }
         held.removeAll { request in
             guard now >= request.deadline else { return false }
             let error = timeoutError(ofRequestFrom: request.deadline - settings.requestTimeout)
             output.outcomes.append(Applier.Outcome(requestID: request.id, reply: .failure(error)))
             return true
         }
+        if !held.isEmpty, tryPropose(held.map(\.data)) { held.removeAll() }
     }
 
     private func askForReads(now: Int64) {
@@ -565,11 +562,12 @@ package final class MemberCore {
     private func applyCommitted(now: Int64, _ budget: inout Int) {
         guard budget > 0, committed.first != nil, applier.obstacle == nil else { return }
         applier.beginObserving()
+        // Responses and events leave when the turn ends, and should not wait for the reads of a later entry.
+        if reads.hasReady(applied: appliedIndex) { applier.mayWaitForDisk = false }
         while budget > 0, !waitsForCompaction, let entry = committed.first,
             apply(misreading?(entry) ?? entry, now: now, &budget)
         {
-            // Responses and events leave when the turn ends, and should not wait for the reads of a later entry.
-            applier.mayReadSeveral = false
+            applier.mayWaitForDisk = false
             applyAllowance?.bytes -= entry.data.count
             brake.applied(bytes: entry.data.count)
             let responses = committed.removeFirst()

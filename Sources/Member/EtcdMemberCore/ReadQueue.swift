@@ -90,6 +90,8 @@ struct ReadQueue {
         return rounds.removeFirst().tokens
     }
 
+    func hasReady(applied: UInt64) -> Bool { confirmed.first.map { $0.index <= applied } ?? false }
+
     /// The reads whose entries are applied.
     mutating func takeReady(applied: UInt64) -> [UInt64] {
         var tokens: [UInt64] = []

@@ -13,6 +13,8 @@ extension BackendView {
         file.keyBucket.residency.isCached(hash, ask: ask)
     }
 
+    package func forgetWhatIsCached() { file.keyBucket.residency.beginPeriod() }
+
     /// Reads the leaves of `changes` together.
     package func fetch(_ changes: [(key: RevisionKey, bytes: Int)]) { file.keyBucket.fetching?.fetch(changes) }
 }

@@ -270,6 +270,11 @@ public final class Store {
         return KeyRevisions(createRevision: state.created, modRevision: state.main, version: state.version)
     }
 
+    /// Whether `key` can be read now without waiting for the disk.
+    package func isCached(_ key: UnsafeRawBufferPointer) -> Bool {
+        index.reader.state(of: key, at: .max).map { backend.view().isCached($0.revisionKey) } ?? true
+    }
+
     /// Whether `key` is attached to a lease now, which the index knows.
     package func isLeased(_ key: UnsafeRawBufferPointer) -> Bool {
         index.reader.state(of: key, at: .max)?.isLeased ?? false

@@ -243,10 +243,13 @@ public final class StoreView: Sendable {
 
     /// The result of `ask` about the first `limit` pairs of a range, unless they were lately found cached.
     package func isCached(key: [UInt8], end: [UInt8], revision: Int64, limit: Int, ask: () -> Bool) -> Bool {
-        let numbers = withUnsafeBytes(of: (revision, limit)) { CRC32C.update(0, $0) }
+        let numbers = withUnsafeBytes(of: (revision > 0 ? revision : currentRevision, limit)) { CRC32C.update(0, $0) }
         return backend.isCached(
             read: UInt64(CRC32C.update(numbers, key)) << 32 | UInt64(CRC32C.update(0, end)), ask: ask)
     }
+
+    /// See ``Residency/beginPeriod()``.
+    package func forgetWhatIsCached() { backend.forgetWhatIsCached() }
 
     /// The length of the key-value that `key` has at `revision`, if reading it would wait for the disk.
     package func coldCount(of key: [UInt8], at revision: Int64) -> Int? {

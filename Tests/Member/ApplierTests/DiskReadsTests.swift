@@ -51,6 +51,26 @@ import Testing
         #expect(judge("get x end=0") == .zero)
     }
 
+    @Test func theHeadOfAQueueIsJudgedAnewAfterEachDelete() {
+        var judged: [DiskReads] = []
+        for key in Self.keys {
+            var request = RangeRequest(key: Array("k".utf8), rangeEnd: [0])
+            request.limit = 1
+            judged.append(DiskReads(request, on: store.publish()))
+            store.begin()
+            store.deleteRange(key: key, end: nil)
+            _ = store.end()
+        }
+        #expect(judged == Self.keys.map { view.coldCount(of: $0, at: .max) == nil ? .zero : .few })
+    }
+
+    @Test func anEntryWaitsForATurnOfItsOwnUnlessItsPairIsCached() throws {
+        for isCached in [false, true] {
+            let key = Array(try #require(keys(that: isCached).first).utf8)
+            #expect(TxnRequest(failure: [.range(RangeRequest(key: key))]).reads.areCached(in: store) == isCached)
+        }
+    }
+
     @Test func aListWaitsOftenAndAGetOnce() throws {
         let key = try #require(keys(that: false).first)
         #expect(judge("get \(key)") == .few)

@@ -13,6 +13,5 @@ package struct CacheMisses {
     package mutating func note(reads count: Int, _ core: MemberCore, now: Int64) {
         if exchange(&reads, with: count) != count { coldUntil = now + Self.memory }
         core.applier.backend.database.isCold = now < coldUntil
-        core.applier.backend.database.residency.beginPeriod()
     }
 }

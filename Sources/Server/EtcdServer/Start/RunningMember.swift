@@ -229,6 +229,7 @@ final class RunningMember: @unchecked Sendable {
 
     private func startThreads(_ opened: OpenedMember) {
         auditThread = audit?.start()
+        let publisher = opened.core.applier.store.publisher
         // Nothing here uses them again before that thread has ended.
         nonisolated(unsafe) let parts = parts
         threads.start(
@@ -236,7 +237,9 @@ final class RunningMember: @unchecked Sendable {
         // Twice in each heartbeat interval, so that no tick is missed by much.
         let interval = TimeAmount.microseconds(Int64(configuration.heartbeatMilliseconds) * 500)
         standIn = peerGroup.next().scheduleRepeatedTask(initialDelay: interval, delay: interval) {
-            [member = threads.member] _ in member.standInIfBlocked()
+            [member = threads.member] _ in
+            publisher.latest().forgetWhatIsCached()
+            member.standInIfBlocked()
         }
     }
 
