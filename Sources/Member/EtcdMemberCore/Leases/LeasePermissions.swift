@@ -2,18 +2,40 @@ import EtcdAPI
 import EtcdApplier
 import EtcdAuth
 
+/// What checks of leases' keys have found since the last entry or tick. A lease may have any number of keys, and a crowd that renews
+/// it must not keep a turn from its heartbeats.
+struct LeaseVerdicts {
+    struct Question: Hashable {
+        var lease: Int64
+        var caller: Caller
+        var writes: Bool
+    }
+
+    private var index: UInt64 = 0
+    private var refusals: [Question: EtcdError?] = [:]
+
+    mutating func refusal(of question: Question, at applied: UInt64, check: () -> EtcdError?) -> EtcdError? {
+        if exchange(&index, with: applied) != applied { refusals = [:] }
+        if let known = refusals[question] { return known }
+        let found = check()
+        refusals.updateValue(found, forKey: question)
+        return found
+    }
+}
+
 /// The permissions that depend on the keys of leases, which only the lessor knows.
 struct LeasePermissions {
-    private let applier: Applier
+    private let core: MemberCore
     private var isStandingIn = false
 
-    init(_ core: MemberCore) { applier = core.applier }
+    init(_ core: MemberCore) { self.core = core }
 
     init(_ context: borrowing LoopContext) {
-        applier = context.core.applier
+        core = context.core
         isStandingIn = context.isStandingIn
     }
 
+    private var applier: Applier { core.applier }
     private var state: AuthState { isStandingIn ? applier.auth.publisher.latest : applier.auth.state }
 
     private func authorisation(of caller: Caller) -> Authorisation {
@@ -35,8 +57,7 @@ struct LeasePermissions {
     /// Why `caller` may not attach a key to one of `leases`; nil when it may.
     func refusal(of caller: Caller, attachingTo leases: Set<Int64>) -> EtcdError? {
         refusal { () throws(EtcdError) in
-            let walk = authorisation(of: caller)
-            for lease in leases { try walk.checkLease(lease) }
+            for lease in leases { try check(caller, lease, writes: true) }
         }
     }
 
@@ -44,8 +65,7 @@ struct LeasePermissions {
     func refusal(of caller: Caller, readingKeysOf leases: some Sequence<Int64>) -> EtcdError? {
         refusal { () throws(EtcdError) in
             try state.requireUser(caller)
-            let walk = authorisation(of: caller)
-            for lease in leases { try walk.checkReading(ofLease: lease) }
+            for lease in leases { try check(caller, lease, writes: false) }
         }
     }
 
@@ -53,8 +73,20 @@ struct LeasePermissions {
     func refusal(of caller: Caller, renewing lease: Int64) -> EtcdError? {
         refusal { () throws(EtcdError) in
             try state.requireUser(caller)
-            try authorisation(of: caller).checkLease(lease)
+            try check(caller, lease, writes: true)
         }
+    }
+
+    private func check(_ caller: Caller, _ lease: Int64, writes: Bool) throws(EtcdError) {
+        if state.isRoot(caller) { return }
+        let question = LeaseVerdicts.Question(lease: lease, caller: caller, writes: writes)
+        let found = core.leaseVerdicts.refusal(of: question, at: core.appliedIndex) {
+            refusal { () throws(EtcdError) in
+                let walk = authorisation(of: caller)
+                if writes { try walk.checkLease(lease) } else { try walk.checkReading(ofLease: lease) }
+            }
+        }
+        if let found { throw found }
     }
 
     private func refusal(_ check: () throws(EtcdError) -> Void) -> EtcdError? {
