@@ -296,6 +296,8 @@ import Testing
             try call("Read", times: 10, on: wire)
         }
         #expect(!memory.isUsedUp)
+        frozen.loop.advanceTime(by: .seconds(Int64(StallDetector.maximumLinkWait)))
+        #expect(frozen.serverChannel.isActive, "it may be a slow link behind a proxy")
         frozen.loop.advanceTime(by: .seconds(Int64(UnreadResponses.stallSeconds + 1)))
         #expect(!frozen.serverChannel.isActive)
     }

@@ -68,10 +68,11 @@ final class StallDetector: @unchecked Sendable {
         if moved >= Self.progress { (moved, idleSeconds, linkSeconds) = (0, 0, 0) }
     }
 
-    /// Whether the link has taken most of the last second.
+    /// Whether the link has taken most of the last second. A proxy hides that, so it is assumed while the budget still has each
+    /// connection's share, and nobody is kept out.
     private func waitedForLink() -> Bool {
         guard let time = linkTime?() else { return false }
-        return time > exchange(&lastLinkTime, with: time) + 500_000
+        return time > exchange(&lastLinkTime, with: time) + 500_000 || budget.used < budget.limit
     }
 
     private func schedule() {
