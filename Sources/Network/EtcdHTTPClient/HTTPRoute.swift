@@ -48,8 +48,11 @@ package struct HTTPRoute: Sendable {
     }
 
     /// Succeeds before the TLS handshake, whose failure is that of the first request.
+    /// - Parameter awaitsLookup: whether `timeout` begins only when the name is resolved.
     /// - Parameter stallTimeout: how long a request may make no progress; nil for ever.
-    package func connect(timeout: TimeAmount, stallTimeout: Duration? = nil) -> EventLoopFuture<HTTPConnection> {
+    package func connect(timeout: TimeAmount, awaitsLookup: Bool = false, stallTimeout: Duration? = nil)
+        -> EventLoopFuture<HTTPConnection>
+    {
         Self.loop.flatSubmit {
             let bootstrap = ClientBootstrap(group: Self.loop).connectTimeout(timeout)
                 // Some requests have no timeout, so a server that has vanished must be noticed.
@@ -66,6 +69,8 @@ package struct HTTPRoute: Sendable {
                 }
             let connecting =
                 switch proxy?.address ?? server {
+                case .host(let host, let port) where awaitsLookup:
+                    Self.names.connectAfterLookup(bootstrap, host: host, port: port)
                 case .host(let host, let port): Self.names.connect(bootstrap, host: host, port: port)
                 case .socket(let path): bootstrap.connect(unixDomainSocketPath: path)
                 }

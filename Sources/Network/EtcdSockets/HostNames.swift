@@ -31,6 +31,7 @@ public final class HostNames: @unchecked Sendable {
     private let loop: any EventLoop
     private let lookup: Lookup
     private var underWay: [Name: EventLoopPromise<[SocketAddress]>] = [:]
+    private var turn = 0
     /// Whether the event loop may be gone, so that a lookup that ends is no longer reported.
     private let isStopped = Mutex(false)
 
@@ -45,6 +46,20 @@ public final class HostNames: @unchecked Sendable {
         loop.preconditionInEventLoop()
         if let address = try? SocketAddress(ipAddress: host, port: port) { return bootstrap.connect(to: address) }
         return bootstrap.resolver(Answer(addresses: addresses(of: host, port))).connect(host: host, port: port)
+    }
+
+    /// The same for one who has no other host to turn to. The connect timeout begins after the lookup, which takes as long where
+    /// the first name server is dead. Connections take turns among the addresses, since one may accept and never respond.
+    package func connectAfterLookup(_ bootstrap: ClientBootstrap, host: String, port: Int) -> EventLoopFuture<
+        any Channel
+    > {
+        loop.preconditionInEventLoop()
+        if let address = try? SocketAddress(ipAddress: host, port: port) { return bootstrap.connect(to: address) }
+        return addresses(of: host, port).assumeIsolated().flatMap { [self] found in
+            let first = exchange(&turn, with: turn + 1) % max(1, found.count)
+            let ordered = loop.makeSucceededFuture(Array(found[first...] + found[..<first]))
+            return bootstrap.resolver(Answer(addresses: ordered)).connect(host: host, port: port)
+        }.nonisolated()
     }
 
     /// The addresses of a name.

@@ -1,0 +1,24 @@
+import EtcdSockets
+import NIOCore
+import NIOPosix
+import Testing
+
+@Test func aLookupMayOutlastTheConnectTimeoutAndAddressesTakeTurns() async throws {
+    let loop = MultiThreadedEventLoopGroup.singleton.next()
+    var servers: [any Channel] = []
+    defer { for server in servers { server.close(promise: nil) } }
+    for _ in 0..<2 { servers.append(try await ServerBootstrap(group: loop).bind(host: "127.0.0.1", port: 0).get()) }
+    let addresses = servers.compactMap(\.localAddress)
+    let lookup = loop.scheduleTask(in: .seconds(4)) { addresses }.futureResult
+    let names = HostNames(loop: loop) { _, _ in Result { try lookup.wait() } }
+    var reached: Set<SocketAddress?> = []
+    // A busy machine may try the next address before the first has accepted.
+    for _ in 0..<10 {
+        let channel = try await loop.flatSubmit {
+            names.connectAfterLookup(ClientBootstrap(group: loop).connectTimeout(.seconds(3)), host: "store", port: 1)
+        }.get()
+        reached.insert(channel.remoteAddress)
+        try await channel.close()
+    }
+    #expect(reached == Set(addresses.map(Optional.some)))
+}
