@@ -151,7 +151,9 @@ package struct BackupCatalog {
             }
             end.reached = (others + bases).max { $0.end.index < $1.end.index }
         }
-        problems += bases.filter { !$0.hasSnapshot(in: files) }.map { .lostSnapshot(.init($0.end), of: line) }
+        // A put that arrives late can bring the description of an expired base back.
+        let owed = bases.filter { $0.end.index >= files.starts.last ?? 0 }
+        problems += owed.filter { !$0.hasSnapshot(in: files) }.map { .lostSnapshot(.init($0.end), of: line) }
         return LineContents(
             end: end, files: files, bases: bases.filter { $0.hasSnapshot(in: files) }, problems: problems)
     }
