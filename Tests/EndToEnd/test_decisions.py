@@ -516,7 +516,8 @@ def test_members_that_join_get_a_chosen_store_and_not_its_log(cluster_with, how)
     if how == "from an earlier life":
         earlier = shutil.copy(database(member), member.directory)
         shutil.rmtree(member.data_dir)
-        member.start()
+        # A snapshot after the earlier file's index would show that it is not this log's, and the member would refuse it.
+        member.start("--snapshot-count=1000")
         reconnect(member)
         for _ in range(70):
             member.put("other")

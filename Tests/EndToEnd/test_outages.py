@@ -33,6 +33,7 @@ def test_an_idle_watch_behind_the_compaction_outlasts_a_pause(member, proxy_to):
     client, direct = Client(proxy.endpoint), Client(member.endpoint)
     watch = client.watch()
     watch.created(key=b"idle")
+    wait_for_watchers(1, member)
     revisions = [direct.call("KV.Put", key=b"other").header.revision for _ in range(5)]
     direct.call("KV.Compact", revision=revisions[-1])
     with closing(Session(member)) as ctl:
@@ -79,6 +80,15 @@ def refuses_without_a_leader(client: Client) -> bool:
 
 def watchers(member) -> float:
     return metrics.scrape(f"http://{member.endpoint}")["etcd_debugging_mvcc_watcher_total"].value()
+
+
+def wait_for_watchers(count: int, *members) -> None:
+    """The proxy confirms a watch before a member has it, and a compaction ends one that has yet to catch up."""
+    def synced(member) -> float:
+        found = metrics.scrape(f"http://{member.endpoint}")
+        return found["etcd_debugging_mvcc_watcher_total"].value() - found["etcd_debugging_mvcc_slow_watcher_total"].value()
+
+    wait_until(lambda: sum(map(synced, members)) >= count, "the proxy's watches to reach a member")
 
 
 def test_a_watch_behind_a_gateway_leaves_a_member_without_a_leader(cluster_with, proxy_to):
@@ -151,6 +161,7 @@ def test_an_idle_watch_behind_the_compaction_outlasts_a_lost_quorum(cluster_with
     direct = Client(members[0].endpoint)
     watch = Client(proxy.endpoint).watch()
     watch.created(key=b"idle")
+    wait_for_watchers(1, *members)
     direct.call("KV.Compact", revision=[direct.call("KV.Put", key=b"other") for _ in range(5)][-1].header.revision)
     for one in members[2:]:
         one.kill()
@@ -172,6 +183,7 @@ def test_a_watch_leaves_a_member_that_is_frozen_behind_haproxy(cluster_with, pro
         watch.created(key=b"key")
         if has_idle_neighbour:
             idle.created(key=b"idle")
+        wait_for_watchers(1 + has_idle_neighbour, *members)
         revisions = [direct.call("KV.Put", key=b"key", value=b"before").header.revision for _ in range(3)]
         watch.events(3)
         direct.call("KV.Compact", revision=revisions[-1])
