@@ -91,6 +91,7 @@ def test_verify_misses_a_kept_moment_that_was_not_deleted(backing_up, url, direc
     typed(member, "put a b", "backup base")
     shutil.rmtree(directory / "backup/kept")
     assert "the moment kept as lost is gone" in utl(*verify).stdout
+    assert "the moment kept as lost is gone" in utl("backup", "list", url).stderr
     succeeds("backup", "delete", url, "--kept", "lost")
     succeeds(*verify)
 
@@ -434,7 +435,7 @@ def tunnels(port: int, certificate):
             if b"Proxy-Authorization: Basic dTpwQHNz" not in head:
                 return self.request.sendall(b"HTTP/1.1 407 No\r\n\r\n")
             targets.add(head[0].decode())
-            self.request.sendall(b"HTTP/1.0 200 Connection established\r\n\r\n")
+            self.request.sendall(b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.0 200 Connection established\r\n\r\n")
             with tls.wrap_socket(self.request, server_side=True) as near, socket.create_connection(("127.0.0.1", port)) as far:
                 while chunk := (ready := select.select([near, far], [], [])[0][0]).recv(1 << 16):
                     (far if ready is near else near).sendall(chunk)

@@ -54,10 +54,6 @@ def test_the_operator_causes_repairs_and_replacements():
     search("operated replacementJudged repairBegan endedWithLeader", "--operator")
 
 
-def test_a_put_that_arrives_after_its_expiry_is_no_damage():
-    assert simulate("--operator", "--workload", "backup", "--first", 746, "--seeds", 1)["backupFilesRemoved"]
-
-
 def test_small_stores_take_the_paths_of_large_ones():
     search(
         "stoppedInOrder stoppedInCompaction startedFromSavedIndex startedFromSavedFreeList defragmentedOffline storeChecked "

@@ -11,8 +11,11 @@ package struct ObjectStoreError: Error, Sendable, Equatable, CustomStringConvert
 
     package var kind: Kind
     package var description: String
+    /// Whether the store itself has said that it cannot serve now, which shows that there is one.
+    package var isOutage: Bool
 
-    package init(_ kind: Kind, _ description: String) {
+    package init(_ kind: Kind, _ description: String, isOutage: Bool = false) {
+        self.isOutage = isOutage
         self.kind = kind
         self.description = description
     }

@@ -229,6 +229,8 @@ package struct BackupArchive: Sendable {
         let encoder = file == .line ? PlainCodec() : try codec.encoder()
         var frames = FrameWriter()
         var bytes: [UInt8] = []
+        // Growing by doubling would touch three times the file's size. The margin is for frames and encryption.
+        bytes.reserveCapacity(blocks.reduce(4_096) { $0 + $1.count + 64 })
         for payload in [header.encoded] + blocks { bytes += try encoder.encode(frames.frame(payload)[...]) }
         bytes += try encoder.finish()
         return try Self.isCreated(store.create(line.name(of: file), bytes)) ? bytes.count : nil

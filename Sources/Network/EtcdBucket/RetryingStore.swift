@@ -35,6 +35,7 @@ package final class RetryingStore: ObjectStore {
                 return value
             } catch {
                 let failure = error as? ObjectStoreError ?? ObjectStoreError(.permanent, "\(error)")
+                if failure.isOutage { hasResponded.store(true, ordering: .relaxed) }
                 let since = failingSince ?? .now
                 guard failure.kind != .cancelled, hasResponded.load(ordering: .relaxed) else { throw failure }
                 guard since.duration(to: .now) < timeout else {

@@ -36,11 +36,17 @@ final class ProxyTunnel: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         guard var bytes = head.take() else { return context.fireChannelRead(data) }
         bytes += unwrapInboundIn(data).readableBytesView
-        let isWhole = bytes.contains("\r\n\r\n".utf8)
-        guard isWhole || bytes.count > Self.maximumHeadSize else { return head = bytes }
-        let digits = String(decoding: bytes.dropFirst("HTTP/1.1 ".count).prefix(3), as: UTF8.self)
-        let status = isWhole && bytes.starts(with: "HTTP/1.".utf8) ? Int(digits) ?? 0 : 0
-        // In TLS the client speaks first, so nothing follows the head.
+        var status = 0
+        repeat {
+            guard let end = bytes.firstRange(of: "\r\n\r\n".utf8)?.upperBound else {
+                guard bytes.count > Self.maximumHeadSize else { return head = bytes }
+                break
+            }
+            let digits = String(decoding: bytes.dropFirst("HTTP/1.1 ".count).prefix(3), as: UTF8.self)
+            status = bytes.starts(with: "HTTP/1.".utf8) ? Int(digits) ?? 0 : 0
+            bytes.removeFirst(end)
+        } while (100..<200).contains(status)
+        // In TLS the client speaks first, so nothing follows the final head.
         if (200..<300).contains(status) { return context.fireChannelActive() }
         head = []
         context.fireErrorCaught(TunnelRefusal(status: status, proxy: proxy.address.text, target: target))

@@ -31,7 +31,8 @@ public final class HostNames: @unchecked Sendable {
     private let loop: any EventLoop
     private let lookup: Lookup
     private var underWay: [Name: EventLoopPromise<[SocketAddress]>] = [:]
-    private var turn = 0
+    /// For ``connectAfterLookup(_:host:port:)``, whose few names come from the configuration.
+    private var turns: [Name: Int] = [:]
     /// Whether the event loop may be gone, so that a lookup that ends is no longer reported.
     private let isStopped = Mutex(false)
 
@@ -56,9 +57,13 @@ public final class HostNames: @unchecked Sendable {
         loop.preconditionInEventLoop()
         if let address = try? SocketAddress(ipAddress: host, port: port) { return bootstrap.connect(to: address) }
         return addresses(of: host, port).assumeIsolated().flatMap { [self] found in
-            let first = exchange(&turn, with: turn + 1) % max(1, found.count)
-            let ordered = loop.makeSucceededFuture(Array(found[first...] + found[..<first]))
-            return bootstrap.resolver(Answer(addresses: ordered)).connect(host: host, port: port)
+            let name = Name(host: host, port: port)
+            let first = turns[name, default: 0] % max(1, found.count)
+            turns[name] = first + 1
+            let ordered = Array(found[first...] + found[..<first])
+            let answer = Answer(
+                addresses: loop.makeSucceededFuture(ordered), preferred: ordered.first?.protocol ?? .inet6)
+            return bootstrap.resolver(answer).connect(host: host, port: port)
         }.nonisolated()
     }
 
@@ -103,12 +108,14 @@ public final class HostNames: @unchecked Sendable {
 /// Supplies NIO with the addresses for one connection.
 private struct Answer: Resolver, Sendable {
     let addresses: EventLoopFuture<[SocketAddress]>
+    /// The family that is given for the AAAA query, which NIO tries first.
+    var preferred = NIOBSDSocket.ProtocolFamily.inet6
 
-    func initiateAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { only(.inet) }
-    func initiateAAAAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { only(.inet6) }
+    func initiateAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { only(preferred: false) }
+    func initiateAAAAQuery(host: String, port: Int) -> EventLoopFuture<[SocketAddress]> { only(preferred: true) }
     func cancelQueries() {}
 
-    private func only(_ family: NIOBSDSocket.ProtocolFamily) -> EventLoopFuture<[SocketAddress]> {
-        addresses.map { $0.filter { $0.protocol == family } }
+    private func only(preferred isPreferred: Bool) -> EventLoopFuture<[SocketAddress]> {
+        addresses.map { $0.filter { ($0.protocol == preferred) == isPreferred } }
     }
 }

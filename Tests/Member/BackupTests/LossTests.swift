@@ -137,6 +137,15 @@ import Testing
         #expect((2...8).contains(saved) && upkeep.mayMissHoles)
     }
 
+    /// A put whose response was lost may arrive after its base has expired.
+    @Test(arguments: [false, true]) func aBaseWithoutItsSnapshotIsLostUnlessItHasExpired(hasExpired: Bool) throws {
+        let line = try site.archive.line(1)
+        let start = line.opening.end.index
+        if hasExpired { site.store.objects[line.name(of: .start(start + 2))] = [] }
+        cause(.removed, to: line.name(of: .database(.init(index: start, milliseconds: 0))))
+        #expect(try BackupCatalog(site.archive).lines[0].problems.isEmpty == hasExpired)
+    }
+
     @Test func earlierLinesExpireWhileAFirstBaseCannotBePublished() {
         for name in names("000002/base") { cause(.removed, to: name) }
         var upkeep = Upkeep(pace: site.pace, baseInterval: .max, retention: 300_000)

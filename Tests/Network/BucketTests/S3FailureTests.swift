@@ -45,6 +45,21 @@ private func outcome(_ create: () throws -> Creation) -> String {
 }
 
 struct S3FailureTests {
+    @Test(arguments: [(503, "SlowDown", 2), (403, "AccessDenied", 2), (404, "NoSuchBucket", 2), (404, "NoSuchKey", 1)])
+    func aServerThatFailsLosesItsConnection(status: Int, code: String, connections: Int) async throws {
+        let requests = try await play([error(status, code), error(404, "NoSuchKey")]) { store, server in
+            while server.stepsLeft > 0 { _ = try? store.open("a") }
+        }
+        #expect(Set(requests.map(\.client)).count == connections)
+    }
+
+    @Test func aRestoreMayBeginDuringAnOutage() async throws {
+        try await play(Array(repeating: error(503, "SlowDown"), count: 9) + [error(404, "NoSuchKey")]) { store, _ in
+            let found = try RetryingStore(store, pause: .zero) { _ in }.open("a")
+            #expect(found == nil)
+        }
+    }
+
     @Test func aPutSaysOnlyWhatItKnows() async throws {
         let table: [([Step], String)] = [
             ([error(503, "SlowDown"), error(409, "ConditionalRequestConflict"), .respond(200)], "created"),

@@ -19,6 +19,7 @@ final class ScriptedServer: Sendable {
     struct Request: Sendable {
         var head: HTTPRequestHead
         var body = ""
+        var client: SocketAddress?
 
         var line: String { "\(head.method.rawValue) \(head.uri)" }
         subscript(name: String) -> String? { head.headers.first(name: name) }
@@ -66,7 +67,7 @@ final class ScriptedServer: Sendable {
 
         func channelRead(context: ChannelHandlerContext, data: NIOAny) {
             switch unwrapInboundIn(data) {
-            case .head(let head): request = Request(head: head)
+            case .head(let head): request = Request(head: head, client: context.remoteAddress)
             case .body(let chunk): if request?.head.method == .POST { request?.body += String(buffer: chunk) }
             case .end: respond(context.channel)
             }

@@ -8,16 +8,20 @@ import Testing
     var servers: [any Channel] = []
     defer { for server in servers { server.close(promise: nil) } }
     for _ in 0..<2 { servers.append(try await ServerBootstrap(group: loop).bind(host: "127.0.0.1", port: 0).get()) }
+    // Not every machine has IPv6.
+    if let other = try? await ServerBootstrap(group: loop).bind(host: "::1", port: 0).get() { servers.append(other) }
     let addresses = servers.compactMap(\.localAddress)
     let lookup = loop.scheduleTask(in: .seconds(4)) { addresses }.futureResult
     let names = HostNames(loop: loop) { _, _ in Result { try lookup.wait() } }
     var reached: Set<SocketAddress?> = []
     // A busy machine may try the next address before the first has accepted.
-    for _ in 0..<10 {
+    for round in 0..<10 * servers.count * servers.count {
+        // Connections to other names must not use up the store's turns.
+        let host = round % servers.count == 0 ? "store" : "other"
         let channel = try await loop.flatSubmit {
-            names.connectAfterLookup(ClientBootstrap(group: loop).connectTimeout(.seconds(3)), host: "store", port: 1)
+            names.connectAfterLookup(ClientBootstrap(group: loop).connectTimeout(.seconds(3)), host: host, port: 1)
         }.get()
-        reached.insert(channel.remoteAddress)
+        if host == "store" { reached.insert(channel.remoteAddress) }
         try await channel.close()
     }
     #expect(reached == Set(addresses.map(Optional.some)))

@@ -93,6 +93,7 @@ final class BackupThreads {
     }
 
     private func ship() {
+        shipper.isFlushing = process.stopStage != .running
         let action = shipper.next(now: process.now)
         backup.note(shipper.takeNotes(), on: process)
         if exchange(&position, with: shipper.position) != shipper.position { bells.upkeep.ring() }

@@ -23,6 +23,12 @@ enum ListBackup {
         default: throw CommandFailure(.badFeature, "unsupported output format")
         }
         for problem in rows.flatMap(\.contents.problems) { complain("warning: \(problem)") }
+        let tips = catalog.tips(among: catalog.lines).map(\.line)
+        for contents in catalog.lines {
+            for loss in try contents.losses(among: catalog.lines, isTip: tips.contains(contents.line), in: archive) {
+                complain("warning: timeline \(contents.line.number): \(loss)")
+            }
+        }
         if rows.allSatisfy(\.contents.isUnreadable) { throw CommandFailure(.error, "the backup cannot be read") }
     }.with {
         $0.argumentCount = 1

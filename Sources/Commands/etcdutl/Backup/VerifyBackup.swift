@@ -66,8 +66,7 @@ enum VerifyBackup {
         /// Whether no other line goes on from it.
         var isTip: Bool
         var name: String?
-        var hasLostParent: Bool
-        var lostMoments: [String]
+        var losses: [String]
 
         var label: String { name.map { "kept as \($0)" } ?? "timeline \(contents.line.number)" }
     }
@@ -81,15 +80,10 @@ enum VerifyBackup {
             if invocation.has(maximumAge) { _ = try catalog.line(for: .newest, number: number) }
             let tips = catalog.tips(among: lines).map(\.line)
             return try lines.map {
-                // Once its own first base has expired, its parent is beyond the retention.
-                let needsParent = number == nil && $0.bases.first?.previousBase?.index == 0
-                let isOrphan =
-                    try needsParent && $0.lacksParent(among: lines) && archive.lacksLine(before: $0.line.number)
-                let isTip = tips.contains($0.line)
-                let expected = isTip && number == nil ? $0.bases.last?.keptNames ?? [] : []
-                return Part(
-                    archive: archive, contents: $0, isTip: isTip, name: name, hasLostParent: isOrphan,
-                    lostMoments: expected.isEmpty ? [] : try archive.keptMoments(expecting: expected).lost)
+                Part(
+                    archive: archive, contents: $0, isTip: tips.contains($0.line), name: name,
+                    losses: try $0.losses(
+                        among: number == nil ? lines : nil, isTip: tips.contains($0.line), in: archive))
             }
         }
         let isNamed = invocation.has(BackupOptions.kept)
@@ -124,15 +118,7 @@ enum VerifyBackup {
             if result.end == nil, problems.isEmpty, part.isTip || part.contents.hasHadBase {
                 problems = ["there is nothing to restore"]
             }
-            if part.contents.hasLostStart {
-                problems.append("its oldest moments are lost: a base snapshot that has not expired is gone or unusable")
-            }
-            if part.hasLostParent {
-                problems.append("the timeline before it is gone, but has neither expired nor been deleted")
-            }
-            problems += part.lostMoments.map {
-                "the moment kept as \($0) is gone; if that is meant, run `etcdutl backup delete URL --kept \($0)`"
-            }
+            problems += part.losses
             guard part.isTip, let oldest, let end = result.end else { return }
             if end.time < oldest { problems.append("its newest change is older than --max-age") }
             if end.time > timeOfDay + clockTolerance {

@@ -15,8 +15,9 @@ package struct BackupPace: Sendable {
     /// The entries that every member keeps, for an outage of the store or to take the duty over. With the buffers of two uploads
     /// this stays below 64 MiB.
     package var journalBytes = 32 << 20
-    /// The journal's unit, and the most that a reader holds, unless one entry is larger.
-    package var blockBytes = 64 << 10
+    /// The journal's unit, and the most that a reader holds, unless one entry is larger. With an array's header it fills one
+    /// of the allocator's sizes, so that a full block is not copied to a smaller one.
+    package var blockBytes = 64 << 10 - 64
     /// A log file is written early when it would have this much. One in flight at a time then moves 40 MB/s to a store that
     /// takes 100 ms.
     package var fileBytes = 4 << 20

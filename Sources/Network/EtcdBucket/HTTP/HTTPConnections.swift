@@ -74,7 +74,10 @@ final class HTTPConnections: Sendable {
         self.timeout = timeout
     }
 
-    deinit { idle.withLock { for connection in $0 { connection.close() } } }
+    deinit { closeIdle() }
+
+    /// The next request looks the name up again, and goes to its next address.
+    func closeIdle() { for connection in idle.withLock({ exchange(&$0, with: []) }) { connection.close() } }
 
     /// Returns when the head of the response is there.
     func send(

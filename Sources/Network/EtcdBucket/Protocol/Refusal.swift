@@ -97,6 +97,7 @@ struct Refusal: Sendable {
             case _ where Self.credentialCodes.contains(code): "check or renew the credentials"
             case ("AuthorizationHeaderMalformed", _), (_, 300..<400): "check AWS_REGION and AWS_ENDPOINT_URL"
             case (_, 401), (_, 403): "the credentials need the permission \(permission)"
+            case (_, 407): "check the user and password in HTTP_PROXY, and NO_PROXY"
             case (_, 501):
                 "the server must support conditional writes (If-None-Match), ListObjectsV2 and any AWS_S3_SSE"
             case ("", 400..<500): "check that AWS_ENDPOINT_URL names an S3 server, with the right scheme"
@@ -105,8 +106,12 @@ struct Refusal: Sendable {
         let said = ["\(status)", code, message.isEmpty ? "" : "(\(message))"].filter { !$0.isEmpty }.joined(
             separator: " ")
         return ObjectStoreError(
-            isTransient ? .transient : .permanent, "\(subject): \(said)" + (advice.map { "; \($0)" } ?? ""))
+            isTransient ? .transient : .permanent, "\(subject): \(said)" + (advice.map { "; \($0)" } ?? ""),
+            isOutage: isTransient)
     }
+
+    /// Whether it only says that the object exists, or does not.
+    var isAboutObject: Bool { status == 412 || status == 404 && code != "NoSuchBucket" }
 
     /// Of a date such as `Fri, 24 May 2013 00:00:00 GMT`.
     private static func seconds(_ date: String) -> Int64? {

@@ -98,6 +98,8 @@ final class S3Client: Sendable {
             } catch {
                 failure = error
             }
+            // One server behind a name may fail for good while it keeps its connections alive.
+            if failure.refusal?.isAboutObject != true { http.closeIdle() }
             mayHaveApplied = mayHaveApplied || failure.mayHaveApplied
             failure.mayHaveApplied = mayHaveApplied
             guard attempt < request.attempts else { throw failure }

@@ -147,6 +147,9 @@ final class ContinuousBackup: Sendable {
     }
 
     private func report(_ last: BackupJournal.Status, hasTried: Bool) {
+        if metrics.holes.value > 0 {
+            logger.error("stopping with a backup that may not be whole; run `etcdutl backup verify`")
+        }
         guard !journal.isSafe(last.index) else { return }
         saveDates()
         // A member that could not try leaves the last second's entries to the others.
