@@ -250,6 +250,7 @@ final class MemberProcess {
         if makes(.forgetsDisputes) { core.history.record.opponents = [] }
         beginWatching()
         core.workPerTurn = world.workPerTurn
+        loop.pace.shortWalk = min(loop.pace.shortWalk, world.workPerTurn / 8)
         loop.pace.maximumWaiting = world.maximumWaiting
         loop.timeOfDay = { [unowned self] in timeOfDay }
         core.peerActiveSince = { [unowned self] in world.activeSince($0, on: self) }

@@ -169,7 +169,12 @@ package final class Lessor {
         changing.withLock { _ in slots[id].map { Array(rows[Int($0)].keys) } ?? [] }
     }
 
-    /// All leases in the order of their ids, for the same caller.
+    /// Their number, on any thread.
+    package func keyCount(of id: Int64) -> Int {
+        changing.withLock { _ in slots[id].map { rows[Int($0)].keys.count } ?? 0 }
+    }
+
+    /// All leases in the order of their ids, on any thread.
     package func leasesForStandIn() -> [Int64] { changing.withLock { _ in Array(slots.keys) }.sorted() }
 
     /// Attaches `key` to lease `id`, and detaches it from `earlier`, the lease that it was attached to before, 0 for

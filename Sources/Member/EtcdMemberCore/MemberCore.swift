@@ -114,7 +114,6 @@ package final class MemberCore {
     /// Since when a peer has been connected without a break, on the clock of `now`; nil if it is not connected.
     package var peerActiveSince: (UInt64) -> Int64? = { _ in .min }
     var membershipChanges = MembershipChangeQueue()
-    var leaseVerdicts = LeaseVerdicts()
     var leaseChanges = PendingLeaseChanges()
     var forwardedChanges = ForwardedChanges()
     var corrections = PatchCorrections()
@@ -220,7 +219,6 @@ package final class MemberCore {
 
     /// One heartbeat interval has passed.
     package func tick() {
-        leaseVerdicts = LeaseVerdicts()
         let awaitsDisks = watchdog.tick(
             committed: committedIndex,
             isQuorumWriting: 2 * peerWrites.freeVoters(tick: watchdog.ticks) <= confState.voters.count)

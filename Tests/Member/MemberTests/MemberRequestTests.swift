@@ -68,6 +68,22 @@ import Testing
         #expect(written.all.map(\.result.failure) == [StoreV2Error(EtcdError.stopped)])
     }
 
+    @Test func aCrowdThatListsLeasesIsServedOverManyTurns() throws {
+        let script = try LoopTranscript()
+        let listed = Replies<Result<WithHeader<[Int64]>, EtcdError>>()
+        for _ in 0..<10 { script.loop.take(request: .leases(.nobody, listed.reply)) }
+        for served in 1...3 {
+            #expect(script.loop.deadline == 0)
+            _ = script.loop.advance()
+            for reply in script.loop.settle().replies { reply() }
+            #expect(listed.all.count == served)
+        }
+        for reply in script.loop.standIn([], at: script.loop.now).replies { reply() }
+        #expect(listed.all.count == 4)
+        try script.play(["finish"])
+        #expect(listed.all.count == 10)
+    }
+
     // MARK: Hashes
 
     @Test(arguments: [false, true])

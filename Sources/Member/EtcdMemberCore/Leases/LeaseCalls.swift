@@ -16,9 +16,10 @@ struct LeaseCalls {
 
     enum Input {
         case list(Caller, MemberRequest.Reply<Result<WithHeader<[Int64]>, EtcdError>>)
+        case checkAttaching(Set<Int64>, Caller, MemberRequest.Reply<EtcdError?>)
         case query(Query)
-        /// What this member says itself.
-        case answeredHere(Query, LeaseAnswer)
+        /// What this member says itself, or a report that has waited for its check.
+        case answered(Query, LeaseAnswer)
         /// Clients' renewals that this member cannot grant.
         case forward([Renewal])
         /// A request to the leader has ended.
@@ -47,22 +48,30 @@ struct LeaseCalls {
         let (core, now) = (context.core, context.now)
         switch input {
         case .list(let caller, let reply):
+            if context.postpones(keys: .max, in: .calls, .leases(input)) { return }
             let lessor = core.applier.lessor
             let granted = context.isStandingIn ? lessor.leasesForStandIn() : lessor.leases()
             if let refusal = LeasePermissions(context).refusal(of: caller, readingKeysOf: granted) {
                 return context.answer(reply, .failure(refusal))
             }
             context.answer(reply, .success(WithHeader(header: context.header, value: granted)))
+        case .checkAttaching(let leases, let caller, let reply):
+            let permissions = LeasePermissions(context)
+            let keys = leases.reduce(0) { $0 + permissions.keysToCheck(of: $1, for: caller) }
+            if context.postpones(keys: keys, in: .lessorCalls, .leases(input)) { return }
+            context.answer(reply, permissions.refusal(of: caller, attachingTo: leases))
         case .query(let query):
+            let keys = LeasePermissions(context).keysToCheck(of: query.question.lease, for: query.caller)
+            if context.postpones(keys: keys, in: .calls, .leases(input)) { return }
             if let caller = query.caller,
                 let refusal = LeasePermissions(context).refusal(of: caller, readingKeysOf: [query.question.lease])
             {
                 return finish(query, .failure(refusal), &context)
             }
-            context.add(.renewals(.questions([query.question]) { .leases(.answeredHere(query, $0[0])) }))
-        case .answeredHere(let query, .notPrimary): forwarding.add(query.question, for: .query(query), now: now)
-        case .answeredHere(let query, .timedOut): finish(query, .failure(.timeoutWaitAppliedIndex), &context)
-        case .answeredHere(let query, let answer): finish(query, .success(answer), &context)
+            context.add(.renewals(.questions([query.question]) { .leases(.answered(query, $0[0])) }))
+        case .answered(let query, .notPrimary): forwarding.add(query.question, for: .query(query), now: now)
+        case .answered(let query, .timedOut): finish(query, .failure(.timeoutWaitAppliedIndex), &context)
+        case .answered(let query, let answer): finish(query, .success(answer), &context)
         case .forward(let renewals):
             for renewal in renewals {
                 guard case .client(let origin, let ticket) = renewal.reply else {
@@ -85,7 +94,7 @@ struct LeaseCalls {
         kept += renewals
         guard !context.core.isLeader, !kept.isEmpty else { return }
         let permissions = LeasePermissions(context)
-        let permitted = takeKept().filter { renewal in
+        let permitted = context.due(takeKept(), in: .renewals) { .renew([$0]) }.filter { renewal in
             guard case .client(let origin, let ticket) = renewal.reply,
                 let refusal = permissions.refusal(of: renewal.caller ?? .nobody, renewing: renewal.lease)
             else { return true }
@@ -148,6 +157,11 @@ struct LeaseCalls {
     }
 
     private func finish(_ query: Query, _ result: Result<LeaseAnswer, EtcdError>, _ context: inout LoopContext) {
+        if query.caller != nil, case .success(.report(let report)) = result,
+            context.postpones(keys: report.keyCount, in: .calls, .leases(.answered(query, .report(report))))
+        {
+            return
+        }
         let (permissions, header) = (LeasePermissions(context), context.header)
         let response = result.flatMap { answer -> Result<WithHeader<LeaseReport?>, EtcdError> in
             let report: LeaseReport? = if case .report(let report) = answer { report } else { nil }

@@ -2,27 +2,6 @@ import EtcdAPI
 import EtcdApplier
 import EtcdAuth
 
-/// What checks of leases' keys have found since the last entry or tick. A lease may have any number of keys, and a crowd that renews
-/// it must not keep a turn from its heartbeats.
-struct LeaseVerdicts {
-    struct Question: Hashable {
-        var lease: Int64
-        var caller: Caller
-        var writes: Bool
-    }
-
-    private var index: UInt64 = 0
-    private var refusals: [Question: EtcdError?] = [:]
-
-    mutating func refusal(of question: Question, at applied: UInt64, check: () -> EtcdError?) -> EtcdError? {
-        if exchange(&index, with: applied) != applied { refusals = [:] }
-        if let known = refusals[question] { return known }
-        let found = check()
-        refusals.updateValue(found, forKey: question)
-        return found
-    }
-}
-
 /// The permissions that depend on the keys of leases, which only the lessor knows.
 struct LeasePermissions {
     private let core: MemberCore
@@ -57,7 +36,7 @@ struct LeasePermissions {
     /// Why `caller` may not attach a key to one of `leases`; nil when it may.
     func refusal(of caller: Caller, attachingTo leases: Set<Int64>) -> EtcdError? {
         refusal { () throws(EtcdError) in
-            for lease in leases { try check(caller, lease, writes: true) }
+            for lease in leases { try authorisation(of: caller).checkLease(lease) }
         }
     }
 
@@ -65,7 +44,9 @@ struct LeasePermissions {
     func refusal(of caller: Caller, readingKeysOf leases: some Sequence<Int64>) -> EtcdError? {
         refusal { () throws(EtcdError) in
             try state.requireUser(caller)
-            for lease in leases { try check(caller, lease, writes: false) }
+            if state.isRoot(caller) { return }
+            let walk = authorisation(of: caller)
+            for lease in leases { try walk.checkReading(ofLease: lease) }
         }
     }
 
@@ -73,20 +54,14 @@ struct LeasePermissions {
     func refusal(of caller: Caller, renewing lease: Int64) -> EtcdError? {
         refusal { () throws(EtcdError) in
             try state.requireUser(caller)
-            try check(caller, lease, writes: true)
+            try authorisation(of: caller).checkLease(lease)
         }
     }
 
-    private func check(_ caller: Caller, _ lease: Int64, writes: Bool) throws(EtcdError) {
-        if state.isRoot(caller) { return }
-        let question = LeaseVerdicts.Question(lease: lease, caller: caller, writes: writes)
-        let found = core.leaseVerdicts.refusal(of: question, at: core.appliedIndex) {
-            refusal { () throws(EtcdError) in
-                let walk = authorisation(of: caller)
-                if writes { try walk.checkLease(lease) } else { try walk.checkReading(ofLease: lease) }
-            }
-        }
-        if let found { throw found }
+    /// How many keys a check of `lease` walks.
+    func keysToCheck(of lease: Int64, for caller: Caller?) -> Int {
+        guard let caller, !state.isRoot(caller) else { return 0 }
+        return applier.lessor.keyCount(of: lease)
     }
 
     private func refusal(_ check: () throws(EtcdError) -> Void) -> EtcdError? {

@@ -63,6 +63,8 @@ struct LeaseRenewals {
         case questions([LeaseQuestion], then: LoopAction.Then<[LeaseAnswer]>)
         /// It is known whether this member still leads, for those of a call's questions that renew nothing.
         case confirmed(call: UInt64, positions: [Int], EtcdError?)
+        /// The same for a renewal that has waited for its check.
+        indirect case confirmedRenewal(Renewal, EtcdError?)
     }
 
     /// Renewals that are done, and wait until their leases' checkpoints are cleared in the log.
@@ -95,6 +97,7 @@ struct LeaseRenewals {
     mutating func take(_ input: Input, _ context: inout LoopContext) {
         switch input {
         case .questions(let questions, let then): begin(questions, then: then, &context)
+        case .confirmedRenewal(let renewal, let error): complete([renewal], error, &context)
         case .confirmed(let call, let positions, nil): for position in positions { report(call, position, &context) }
         case .confirmed(let call, let positions, let error?):
             for position in positions {
@@ -125,12 +128,17 @@ struct LeaseRenewals {
         guard let question = calls[call]?.questions[position] else {
             invariantFailure("a question about a lease has outlived its call")
         }
+        var again: LoopAction { .renewals(.confirmed(call: call, positions: [position], nil)) }
         // A large request may have detached only some of the lease's keys so far: it continues in the next turn.
         if question.kind == .keys && context.core.applier.isWithinEntry {
-            context.add(.deferred(.renewals(.confirmed(call: call, positions: [position], nil))))
+            context.add(.deferred(again))
             return context.add(.turn)
         }
         let lessor = context.core.applier.lessor
+        if question.kind == .keys, context.postpones(keys: lessor.keyCount(of: question.lease), in: .lessorCalls, again)
+        {
+            return
+        }
         guard lessor.isPrimary else { return answer(call, position, .notPrimary, &context) }
         guard let times = try? lessor.timeToLive(id: question.lease, now: context.now, keys: false) else {
             return answer(call, position, .gone, &context)
@@ -153,6 +161,7 @@ struct LeaseRenewals {
     // MARK: Renewals
 
     mutating func renew(_ renewals: [Renewal], _ context: inout LoopContext) {
+        let renewals = context.due(renewals, in: .renewals) { .renew([$0]) }
         guard context.core.isLeader else {
             let permitted = permitted(renewals, &context)
             return context.add(.leases(.forward(permitted)))
@@ -182,12 +191,17 @@ struct LeaseRenewals {
     mutating func finish(_ renewals: [Renewal], _ error: EtcdError?, _ context: inout LoopContext) {
         guard let arrival = renewals.first?.arrival else { invariantFailure("an empty batch of renewals has waited") }
         clock.endRenewals(arrival: arrival)
+        let due = context.due(renewals, in: .lessorRenewals) { .renewals(.confirmedRenewal($0, error)) }
+        complete(due, error, &context)
+    }
+
+    private mutating func complete(_ renewals: [Renewal], _ error: EtcdError?, _ context: inout LoopContext) {
         let (core, now) = (context.core, context.now)
         let renewals = permitted(renewals, &context)
         if let error {
             for renewal in renewals {
                 // Nothing can be promised, but the holder is alive: a leader that is merely slow keeps the lease.
-                _ = try? core.applier.lessor.renew(id: renewal.lease, arrival: arrival, now: now)
+                _ = try? core.applier.lessor.renew(id: renewal.lease, arrival: renewal.arrival, now: now)
                 // Another leader may know the lease: a client's renewal goes there, unless this member stops and cannot ask.
                 var isForAnother = error == .leaderChanged
                 if case .client = renewal.reply, error != .stopped { isForAnother = true }

@@ -13,6 +13,7 @@ package struct LeaseReport: Sendable {
     package var remainingTTL: Int64 = 0
     /// Fields of a response, one for each key.
     package private(set) var encodedKeys = WireWriter()
+    private(set) var keyCount = 0
 
     /// A report without times and keys.
     package init() {}
@@ -23,7 +24,10 @@ package struct LeaseReport: Sendable {
         keys?.forEachUnordered { append(key: $0) }
     }
 
-    package mutating func append(key: UnsafeRawBufferPointer) { encodedKeys.alwaysBytes(Self.keyField, key) }
+    package mutating func append(key: UnsafeRawBufferPointer) {
+        encodedKeys.alwaysBytes(Self.keyField, key)
+        keyCount += 1
+    }
 
     /// Calls `body` with each key until it throws.
     package func forEachKey(_ body: ([UInt8]) throws(EtcdError) -> Void) throws(EtcdError) {

@@ -18,6 +18,8 @@ enum LoopAction {
     /// Waits until the owner has carried out this turn's orders.
     indirect case deferred(LoopAction)
     indirect case pause(milliseconds: Int64, then: LoopAction)
+    /// Waits among the ``LeaseWalks``.
+    indirect case walk(keys: Int, LeaseWalks.Lane, LoopAction)
 
     /// The result comes when the entry is applied or times out.
     case propose([UInt8], id: UInt64, then: Then<Applier.Reply>)
@@ -44,6 +46,7 @@ enum LoopAction {
     case leases(LeaseCalls.Input)
     case membership(MembershipCalls.Input)
     case promotion(PromotionCall)
+    case renew([Renewal])
     case renewals(LeaseRenewals.Input)
     indirect case storeV2(StoreV2Requests.Input)
 
@@ -65,6 +68,8 @@ struct LoopContext: ~Copyable {
     let isStopping: Bool
     /// Whether another thread is using the state machine.
     let isStandingIn: Bool
+    /// How many keys of a lease one call may walk without waiting.
+    let longestWalk: Int
     var actions: [LoopAction] = []
     /// Apart from the actions, since a turn may have thousands.
     var renewals: [RenewalAnswer] = []
@@ -85,7 +90,9 @@ extension MemberLoop {
     /// Runs a protocol's transition. Its actions are carried out when it is over, so none finds a protocol halfway through a change.
     @inline(__always)
     func run(_ transition: (inout LoopContext) -> Void) {
-        var context = LoopContext(core: core, now: now, isStopping: errands.isClosed, isStandingIn: isStandingIn)
+        var context = LoopContext(
+            core: core, now: now, isStopping: errands.isClosed, isStandingIn: isStandingIn,
+            longestWalk: walks.isWalking ? .max : pace.shortWalk)
         transition(&context)
         if !context.renewals.isEmpty { pending.renewals += context.renewals }
         for action in context.actions { perform(action) }
@@ -100,6 +107,7 @@ extension MemberLoop {
         case .call(let body): body()
         case .deferred(let next): pending.callbacks.append { [unowned self] in perform(next) }
         case .pause(let milliseconds, let next): pause(milliseconds) { [unowned self] in perform(next) }
+        case .walk(let keys, let lane, let next): walks.add(next, keys: keys, to: lane)
         case .propose(let entry, let id, let then):
             if errands.isClosed { return perform(then(.failure(.stopped))) }
             noteTerm()
@@ -122,6 +130,7 @@ extension MemberLoop {
         case .leases(let input): run { leases.take(input, &$0) }
         case .membership(let input): run { membership.take(input, &$0) }
         case .promotion(let call): run { call.advance(&$0) }
+        case .renew(let batch): take(.renewals(batch))
         case .renewals(let input): run { renewals.take(input, &$0) }
         case .storeV2(let input): run { storeV2.take(input, &$0) }
         }

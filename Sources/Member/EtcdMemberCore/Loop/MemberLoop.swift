@@ -90,6 +90,8 @@ package final class MemberLoop {
         /// How long a request that was with the last leader may at least still take once the next one commits, in milliseconds. A leader that
         /// steps down forwards what reaches it late, and that usually succeeds.
         package var failoverGrace: Int64 = 500
+        /// A call about a lease with no more keys than this costs little more than its decoding, and never waits for its turn.
+        package var shortWalk = 64
         package var autopilot = AutopilotPace()
         /// Whether the loop acts on its own. Tests of single steps tick, campaign and set the cluster's version
         /// themselves.
@@ -124,6 +126,7 @@ package final class MemberLoop {
     var errands = Errands()
     var logged = LoggedRequests()
     var leases: LeaseCalls
+    var walks = LeaseWalks()
     var integrity: Integrity
     var uncompacted = UncompactedViews()
     /// Whether the store may be wrong, so that clients must go to other members. Every turn asks, which would copy all of ``integrity``.
@@ -329,6 +332,8 @@ package final class MemberLoop {
         requests.answerRefused(core, now: now, &pending.answers)
         finishReads(output)
         if case let kept = leases.takeKept(), !kept.isEmpty { run { renewals.renew(kept, &$0) } }
+        // A thread that carries Raft's messages leaves them to the next turn.
+        if core.mayUseStore { walkLeases() }
         run { renewals.follow(output.outcomes, &$0) }
         run { leases.send(&$0) }
         run { logged.follow(output.outcomes, &$0) }
@@ -374,7 +379,7 @@ package final class MemberLoop {
 
     /// When the next turn is due if no event arrives; 0 for at once.
     package var deadline: Int64 {
-        if core.hasMoreToApply || wantsTurn || end == nil && schedule.mayRestore { return 0 }
+        if core.hasMoreToApply || wantsTurn || !walks.isEmpty || end == nil && schedule.mayRestore { return 0 }
         return min(
             timers.deadline(compacts: mayCompact), schedule.deadline(of: core),
             membership.deadline, deferral.deadline, errands.deadline, failover.deadline, leases.deadline)
@@ -486,6 +491,7 @@ package final class MemberLoop {
         defer { hasFinished = true }
         requests.end(pace: pace, &pending.answers)
         // First the work that finishing an errand would trigger.
+        while !walks.isEmpty { walkLeases() }
         run { storeV2.end(&$0) }
         run { leases.end(&$0) }
         pending.errands = []

@@ -82,8 +82,9 @@ extension MemberLoop {
                 run { abandoned += renewals.abandon(batch, &$0) }
             }
             run { leases.forwardAsStandIn(abandoned, &$0) }
-            run { leases.send(&$0) }
         }
+        walkLeases()
+        if !core.isLeader { run { leases.send(&$0) } }
         var dispatch = takeOutgoing()
         // The errands of the waiting turn keep their place. Its renewals do not: their clients send the next only after a response.
         dispatch.errands = Array(pending.errands[orderedErrands...])

@@ -127,7 +127,7 @@ extension MemberLoop {
             perform(.leases(.query(LeaseCalls.Query(question: question, caller: caller, reply: reply))))
         case .leases(let caller, let reply): perform(.leases(.list(caller, reply)))
         case .checkAttaching(let leases, let caller, let reply):
-            answer(reply, LeasePermissions(core).refusal(of: caller, attachingTo: leases))
+            perform(.leases(.checkAttaching(leases, caller, reply)))
         case .leasesForPeer(let questions, let reply):
             perform(.renewals(.questions(questions, then: LoopAction.replying(reply))))
         case .promoteForPeer(let id, let reply):
