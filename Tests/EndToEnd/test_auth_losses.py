@@ -1,7 +1,9 @@
 """What becomes of long calls when what they rest on is taken away. Genuine etcd lets them go on."""
 
 import json
+from contextlib import closing
 
+import grpc
 import pytest
 
 from harness.api import Failure, api
@@ -73,6 +75,23 @@ def test_one_of_several_watches_is_cancelled_with_the_reason(member_with):
     assert answer.cancel_reason == "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
     assert [event.kv.key for event in watch.events(1)] == [b"c"]
     calls.close()
+
+
+@pytest.mark.parametrize("loss", [None, *LOSSES])
+def test_a_long_read_ends_only_with_what_it_rests_on(member_with, loss):
+    with closing(UserCalls(member_with(None, *CHEAP).start())) as calls:
+        set_up(calls, ("bob", [(READ, "b", "d")]))
+        for number in range(48):
+            calls.quiet("root", "KV.Put", key=b"b%d" % number, value=bytes(1_000_000))
+        chunks = calls.client("bob").method("KV.RangeStream")(api().messages.RangeRequest(key=b"b", range_end=b"d"))
+        next(chunks)
+        if loss is None:
+            calls("root", "Auth.RoleAdd", name="unrelated")
+            assert list(chunks)[-1].range_response.count == 48
+        else:
+            calls("root", LOSSES[loss][0], **LOSSES[loss][1])
+            with pytest.raises(grpc.RpcError, match=OLD.details):
+                list(chunks)
 
 
 def test_snapshots_and_renewals_end(member_with):

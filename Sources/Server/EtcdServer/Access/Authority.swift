@@ -198,20 +198,31 @@ final class Authority: Sendable {
         try check(publisher.latest, caller)
     }
 
-    /// Like ``permit(_:isLast:_:)``, before a read. Returns the auth revision that must still be the current one when
-    /// the read is done, or nil when nothing is checked.
-    func permitReading(
-        _ call: some Identifiable, _ check: (AuthState, Caller) throws(EtcdError) -> Void
-    ) throws(EtcdError) -> UInt64? {
-        guard isEnabled else { return nil }
-        let caller = try caller(of: call) ?? .nobody
-        try check(publisher.latest, caller)
-        return caller.revision == 0 ? nil : caller.revision
+    /// Who was permitted to read, and by which users and roles.
+    struct ReadPermit: Sendable {
+        fileprivate var user: String
+        fileprivate var state: AuthState
     }
 
-    /// Refuses a read when users or roles have changed since the auth revision `checked`.
-    func confirm(_ checked: UInt64?) throws(EtcdError) {
-        if let checked, isEnabled, checked != revision { throw .authOldRevision }
+    /// Like ``permit(_:isLast:_:)``, before a read. Returns what to confirm when the read is done, or nil when nothing is checked.
+    func permitReading(
+        _ call: some Identifiable, _ check: (AuthState, Caller) throws(EtcdError) -> Void
+    ) throws(EtcdError) -> ReadPermit? {
+        guard isEnabled else { return nil }
+        let state = publisher.latest
+        let caller = try caller(of: call, in: state) ?? .nobody
+        try check(state, caller)
+        return caller.revision == 0 ? nil : ReadPermit(user: caller.user, state: state)
+    }
+
+    /// Refuses a read whose user has since lost its password or its permission. A read may have waited for long, so other changes of
+    /// users and roles must not fail it.
+    func confirm(_ permit: ReadPermit?, _ check: (Authorisation) throws(EtcdError) -> Void) throws(EtcdError) {
+        guard let permit, isEnabled, permit.state.revision != revision else { return }
+        let state = publisher.latest
+        guard state.user(permit.user)?.passwordHash == permit.state.user(permit.user)?.passwordHash,
+            (try? check(.keys(state, Caller(user: permit.user, revision: state.revision)))) != nil
+        else { throw .authOldRevision }
     }
 }
 

@@ -90,7 +90,9 @@ struct InspectionService {
                             let view = large.publisher.latest()
                             let response: [UInt8]
                             do throws(StoreError) { response = try make(view) } catch { throw EtcdError(error) }
-                            try authority.confirm(checked)
+                            try authority.confirm(checked) { walk throws(EtcdError) in
+                                try walk.check(RangeRequest(key: key, rangeEnd: end))
+                            }
                             call.reply { withExtendedLifetime(claim) { response } }
                         } catch {
                             call.reply(error)

@@ -114,11 +114,14 @@ final class KeyValueService: Sendable {
             if diskReads == .zero, isSmall(request, view), hasRoom(call, view, for: { $0.of(request) }),
                 let response = try run(request, on: view, header, arrival)
             {
-                try authority.confirm(checked)
+                try authority.confirm(checked) { walk throws(EtcdError) in try walk.check(request) }
                 return call.respond(response)
             }
             large.answer(
-                call, diskReads, confirming: { [authority] () throws(EtcdError) in try authority.confirm(checked) },
+                call, diskReads,
+                confirming: { [authority] () throws(EtcdError) in
+                    try authority.confirm(checked) { walk throws(EtcdError) in try walk.check(request) }
+                },
                 observing: { [reads] in reads.noteRange(request, arrival: arrival, $0) }
             ) { view throws(EtcdError) in
                 try ReadAnswer(request, on: view, header: header)
@@ -126,10 +129,10 @@ final class KeyValueService: Sendable {
         }
     }
 
-    /// Checks that the caller may read. Returns the auth revision to confirm after the read, if there is one.
+    /// Checks that the caller may read. Returns what to confirm after the read.
     private func admitRead(
         _ call: UnaryCall, _ check: (Authorisation) throws(EtcdError) -> Void, refused: () -> Void
-    ) throws(EtcdError) -> UInt64? {
+    ) throws(EtcdError) -> Authority.ReadPermit? {
         do throws(EtcdError) {
             return try authority.permitReading(call) { state, caller throws(EtcdError) in
                 try check(.keys(state, caller))
@@ -283,11 +286,14 @@ final class KeyValueService: Sendable {
             let diskReads = DiskReads(request, on: view)
             if diskReads == .zero, request.readsFewKeys, hasRoom(call, view, for: { $0.of(request) }) {
                 let response = try run(request, on: view, header, arrival)
-                try authority.confirm(checked)
+                try authority.confirm(checked) { walk throws(EtcdError) in try walk.check(request) }
                 call.respond(response)
             } else {
                 large.answer(
-                    call, diskReads, confirming: { [authority] () throws(EtcdError) in try authority.confirm(checked) },
+                    call, diskReads,
+                    confirming: { [authority] () throws(EtcdError) in
+                        try authority.confirm(checked) { walk throws(EtcdError) in try walk.check(request) }
+                    },
                     observing: { [reads] in reads.noteTransaction(request, arrival: arrival, $0) }
                 ) { view throws(EtcdError) in
                     try ReadAnswer(request, on: view, header: header)

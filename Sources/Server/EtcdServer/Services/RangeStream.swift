@@ -29,8 +29,8 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
     private var source: (request: RangeRequest, view: StoreView)?
     private var revision: Int64 = 0
     private var range: ChunkedRange?
-    /// The auth revision at which the caller was permitted to read; nil while permissions are not checked.
-    private var checked: UInt64?
+    /// Nil while permissions are not checked.
+    private var checked: (permit: Authority.ReadPermit, request: RangeRequest)?
     private var diskReads = DiskReads.zero
     private var isReading = false
     private var isOver = false
@@ -85,7 +85,7 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         do throws(EtcdError) {
             checked = try service.batchers.authority.permitReading(call) { state, caller throws(EtcdError) in
                 try Authorisation.keys(state, caller).check(request)
-            }
+            }.map { ($0, request) }
         } catch {
             return finish(Status(error))
         }
@@ -157,7 +157,9 @@ final class RangeStreamHandler: StreamHandler, @unchecked Sendable {
         do {
             let step: Step
             (range, step) = try result.get()
-            try service.batchers.authority.confirm(checked)
+            if let (permit, request) = checked {
+                try service.batchers.authority.confirm(permit) { walk throws(EtcdError) in try walk.check(request) }
+            }
             if case .waitsForDisk = step { diskReads = .many }
             guard case .chunk(let message, let isLast) = step else { return readNext() }
             progress?.note()
