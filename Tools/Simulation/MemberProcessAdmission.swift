@@ -32,7 +32,7 @@ extension MemberProcess {
         requests.largestClaim = max(requests.largestClaim, bytes)
         let proceed = { [unowned self] in
             world.recorder.check(
-                requests.budget.used < requests.budget.limit + requests.largestClaim,
+                requests.budget.used < requests.budget.ceiling + requests.largestClaim,
                 "m\(machine.number) has granted \(requests.budget.used) bytes of \(requests.budget.limit)")
             propose { [unowned self] outcome in
                 for ticket in requests.budget.release(bytes, of: connection) {

@@ -3,11 +3,14 @@ import EtcdInvariants
 /// A budget of bytes, and a fair queue of those who wait for it.
 ///
 /// A claim is granted whole or not at all, so that nobody holds a part and waits for the rest. It need not fit into what is
-/// left: so a large claim is never starved by smaller ones, and the limit is exceeded by one claim at most.
+/// left: so a large claim is never starved by smaller ones, and the ``ceiling`` is exceeded by one claim at most.
 ///
-/// The upper half of the budget is only for connections that hold no more than their ``share``. So a few connections
-/// cannot keep others out, however much they ask for and however long they keep it. The third quarter is also for
-/// all *modest* claims, so that those pass the large ones of their own connection.
+/// The upper half of the budget is only for connections that hold no more than a share, which shrinks with what is left. So
+/// neither a few connections nor hundreds keep others out, however much they ask for and however long they keep it. The third
+/// quarter is also for all *modest* claims, so that those pass the large ones of their own connection.
+///
+/// Enough connections fill any budget with one claim each. So those that hold a modest amount in all have a quarter to themselves,
+/// beyond the limit if need be.
 ///
 /// Users take turns, and so do the connections of a user. The modest claims of one connection and user are granted in order,
 /// and so are the others.
@@ -30,6 +33,8 @@ package struct ByteBudget: Sendable {
     /// How many claims wait.
     package private(set) var waiting = 0
     private var held: [UInt64: Int] = [:]
+    /// The sum of the holdings that are modest.
+    private var heldModestly = 0
     /// The users who wait, and the lanes of each, in the order of their turns.
     private var users: [UInt64] = []
     private var lanes: [UInt64: [Lane]] = [:]
@@ -42,14 +47,29 @@ package struct ByteBudget: Sendable {
         largestModest = limit / modestPart
     }
 
-    /// What a connection may hold and still use the upper half.
-    package var share: Int { limit / Self.shares }
+    /// The limit, and the reserve for modest holdings.
+    package var ceiling: Int { limit + min(limit / 4, .max - limit) }
+
+    /// Whether `connection` holds no more than the largest share, that of a budget which is half full.
+    package func isWithinShare(_ connection: UInt64) -> Bool { held(by: connection) <= limit / Self.shares }
 
     package func held(by connection: UInt64) -> Int { held[connection] ?? 0 }
 
     /// Whether a claim of `connection` would be granted now. If so, nobody who waits could have it instead.
     package func hasRoom(for connection: UInt64, bytes: Int = .max) -> Bool {
-        used < (isModest(bytes) ? limit / 4 * 3 : limit / 2) || used < limit && held(by: connection) <= share
+        if used < (isModest(bytes) ? limit / 4 * 3 : limit / 2) { return true }
+        if used < limit, held(by: connection) <= (limit - used) / (Self.shares / 2) { return true }
+        return isModest(bytes) && hasReserve && isModest(held(by: connection) + bytes)
+    }
+
+    private var hasReserve: Bool { heldModestly < limit / 4 && used < ceiling }
+
+    private mutating func change(_ bytes: Int, for connection: UInt64) {
+        let before = held(by: connection)
+        let after = before + bytes
+        held[connection] = after > 0 ? after : nil
+        heldModestly += (isModest(after) ? after : 0) - (isModest(before) ? before : 0)
+        used += bytes
     }
 
     private func isModest(_ bytes: Int) -> Bool { bytes <= largestModest }
@@ -68,9 +88,7 @@ package struct ByteBudget: Sendable {
 
     /// Counts bytes that are in memory already, whether there is room or not.
     package mutating func add(_ bytes: Int, for connection: UInt64) {
-        guard bytes > 0 else { return }
-        used += bytes
-        held[connection, default: 0] += bytes
+        if bytes > 0 { change(bytes, for: connection) }
     }
 
     /// Queues a claim that ``take(_:for:)`` has just declined.
@@ -109,16 +127,13 @@ package struct ByteBudget: Sendable {
 
     /// Gives `bytes` back. Returns the claims that are granted now, in the order of their turns.
     package mutating func release(_ bytes: Int, of connection: UInt64) -> [Ticket] {
-        let rest = held(by: connection) - bytes
-        invariant(bytes >= 0 && rest >= 0, "a connection gives back no more than it holds")
-        held[connection] = rest > 0 ? rest : nil
-        used -= bytes
+        invariant(bytes >= 0 && bytes <= held(by: connection), "a connection gives back no more than it holds")
+        change(-bytes, for: connection)
         var granted: [Ticket] = []
-        while waiting > 0, used < limit, let ticket = grantNext() { granted.append(ticket) }
+        while waiting > 0, used < limit || hasReserve, let ticket = grantNext() { granted.append(ticket) }
         return granted
     }
 
-    /// Fewer connections than there are shares hold more than one, so the search passes over few lanes.
     private mutating func grantNext() -> Ticket? {
         for turn in users.indices {
             let user = users[turn]

@@ -3,12 +3,13 @@ import TestSupport
 import Testing
 
 @Suite struct ByteBudgetTests {
-    /// A share is 10 bytes.
+    /// A share is 10 bytes at most.
     private static let limit = 1280
 
     @Test(arguments: [
         // What others hold, what the connection holds, and whether it gets more.
-        (0, 0, true), (0, 639, true), (0, 640, false), (629, 11, false), (630, 10, true), (1269, 10, true),
+        (0, 0, true), (0, 639, true), (0, 640, false), (629, 11, false), (630, 10, true), (955, 5, true),
+        (955, 6, false),
         (1279, 0, true), (1280, 0, false),
     ])
     func theUpperHalfIsForThoseWhoHoldLittle(others: Int, own: Int, hasRoom: Bool) {
@@ -64,6 +65,27 @@ import Testing
         #expect(wasWaiting)
         #expect(budget.release(10, of: 1) == [modest])
         #expect(budget.release(10_241, of: 1) == [large])
+    }
+
+    /// Each of the crowd takes what it can get of the server's budget, and keeps it.
+    @Test(arguments: [
+        (1, 1 << 20, 8 << 20), (200, 1 << 20, 8 << 20), (2_000, 100_000, 8 << 20), (5_000, 1 << 20, 128 << 10),
+    ])
+    func aCrowdLeavesRoomForANewcomer(crowd: Int, claims: Int, newcomer: Int) {
+        var budget = ByteBudget(limit: 512 << 20)
+        while (1...crowd).count(where: { budget.take(claims, for: UInt64($0)) }) > 0 {}
+        #expect(budget.hasRoom(for: 0, bytes: newcomer))
+    }
+
+    @Test func theReserveIsBoundedAndStarvesNoLargeClaim() {
+        var budget = ByteBudget(limit: 40_960)
+        budget.add(40_960, for: 0)
+        let large = budget.enqueue(1_000, for: 1, user: 0)
+        for connection: UInt64 in 2...5_000 where !budget.take(10, for: connection) {
+            _ = budget.enqueue(10, for: connection, user: 0)
+        }
+        #expect(budget.used == budget.ceiling)
+        #expect(budget.release(10_241, of: 0) == [large])
     }
 
     @Test func onlyAClaimThatWaitsCanBeCancelled() {

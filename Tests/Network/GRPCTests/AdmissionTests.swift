@@ -271,15 +271,19 @@ import Testing
         let (loop, budget) = (EmbeddedEventLoop(), SharedBudget(limit: 1))
         let claims = [1, 2].map { budget.claim(1, for: $0, user: { 0 }, on: loop) {} }
         let detector = StallDetector(budget, connection: 1, seconds: 5, isSending: false, on: loop)
-        var (time, isStalled) = (UInt64(0), false)
-        detector.linkTime = {
+        var (time, acknowledged, isStalled) = (UInt64(0), UInt64(0), false)
+        detector.link = {
             time += linkShare
-            return time
+            return (time, acknowledged)
         }
         detector.start { isStalled = true }
         detector.isHolding = true
-        for _ in 0..<3 {
-            detector.note(moved: StallDetector.progress)
+        for isFromSendBuffer in [false, true, true, false] {
+            if isFromSendBuffer {
+                acknowledged += UInt64(StallDetector.progress)
+            } else {
+                detector.note(moved: StallDetector.progress)
+            }
             loop.advanceTime(by: .seconds(Int64(excused + 5)))
         }
         #expect(!isStalled)

@@ -77,7 +77,7 @@ final class Backlog {
             let more = needed - taken + block
             let fits = budget.add(more, for: connection) {
                 // The third quarter is for the last windows of those that are held back.
-                $0.used < (isWhole ? $0.limit : $0.limit / 4 * 3) || $0.hasRoom(for: connection)
+                $0.used < (isWhole || $0.isWithinShare(connection) ? $0.limit : $0.limit / 4 * 3)
             }
             if fits { taken += more }
             return fits

@@ -12,7 +12,7 @@ public final class ResponseMemory: Sendable {
     @available(*, deprecated, renamed: "connectionAllowance")
     public static var dueOfConnection: Int { connectionAllowance }
 
-    /// The limit in bytes. One response may exceed it, and so may each connection, by its allowance.
+    /// The limit in bytes. One response may exceed it, modest ones by a quarter, and each connection by its allowance.
     public var limit: Int { budget.limit }
     package let budget: SharedBudget
     let bodies: SharedBodies
@@ -63,8 +63,13 @@ final class UnreadResponses {
     /// Sets how the connection of a stalled client is closed. One that holds no more than its share, such as a paused
     /// watcher, is spared until the whole budget is used up.
     func onStall(of channel: any Channel, _ close: @escaping () -> Void) {
-        stall.linkTime = { TCPInfo(channel).linkTime }
-        stall.start { [budget, connection] in if !budget.hasRoom(for: connection) { close() } }
+        stall.link = {
+            let info = TCPInfo(channel)
+            return (info.linkTime, info.acknowledgedBytes)
+        }
+        stall.start { [budget, connection] in
+            if budget.used >= budget.limit || !budget.isWithinShare(connection) { close() }
+        }
     }
 
     /// Sets how many bytes are unread, and how many of those ``SharedBodies`` counts.

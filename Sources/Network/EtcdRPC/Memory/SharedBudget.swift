@@ -35,6 +35,8 @@ package final class SharedBudget: Sendable {
         used < limit / 2 || state.withLock { $0.budget.hasRoom(for: connection) }
     }
 
+    func isWithinShare(_ connection: UInt64) -> Bool { state.withLock { $0.budget.isWithinShare(connection) } }
+
     func held(by connection: UInt64) -> Int { state.withLock { $0.budget.held(by: connection) } }
 
     func isWanted(byOthersThan connection: UInt64?) -> Bool {

@@ -31,9 +31,11 @@ final class StallDetector: @unchecked Sendable {
     /// The seconds that went into the link instead.
     private var linkSeconds = 0
     private var onStall: (() -> Void)?
-    /// Reads `TCPInfo.linkTime` of a reader's connection.
-    var linkTime: (() -> UInt64)?
+    /// Reads the `TCPInfo` of a reader's connection.
+    var link: (() -> (time: UInt64, acknowledged: UInt64))?
     private var lastLinkTime: UInt64 = 0
+    /// The bytes that the reader had acknowledged when that last counted as progress.
+    private var acknowledged: UInt64 = 0
 
     /// - Parameter isSending: whether the memory is for requests. Then the progress of all senders counts for each.
     init(_ budget: SharedBudget, connection: UInt64, seconds: Int, isSending: Bool, on eventLoop: any EventLoop) {
@@ -48,7 +50,7 @@ final class StallDetector: @unchecked Sendable {
     func start(_ onStall: @escaping () -> Void) { self.onStall = onStall }
 
     func stop() {
-        (onStall, linkTime) = (nil, nil)
+        (onStall, link) = (nil, nil)
         timer.take()?.cancel()
     }
 
@@ -68,11 +70,18 @@ final class StallDetector: @unchecked Sendable {
         if moved >= Self.progress { (moved, idleSeconds, linkSeconds) = (0, 0, 0) }
     }
 
-    /// Whether the link has taken most of the last second. A proxy hides that, so it is assumed while the budget still has each
-    /// connection's share, and nobody is kept out.
-    private func waitedForLink() -> Bool {
-        guard let time = linkTime?() else { return false }
-        return time > exchange(&lastLinkTime, with: time) + 500_000 || budget.used < budget.limit
+    private func countSecond() {
+        guard let (time, total) = link?() else { return idleSeconds += 1 }
+        // A large send buffer takes nothing for a long time, although the client reads from it.
+        if total >= acknowledged + UInt64(Self.progress) {
+            acknowledged = total
+            note(moved: Self.progress)
+        }
+        // A proxy hides a full link, so one is assumed unless the reader keeps others out with more than its share.
+        let waitedForLink =
+            time > exchange(&lastLinkTime, with: time) + 500_000 || budget.used < budget.limit
+            || budget.isWithinShare(connection)
+        if waitedForLink, linkSeconds < Self.maximumLinkWait { linkSeconds += 1 } else { idleSeconds += 1 }
     }
 
     private func schedule() {
@@ -80,7 +89,7 @@ final class StallDetector: @unchecked Sendable {
         timer = eventLoop.scheduleTask(in: .seconds(1)) { [self] in
             timer = nil
             guard isHolding else { return }
-            if waitedForLink(), linkSeconds < Self.maximumLinkWait { linkSeconds += 1 } else { idleSeconds += 1 }
+            countSecond()
             let total = budget.arrived.load(ordering: .relaxed)
             if moved > 0, total &- arrived >= Self.jointProgress { (arrived, moved, idleSeconds) = (total, 0, 0) }
             // A sender loses only its grants, and behind a proxy those who wait for them share its connection.
