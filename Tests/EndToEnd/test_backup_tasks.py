@@ -11,7 +11,7 @@ import socketserver
 import ssl
 import subprocess
 import threading
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -260,6 +260,23 @@ def test_a_follower_whose_mount_hangs_gives_way_to_a_takeover(with_standby, url,
                 assert follower.wait(timeout=60) == 0
             finally:
                 follower.kill()
+
+
+def test_a_takeover_passes_a_frozen_connection_and_refuses_a_store_that_hangs_midway(with_standby, directory):
+    """Only the third connection gets a response, and only one."""
+    with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as stack:
+        listener.settimeout(60)
+        store = S3Server(directory, listener.getsockname()[1])
+        takeover = stack.enter_context(subprocess.Popen(
+            [settings.ETCDUTL_UNDER_TEST, "backup", "restore", store.url(), "--data-dir", directory / "standby"],
+            stderr=subprocess.PIPE, text=True, env=clean_environment() | store.environment))
+        stack.callback(takeover.kill)
+        healthy = [stack.enter_context(listener.accept()[0]) for _ in range(3)][-1]
+        healthy.recv(1 << 16)
+        listing = b"<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>"
+        healthy.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(listing), listing))
+        said = takeover.communicate(timeout=75)[1]
+    assert takeover.returncode == 1 and "no progress" in said and "--at-index" in said, said
 
 
 def test_a_takeover_waits_for_the_lock_until_a_signal(with_standby, url, directory):

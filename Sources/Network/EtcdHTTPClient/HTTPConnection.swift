@@ -28,6 +28,7 @@ package struct HTTPConnection: Sendable {
     let exchange: NIOLoopBound<Exchange>
     /// A proxy that reads the requests, which is not the case in a tunnel.
     let forwardingProxy: HTTPRoute.Proxy?
+    package let address: SocketAddress?
 
     /// Whether any of the last request may have left. Before the TLS handshake is over, nothing has.
     package var hasSent: EventLoopFuture<Bool> { exchange.eventLoop.submit { exchange.value.hasSent } }

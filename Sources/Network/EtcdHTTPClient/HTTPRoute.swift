@@ -49,8 +49,9 @@ package struct HTTPRoute: Sendable {
 
     /// Succeeds before the TLS handshake, whose failure is that of the first request.
     /// - Parameter awaitsLookup: whether `timeout` begins only when the name is resolved.
+    /// - Parameter healthy: the address to try first then, if the name still has it.
     /// - Parameter stallTimeout: how long a request may make no progress; nil for ever.
-    package func connect(timeout: TimeAmount, awaitsLookup: Bool = false, stallTimeout: Duration? = nil)
+    package func connect(timeout: TimeAmount, awaitsLookup: Bool = false, healthy: SocketAddress? = nil, stallTimeout: Duration? = nil)
         -> EventLoopFuture<HTTPConnection>
     {
         Self.loop.flatSubmit {
@@ -70,14 +71,14 @@ package struct HTTPRoute: Sendable {
             let connecting =
                 switch proxy?.address ?? server {
                 case .host(let host, let port) where awaitsLookup:
-                    Self.names.connectAfterLookup(bootstrap, host: host, port: port)
+                    Self.names.connectAfterLookup(bootstrap, host: host, port: port, healthy: healthy)
                 case .host(let host, let port): Self.names.connect(bootstrap, host: host, port: port)
                 case .socket(let path): bootstrap.connect(unixDomainSocketPath: path)
                 }
             return connecting.flatMapThrowing { channel in
                 let exchange = try channel.pipeline.syncOperations.handler(type: Exchange.self)
                 return HTTPConnection(
-                    exchange: NIOLoopBound(exchange, eventLoop: Self.loop), forwardingProxy: tls == nil ? proxy : nil)
+                    exchange: NIOLoopBound(exchange, eventLoop: Self.loop), forwardingProxy: tls == nil ? proxy : nil, address: channel.remoteAddress)
             }
         }
     }

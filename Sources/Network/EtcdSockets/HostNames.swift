@@ -50,15 +50,16 @@ public final class HostNames: @unchecked Sendable {
     }
 
     /// The same for one who has no other host to turn to. The connect timeout begins after the lookup, which takes as long where
-    /// the first name server is dead. Connections take turns among the addresses, since one may accept and never respond.
-    package func connectAfterLookup(_ bootstrap: ClientBootstrap, host: String, port: Int) -> EventLoopFuture<
-        any Channel
-    > {
+    /// the first name server is dead. Connections take turns among the addresses, since one may accept and never respond,
+    /// unless the caller knows a `healthy` one.
+    package func connectAfterLookup(
+        _ bootstrap: ClientBootstrap, host: String, port: Int, healthy: SocketAddress? = nil
+    ) -> EventLoopFuture<any Channel> {
         loop.preconditionInEventLoop()
         if let address = try? SocketAddress(ipAddress: host, port: port) { return bootstrap.connect(to: address) }
         return addresses(of: host, port).assumeIsolated().flatMap { [self] found in
             let name = Name(host: host, port: port)
-            let first = turns[name, default: 0] % max(1, found.count)
+            let first = found.firstIndex { $0 == healthy } ?? turns[name, default: 0] % max(1, found.count)
             turns[name] = first + 1
             let ordered = Array(found[first...] + found[..<first])
             let answer = Answer(

@@ -71,7 +71,7 @@ import Testing
     @Test func aCrowdThatListsLeasesIsServedOverManyTurns() throws {
         let script = try LoopTranscript()
         let listed = Replies<Result<WithHeader<[Int64]>, EtcdError>>()
-        for _ in 0..<10 { script.loop.take(request: .leases(.nobody, listed.reply)) }
+        for _ in 0..<10 { script.loop.take(request: .leases(caller: .nobody, listed.reply)) }
         for served in 1...3 {
             #expect(script.loop.deadline == 0)
             _ = script.loop.advance()

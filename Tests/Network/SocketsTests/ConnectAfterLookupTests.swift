@@ -25,4 +25,25 @@ import Testing
         try await channel.close()
     }
     #expect(reached == Set(addresses.map(Optional.some)))
+    for address in addresses.reversed() {
+        let attempted = loop.makePromise(of: SocketAddress.self)
+        _ = try? await loop.flatSubmit {
+            let bootstrap = ClientBootstrap(group: loop).channelInitializer { $0.pipeline.addHandler(FirstAttempt(attempted)) }
+            return names.connectAfterLookup(bootstrap, host: "store", port: 1, healthy: address)
+        }.get()
+        #expect(try await attempted.futureResult.get() == address)
+    }
+}
+
+private final class FirstAttempt: ChannelOutboundHandler, Sendable {
+    typealias OutboundIn = Never
+
+    private let attempted: EventLoopPromise<SocketAddress>
+
+    init(_ attempted: EventLoopPromise<SocketAddress>) { self.attempted = attempted }
+
+    func connect(context: ChannelHandlerContext, to address: SocketAddress, promise: EventLoopPromise<Void>?) {
+        attempted.succeed(address)
+        promise?.fail(ChannelError.operationUnsupported)
+    }
 }

@@ -22,8 +22,10 @@ final class CancellableStore: ObjectStore {
 
     private let store: any ObjectStore
     private let isCancelled: Latch
+    private let timeout: Int?
 
-    init(_ store: any ObjectStore) throws { (self.store, isCancelled) = (store, try Latch()) }
+    /// A call that takes `timeout` seconds cancels the store.
+    init(_ store: any ObjectStore, timeout: Int? = nil) throws { (self.store, self.timeout, isCancelled) = (store, timeout, try Latch()) }
 
     private func perform<Value>(_ body: @escaping () throws -> Value) throws(ObjectStoreError) -> Value {
         do {
@@ -34,8 +36,12 @@ final class CancellableStore: ObjectStore {
                 hasReturned.set()
             }
             if !ServiceThread.detach("store", work) { work() }
-            guard hasReturned.wait(or: isCancelled), let result = call.result else { throw ObjectStoreError.cancelled }
-            return try result.get()
+            if hasReturned.wait(or: isCancelled, milliseconds: timeout.map { $0 * 1_000 }), let result = call.result {
+                return try result.get()
+            }
+            guard let timeout, !isCancelled.isSet else { throw ObjectStoreError.cancelled }
+            cancel()
+            throw ObjectStoreError(.transient, "the store has made no progress for \(timeout) seconds")
         } catch {
             throw error as? ObjectStoreError ?? ObjectStoreError(.transient, "\(error)")
         }

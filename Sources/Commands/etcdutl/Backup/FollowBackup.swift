@@ -12,6 +12,8 @@ extension RestoreBackup {
     /// How long a takeover waits for the store's first response, and repeats each later request, in seconds. The store may have
     /// gone with the old cluster, and its own retries take minutes.
     static let takeoverTimeout = 10
+    /// How long one of those requests may hang, in seconds: enough for it to time out at one address and succeed at the next.
+    static let stallTimeout = 30
 
     private struct SilentStore: Error, CustomStringConvertible {
         var description: String { "the store has not responded within \(takeoverTimeout) seconds" }
@@ -200,23 +202,21 @@ extension RestoreBackup {
         try disk.remove(directory.standby)
     }
 
+    /// No probe waits for an earlier one, so that they reach all of the store's addresses, and a late response still counts.
     private func awaitStore(check: () throws -> Void) throws {
-        let hasReturned = try Latch()
-        defer { hasReturned.set() }
-        let isAsked = ServiceThread.detach("probe") { [archive] in
-            while !hasReturned.isSet {
+        let hasResponded = try Latch()
+        for _ in 0..<Self.takeoverTimeout * 1_000 / Self.pollInterval {
+            let isAsked = ServiceThread.detach("probe") { [plainStore] in
                 do throws(ObjectStoreError) {
-                    _ = try archive.store.list(prefix: "", after: nil, limit: 1)
-                    break
+                    _ = try plainStore.list(prefix: "", after: nil, limit: 1)
                 } catch {
-                    guard error.kind == .transient else { break }
-                    hasReturned.wait(milliseconds: Self.pollInterval)
+                    if error.kind == .transient { return }
                 }
+                hasResponded.set()
             }
-            hasReturned.set()
+            guard isAsked, !hasResponded.wait(or: interrupted, milliseconds: Self.pollInterval) else { return }
+            try check()
         }
-        guard isAsked, !hasReturned.wait(or: interrupted, milliseconds: Self.takeoverTimeout * 1_000) else { return }
-        try check()
         throw SilentStore()
     }
 }

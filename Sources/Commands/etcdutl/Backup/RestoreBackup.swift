@@ -1,3 +1,4 @@
+import EtcdObjectStore
 import EtcdBackup
 import EtcdBackupStorage
 import EtcdCommandLine
@@ -62,6 +63,8 @@ struct RestoreBackup {
     static let metrics = StandbyMetrics()
 
     let archive: BackupArchive
+    /// Its store, without the retries and timeouts of this command.
+    let plainStore: any ObjectStore
     /// Set by a signal.
     let interrupted: Latch
     let line: Int?
@@ -92,12 +95,17 @@ struct RestoreBackup {
             throw CommandFailure(
                 .badArguments, "a standby has only the newest state; restore --kept to another directory")
         }
-        // A follower has its work on disk, and asks again by itself.
         let plain = try BackupCommands.archive(invocation)
-        archive =
-            invocation[Self.follow]
-            ? BackupArchive(store: try CancellableStore(plain.store), codec: plain.codec)
-            : plain.retrying(seconds: isStandby ? Self.takeoverTimeout : nil) { complain("warning: \($0)") }
+        let retrying = plain.retrying(seconds: isStandby ? Self.takeoverTimeout : nil) { complain("warning: \($0)") }
+        plainStore = plain.store
+        if invocation[Self.follow] {
+            // A follower has its work on disk, and asks again by itself.
+            archive = BackupArchive(store: try CancellableStore(plain.store), codec: plain.codec)
+        } else if isStandby {
+            archive = BackupArchive(store: try CancellableStore(retrying.store, timeout: Self.stallTimeout), codec: plain.codec)
+        } else {
+            archive = retrying
+        }
         var configuration = try SnapshotFile.configuration(invocation, path)
         // The usual place is moved there with the rest of `member`.
         let places = [configuration.walDirectory, MemberPaths(data: configuration.dataDirectory, wal: "").wal].map {

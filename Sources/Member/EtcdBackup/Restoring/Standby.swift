@@ -98,6 +98,10 @@ package final class Standby {
     /// line nor entries that were merged meanwhile.
     package func catchUp(surveys: Bool) throws {
         if !surveys, following != nil || attempt?.bases.isEmpty == false { return try takeNextFiles() }
+        // After a start, the names may be all that a failing store gives.
+        if following == nil, let index = replay?.moment.index, try archive.list(lineNumber).files.logs.last?.first ?? 0 > index {
+            try note { $0.isBehind = true }
+        }
         let catalog = try BackupCatalog(archive)
         try note { $0.highestRevision = max($0.highestRevision, catalog.highestRevision) }
         missesItsLine = !catalog.lines.contains { isOwn($0) && !$0.isUnreadable }

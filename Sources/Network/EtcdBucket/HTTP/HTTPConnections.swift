@@ -67,6 +67,8 @@ final class HTTPConnections: Sendable {
     private let timeout: Duration
     private let proxies: Proxies
     private let idle = Mutex<[Connection]>([])
+    /// Where the last response came from. It is good for one new connection, which must respond in its turn.
+    private let healthy = Mutex<SocketAddress?>(nil)
 
     init(caBundle: String?, timeout: Duration, proxies: Proxies = Proxies()) {
         self.proxies = proxies
@@ -77,7 +79,10 @@ final class HTTPConnections: Sendable {
     deinit { closeIdle() }
 
     /// The next request looks the name up again, and goes to its next address.
-    func closeIdle() { for connection in idle.withLock({ exchange(&$0, with: []) }) { connection.close() } }
+    func closeIdle() {
+        healthy.withLock { $0 = nil }
+        for connection in idle.withLock({ exchange(&$0, with: []) }) { connection.close() }
+    }
 
     /// Returns when the head of the response is there.
     func send(
@@ -94,6 +99,7 @@ final class HTTPConnections: Sendable {
         }
         connection.http.send(head, body: body, isRepeated: isRepeated)
         let first = try connection.fetch(cancellation)
+        healthy.withLock { $0 = connection.http.address }
         return HTTPResponse(first, connection, pool: self, cancellation: cancellation)
     }
 
@@ -130,7 +136,7 @@ final class HTTPConnections: Sendable {
         let route = HTTPRoute(
             to: .host(endpoint.host, port: endpoint.port), tls: securing,
             through: proxy.map { .init(.host(server.host, port: server.port), authorization: $0.authorization) })
-        let connecting = route.connect(timeout: Self.connectTimeout, awaitsLookup: true, stallTimeout: timeout)
+        let connecting = route.connect(timeout: Self.connectTimeout, awaitsLookup: true, healthy: healthy.withLock { $0.take() }, stallTimeout: timeout)
         do {
             return Connection(endpoint: endpoint, http: try cancellation.wait(for: connecting))
         } catch {
