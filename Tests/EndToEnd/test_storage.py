@@ -337,6 +337,8 @@ def test_what_waits_when_the_memory_for_replies_is_used_up(member_with):
     member = member_with(None, "--max-request-bytes", str(2 * size)).start()
     client = Client(member.endpoint)
     good(client.call("KV.Put", key=b"big", value=b"v" * size))
+    lease, leased = good(client.call("Lease.LeaseGrant", TTL=600)).ID, b"k" * 200_000
+    good(client.call("KV.Put", key=leased, lease=lease))
     # Each connection gets one response, until the budget is used up.
     floods = [Flood(member, *FLOODS["ranges"][:2], 2) for _ in range(48)]
     for flood in floods:
@@ -344,6 +346,7 @@ def test_what_waits_when_the_memory_for_replies_is_used_up(member_with):
     write = {"success": [{"request_put": {"key": b"p"}}, {"request_range": {"key": b"big"}}]}
     good(client.call("KV.Put", key=b"small", value=b"1"))
     assert good(client.call("KV.Range", key=b"small")).kvs[0].value == b"1"
+    assert good(client.call("Lease.LeaseTimeToLive", timeout=120, ID=lease, keys=True)).keys == [leased]
     assert len(good(client.call("KV.Txn", timeout=120, **write)).responses[1].response_range.kvs[0].value) == size
     assert len(good(client.call("KV.Range", timeout=120, key=b"big")).kvs[0].value) == size
     assert len(good(client.call("KV.DeleteRange", timeout=120, key=b"big", prev_kv=True)).prev_kvs[0].value) == size

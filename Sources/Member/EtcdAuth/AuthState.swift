@@ -96,6 +96,15 @@ package final class AuthState: Sendable {
         if !isAllowed { throw .permissionDenied }
     }
 
+    /// The same for many keys. Finding the user takes longer than checking one.
+    package func check(_ caller: Caller, _ access: Access, each keys: [[UInt8]]) throws(EtcdError) {
+        guard isEnabled, let first = keys.first else { return }
+        try check(caller, access, first)
+        guard let user = user(caller.user), !user.isRoot else { return }
+        let allowed = access == .read ? permissions(of: user).reads : permissions(of: user).writes
+        if !keys.allSatisfy({ allowed.contains($0) }) { throw .permissionDenied }
+    }
+
     /// Refuses a caller that is not a user: one without credentials, and one whose certificate or old token names a
     /// user that does not exist.
     package func requireUser(_ caller: Caller) throws(EtcdError) {

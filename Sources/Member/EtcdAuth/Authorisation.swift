@@ -53,13 +53,13 @@ package struct Authorisation {
         if id == 0 { return }
         // Root may do so, whatever its auth revision is.
         if state.isRoot(caller) { return }
-        for key in keysOfLease(id) { try state.check(caller, .write, key) }
+        try state.check(caller, .write, each: keysOfLease(id))
     }
 
     /// A caller that asks for a lease's keys must be allowed to read them.
     package func checkReading(ofLease id: Int64) throws(EtcdError) {
         if state.isRoot(caller) { return }
-        for key in keysOfLease(id) { try state.check(caller, .read, key) }
+        try state.check(caller, .read, each: keysOfLease(id))
     }
 }
 

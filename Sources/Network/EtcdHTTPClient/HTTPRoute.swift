@@ -51,7 +51,9 @@ package struct HTTPRoute: Sendable {
     /// - Parameter awaitsLookup: whether `timeout` begins only when the name is resolved.
     /// - Parameter healthy: the address to try first then, if the name still has it.
     /// - Parameter stallTimeout: how long a request may make no progress; nil for ever.
-    package func connect(timeout: TimeAmount, awaitsLookup: Bool = false, healthy: SocketAddress? = nil, stallTimeout: Duration? = nil)
+    package func connect(
+        timeout: TimeAmount, awaitsLookup: Bool = false, healthy: SocketAddress? = nil, stallTimeout: Duration? = nil
+    )
         -> EventLoopFuture<HTTPConnection>
     {
         Self.loop.flatSubmit {
@@ -78,7 +80,8 @@ package struct HTTPRoute: Sendable {
             return connecting.flatMapThrowing { channel in
                 let exchange = try channel.pipeline.syncOperations.handler(type: Exchange.self)
                 return HTTPConnection(
-                    exchange: NIOLoopBound(exchange, eventLoop: Self.loop), forwardingProxy: tls == nil ? proxy : nil, address: channel.remoteAddress)
+                    exchange: NIOLoopBound(exchange, eventLoop: Self.loop), forwardingProxy: tls == nil ? proxy : nil,
+                    address: channel.remoteAddress)
             }
         }
     }

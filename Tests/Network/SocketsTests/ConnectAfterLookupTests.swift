@@ -28,7 +28,9 @@ import Testing
     for address in addresses.reversed() {
         let attempted = loop.makePromise(of: SocketAddress.self)
         _ = try? await loop.flatSubmit {
-            let bootstrap = ClientBootstrap(group: loop).channelInitializer { $0.pipeline.addHandler(FirstAttempt(attempted)) }
+            let bootstrap = ClientBootstrap(group: loop).channelInitializer {
+                $0.pipeline.addHandler(FirstAttempt(attempted))
+            }
             return names.connectAfterLookup(bootstrap, host: "store", port: 1, healthy: address)
         }.get()
         #expect(try await attempted.futureResult.get() == address)

@@ -25,7 +25,9 @@ final class CancellableStore: ObjectStore {
     private let timeout: Int?
 
     /// A call that takes `timeout` seconds cancels the store.
-    init(_ store: any ObjectStore, timeout: Int? = nil) throws { (self.store, self.timeout, isCancelled) = (store, timeout, try Latch()) }
+    init(_ store: any ObjectStore, timeout: Int? = nil) throws {
+        (self.store, self.timeout, isCancelled) = (store, timeout, try Latch())
+    }
 
     private func perform<Value>(_ body: @escaping () throws -> Value) throws(ObjectStoreError) -> Value {
         do {

@@ -1,4 +1,3 @@
-import EtcdObjectStore
 import EtcdBackup
 import EtcdBackupStorage
 import EtcdCommandLine
@@ -8,6 +7,7 @@ import EtcdDisk
 import EtcdGoText
 import EtcdInvariants
 import EtcdMembership
+import EtcdObjectStore
 import EtcdReports
 import EtcdSockets
 
@@ -102,7 +102,8 @@ struct RestoreBackup {
             // A follower has its work on disk, and asks again by itself.
             archive = BackupArchive(store: try CancellableStore(plain.store), codec: plain.codec)
         } else if isStandby {
-            archive = BackupArchive(store: try CancellableStore(retrying.store, timeout: Self.stallTimeout), codec: plain.codec)
+            archive = BackupArchive(
+                store: try CancellableStore(retrying.store, timeout: Self.stallTimeout), codec: plain.codec)
         } else {
             archive = retrying
         }

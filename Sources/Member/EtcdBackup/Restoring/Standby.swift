@@ -99,7 +99,9 @@ package final class Standby {
     package func catchUp(surveys: Bool) throws {
         if !surveys, following != nil || attempt?.bases.isEmpty == false { return try takeNextFiles() }
         // After a start, the names may be all that a failing store gives.
-        if following == nil, let index = replay?.moment.index, try archive.list(lineNumber).files.logs.last?.first ?? 0 > index {
+        if following == nil, let index = replay?.moment.index,
+            try archive.list(lineNumber).files.logs.last?.first ?? 0 > index
+        {
             try note { $0.isBehind = true }
         }
         let catalog = try BackupCatalog(archive)

@@ -48,7 +48,7 @@ struct LeaseCalls {
         let (core, now) = (context.core, context.now)
         switch input {
         case .list(let caller, let reply):
-            if context.postpones(keys: .max, in: .calls, .leases(input)) { return }
+            if context.postpones(keys: .max, of: 0, in: .calls, .leases(input)) { return }
             let lessor = core.applier.lessor
             let granted = context.isStandingIn ? lessor.leasesForStandIn() : lessor.leases()
             if let refusal = LeasePermissions(context).refusal(of: caller, readingKeysOf: granted) {
@@ -58,11 +58,11 @@ struct LeaseCalls {
         case .checkAttaching(let leases, let caller, let reply):
             let permissions = LeasePermissions(context)
             let keys = leases.reduce(0) { $0 + permissions.keysToCheck(of: $1, for: caller) }
-            if context.postpones(keys: keys, in: .lessorCalls, .leases(input)) { return }
+            if context.postpones(keys: keys, of: leases.min() ?? 0, in: .lessorCalls, .leases(input)) { return }
             context.answer(reply, permissions.refusal(of: caller, attachingTo: leases))
         case .query(let query):
             let keys = LeasePermissions(context).keysToCheck(of: query.question.lease, for: query.caller)
-            if context.postpones(keys: keys, in: .calls, .leases(input)) { return }
+            if context.postpones(keys: keys, of: query.question.lease, in: .calls, .leases(input)) { return }
             if let caller = query.caller,
                 let refusal = LeasePermissions(context).refusal(of: caller, readingKeysOf: [query.question.lease])
             {
@@ -93,10 +93,9 @@ struct LeaseCalls {
     mutating func forwardAsStandIn(_ renewals: [Renewal], _ context: inout LoopContext) {
         kept += renewals
         guard !context.core.isLeader, !kept.isEmpty else { return }
-        let permissions = LeasePermissions(context)
+        var permissions = LeasePermissions(context)
         let permitted = context.due(takeKept(), in: .renewals) { .renew([$0]) }.filter { renewal in
-            guard case .client(let origin, let ticket) = renewal.reply,
-                let refusal = permissions.refusal(of: renewal.caller ?? .nobody, renewing: renewal.lease)
+            guard case .client(let origin, let ticket) = renewal.reply, let refusal = permissions.refusal(of: renewal)
             else { return true }
             context.renewals.append(
                 RenewalAnswer(origin: origin, ticket: ticket, lease: renewal.lease, outcome: .refused(refusal)))
@@ -158,7 +157,8 @@ struct LeaseCalls {
 
     private func finish(_ query: Query, _ result: Result<LeaseAnswer, EtcdError>, _ context: inout LoopContext) {
         if query.caller != nil, case .success(.report(let report)) = result,
-            context.postpones(keys: report.keyCount, in: .calls, .leases(.answered(query, .report(report))))
+            context.postpones(
+                keys: report.keyCount, of: query.question.lease, in: .calls, .leases(.answered(query, .report(report))))
         {
             return
         }

@@ -6,6 +6,8 @@ import EtcdAuth
 struct LeasePermissions {
     private let core: MemberCore
     private var isStandingIn = false
+    /// Equal renewals follow each other in a batch of ``LeaseWalks``.
+    private var lastRenewal: (lease: Int64, caller: Caller, refusal: EtcdError?)?
 
     init(_ core: MemberCore) { self.core = core }
 
@@ -50,12 +52,17 @@ struct LeasePermissions {
         }
     }
 
-    /// Why `caller` may not renew `lease`, which takes the permission to write all its keys; nil when it may.
-    func refusal(of caller: Caller, renewing lease: Int64) -> EtcdError? {
-        refusal { () throws(EtcdError) in
+    /// Why a client may not renew its lease, which takes the permission to write all its keys; nil when it may.
+    mutating func refusal(of renewal: Renewal) -> EtcdError? {
+        guard state.isEnabled, case .client = renewal.reply else { return nil }
+        let (lease, caller) = (renewal.lease, renewal.caller ?? .nobody)
+        if let last = lastRenewal, last.lease == lease, last.caller == caller { return last.refusal }
+        let found = refusal { () throws(EtcdError) in
             try state.requireUser(caller)
             try authorisation(of: caller).checkLease(lease)
         }
+        lastRenewal = (lease, caller, found)
+        return found
     }
 
     /// How many keys a check of `lease` walks.

@@ -63,8 +63,8 @@ struct LeaseRenewals {
         case questions([LeaseQuestion], then: LoopAction.Then<[LeaseAnswer]>)
         /// It is known whether this member still leads, for those of a call's questions that renew nothing.
         case confirmed(call: UInt64, positions: [Int], EtcdError?)
-        /// The same for a renewal that has waited for its check.
-        indirect case confirmedRenewal(Renewal, EtcdError?)
+        /// The same for renewals that have waited for their check.
+        indirect case confirmedRenewals([Renewal], EtcdError?)
     }
 
     /// Renewals that are done, and wait until their leases' checkpoints are cleared in the log.
@@ -97,7 +97,7 @@ struct LeaseRenewals {
     mutating func take(_ input: Input, _ context: inout LoopContext) {
         switch input {
         case .questions(let questions, let then): begin(questions, then: then, &context)
-        case .confirmedRenewal(let renewal, let error): complete([renewal], error, &context)
+        case .confirmedRenewals(let renewals, let error): complete(renewals, error, &context)
         case .confirmed(let call, let positions, nil): for position in positions { report(call, position, &context) }
         case .confirmed(let call, let positions, let error?):
             for position in positions {
@@ -135,7 +135,8 @@ struct LeaseRenewals {
             return context.add(.turn)
         }
         let lessor = context.core.applier.lessor
-        if question.kind == .keys, context.postpones(keys: lessor.keyCount(of: question.lease), in: .lessorCalls, again)
+        if question.kind == .keys,
+            context.postpones(keys: lessor.keyCount(of: question.lease), of: question.lease, in: .lessorCalls, again)
         {
             return
         }
@@ -173,11 +174,12 @@ struct LeaseRenewals {
         core.leaseChanges.update(core.raft, applied: core.appliedIndex)
         var doubtful: [Renewal] = []
         var certain: [Renewal] = []
+        var permissions = LeasePermissions(core)
         for var renewal in renewals {
             renewal.arrival = arrival
             let lease = renewal.lease
             let isKnown =
-                isConfirmed && !core.leaseChanges.contains(lease) && Self.refusal(of: renewal, core) == nil
+                isConfirmed && !core.leaseChanges.contains(lease) && permissions.refusal(of: renewal) == nil
                 && (lessor.hasEnded(lease) || (try? lessor.renew(id: lease, arrival: arrival, now: now)) != nil)
             if isKnown { certain.append(renewal) } else { doubtful.append(renewal) }
         }
@@ -191,7 +193,7 @@ struct LeaseRenewals {
     mutating func finish(_ renewals: [Renewal], _ error: EtcdError?, _ context: inout LoopContext) {
         guard let arrival = renewals.first?.arrival else { invariantFailure("an empty batch of renewals has waited") }
         clock.endRenewals(arrival: arrival)
-        let due = context.due(renewals, in: .lessorRenewals) { .renewals(.confirmedRenewal($0, error)) }
+        let due = context.due(renewals, in: .lessorRenewals) { .renewals(.confirmedRenewals([$0], error)) }
         complete(due, error, &context)
     }
 
@@ -292,15 +294,11 @@ struct LeaseRenewals {
 
     /// The renewals whose clients may write all keys of their leases; the others are refused.
     private mutating func permitted(_ renewals: [Renewal], _ context: inout LoopContext) -> [Renewal] {
-        renewals.filter { renewal in
-            guard let refusal = Self.refusal(of: renewal, context.core) else { return true }
+        var permissions = LeasePermissions(context.core)
+        return renewals.filter { renewal in
+            guard let refusal = permissions.refusal(of: renewal) else { return true }
             answer(renewal, .refused(refusal), &context)
             return false
         }
-    }
-
-    private static func refusal(of renewal: Renewal, _ core: MemberCore) -> EtcdError? {
-        guard core.applier.auth.state.isEnabled, case .client = renewal.reply else { return nil }
-        return LeasePermissions(core).refusal(of: renewal.caller ?? .nobody, renewing: renewal.lease)
     }
 }

@@ -19,7 +19,7 @@ enum LoopAction {
     indirect case deferred(LoopAction)
     indirect case pause(milliseconds: Int64, then: LoopAction)
     /// Waits among the ``LeaseWalks``.
-    indirect case walk(keys: Int, LeaseWalks.Lane, LoopAction)
+    indirect case walk(LeaseWalks.Walk, LeaseWalks.Lane)
 
     /// The result comes when the entry is applied or times out.
     case propose([UInt8], id: UInt64, then: Then<Applier.Reply>)
@@ -107,7 +107,7 @@ extension MemberLoop {
         case .call(let body): body()
         case .deferred(let next): pending.callbacks.append { [unowned self] in perform(next) }
         case .pause(let milliseconds, let next): pause(milliseconds) { [unowned self] in perform(next) }
-        case .walk(let keys, let lane, let next): walks.add(next, keys: keys, to: lane)
+        case .walk(let walk, let lane): walks.add(walk, to: lane)
         case .propose(let entry, let id, let then):
             if errands.isClosed { return perform(then(.failure(.stopped))) }
             noteTerm()

@@ -136,7 +136,9 @@ final class HTTPConnections: Sendable {
         let route = HTTPRoute(
             to: .host(endpoint.host, port: endpoint.port), tls: securing,
             through: proxy.map { .init(.host(server.host, port: server.port), authorization: $0.authorization) })
-        let connecting = route.connect(timeout: Self.connectTimeout, awaitsLookup: true, healthy: healthy.withLock { $0.take() }, stallTimeout: timeout)
+        let connecting = route.connect(
+            timeout: Self.connectTimeout, awaitsLookup: true, healthy: healthy.withLock { $0.take() },
+            stallTimeout: timeout)
         do {
             return Connection(endpoint: endpoint, http: try cancellation.wait(for: connecting))
         } catch {

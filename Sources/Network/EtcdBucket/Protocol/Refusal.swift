@@ -100,7 +100,8 @@ struct Refusal: Sendable {
             case (_, 407): "check the user and password in HTTP_PROXY, and NO_PROXY"
             case (_, 501):
                 "the server must support conditional writes (If-None-Match), ListObjectsV2 and any AWS_S3_SSE"
-            case ("", 400..<500) where !isTransient: "check that AWS_ENDPOINT_URL names an S3 server, with the right scheme"
+            case ("", 400..<500) where !isTransient:
+                "check that AWS_ENDPOINT_URL names an S3 server, with the right scheme"
             default: nil
             }
         let said = ["\(status)", code, message.isEmpty ? "" : "(\(message))"].filter { !$0.isEmpty }.joined(

@@ -56,6 +56,23 @@ final class LargeReads: Sendable {
         call.wait(for: claimed(for: bytes), of: memory.budget, body)
     }
 
+    /// Responds to a read whose length is known only when it is done. If there is neither a `claim` nor room, the response is
+    /// dropped, and the read is made `again` when its memory is granted. Any thread.
+    func reply<Value: Sendable>(
+        to call: UnaryCall, _ result: Result<Value, EtcdError>, claim: SharedBudget.Claim?,
+        encoding encode: @escaping @Sendable (Value) -> [UInt8], again: @escaping @Sendable (SharedBudget.Claim) -> Void
+    ) {
+        call.eventLoop.execute { [self] in
+            call.answering {
+                let response = encode(try result.get())
+                guard claim != nil || call.hasRoom(in: memory, for: { response.count }) else {
+                    return admit(call, bytes: response.count, again)
+                }
+                call.respond(response)
+            }
+        }
+    }
+
     /// A single response counts as half of the memory at most, so that it does not stop all others.
     func claimed(for bytes: Int) -> Int { min(bytes, memory.limit / 2) }
 

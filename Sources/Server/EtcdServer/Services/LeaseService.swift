@@ -13,9 +13,11 @@ final class LeaseService: Sendable {
     private let batchers: RequestBatchers
     private let member: MemberThread
     private let status: MemberStatus
+    private let large: LargeReads
     private let requestLimit: Int
 
-    init(batchers: RequestBatchers, member: MemberThread, status: MemberStatus, requestLimit: Int) {
+    init(batchers: RequestBatchers, member: MemberThread, status: MemberStatus, large: LargeReads, requestLimit: Int) {
+        self.large = large
         self.batchers = batchers
         self.member = member
         self.status = status
@@ -52,14 +54,18 @@ final class LeaseService: Sendable {
         }
     }
 
-    private func timeToLive(_ call: UnaryCall, _ message: [UInt8]) {
+    private func timeToLive(_ call: UnaryCall, _ message: [UInt8], claim: SharedBudget.Claim? = nil) {
         call.answering {
             let request = try Etcdserverpb_LeaseTimeToLiveRequest(serializedBytes: message)
             let authority = batchers.authority
             let caller = request.keys && authority.isEnabled ? try authority.caller(of: call) ?? .nobody : nil
             member.ask(
-                .timeToLive(lease: request.id, keys: request.keys, caller: caller) { result in
-                    call.reply(result) { Self.timeToLiveResponse($0.header, lease: request.id, $0.value) }
+                .timeToLive(lease: request.id, keys: request.keys, caller: caller) { [self] result in
+                    large.reply(to: call, result, claim: claim) {
+                        Self.timeToLiveResponse($0.header, lease: request.id, $0.value)
+                    } again: { [self] in
+                        timeToLive(call, message, claim: $0)
+                    }
                 })
         }
     }
@@ -75,11 +81,16 @@ final class LeaseService: Sendable {
         return writer.bytes
     }
 
-    private func leases(_ call: UnaryCall, _ message: [UInt8]) {
+    private func leases(_ call: UnaryCall, _ message: [UInt8], claim: SharedBudget.Claim? = nil) {
         guard call.accepts(Etcdserverpb_LeaseLeasesRequest.self, message) else { return }
         let authority = batchers.authority
         let caller = authority.isEnabled ? try? authority.caller(of: call) : nil
-        member.ask(.leases(caller: caller ?? .nobody) { call.reply($0, encoding: Self.leasesResponse) })
+        member.ask(
+            .leases(caller: caller ?? .nobody) { [self] result in
+                large.reply(to: call, result, claim: claim, encoding: Self.leasesResponse) { [self] in
+                    leases(call, message, claim: $0)
+                }
+            })
     }
 
     private static func leasesResponse(_ granted: WithHeader<[Int64]>) -> [UInt8] {

@@ -48,7 +48,8 @@ struct Services {
             limits: .init(requestBytes: requestLimit, txnOperations: needs.configuration.maxTxnOperations),
             reads: needs.observation.reads, releases: needs.releases)
         let leases = LeaseService(
-            batchers: needs.batchers, member: needs.member, status: needs.status, requestLimit: requestLimit)
+            batchers: needs.batchers, member: needs.member, status: needs.status, large: needs.large,
+            requestLimit: requestLimit)
         let maintenance = MaintenanceService(
             batchers: needs.batchers, member: needs.member, status: needs.status,
             hashes: needs.hashes, quota: needs.configuration.quotaBackendBytes, requestLimit: requestLimit,
