@@ -263,7 +263,7 @@ def test_a_follower_whose_mount_hangs_gives_way_to_a_takeover(with_standby, url,
 
 
 def test_a_takeover_passes_a_frozen_connection_and_refuses_a_store_that_hangs_midway(with_standby, directory):
-    """Only the third connection gets a response, and only one."""
+    """Only the second connection gets a response, and only one."""
     with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as stack:
         listener.settimeout(60)
         store = S3Server(directory, listener.getsockname()[1])
@@ -271,12 +271,24 @@ def test_a_takeover_passes_a_frozen_connection_and_refuses_a_store_that_hangs_mi
             [settings.ETCDUTL_UNDER_TEST, "backup", "restore", store.url(), "--data-dir", directory / "standby"],
             stderr=subprocess.PIPE, text=True, env=clean_environment() | store.environment))
         stack.callback(takeover.kill)
-        healthy = [stack.enter_context(listener.accept()[0]) for _ in range(3)][-1]
+        healthy = [stack.enter_context(listener.accept()[0]) for _ in range(2)][-1]
         healthy.recv(1 << 16)
         listing = b"<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>"
         healthy.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(listing), listing))
         said = takeover.communicate(timeout=75)[1]
     assert takeover.returncode == 1 and "no progress" in said and "--at-index" in said, said
+
+
+@pytest.mark.parametrize("mistake", ["it has followed", "no credentials"])
+def test_a_takeover_does_not_take_its_own_mistake_for_a_silent_store(with_standby, directory, mistake):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        store = S3Server(directory, silent.getsockname()[1])
+        role = {"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": "", "AWS_EC2_METADATA_DISABLED": "false",
+                "AWS_EC2_METADATA_SERVICE_ENDPOINT": f"http://127.0.0.1:{store.port}"}
+        done = subprocess.run(
+            [settings.ETCDUTL_UNDER_TEST, "backup", "restore", store.url(), "--data-dir", directory / "standby"], timeout=60,
+            capture_output=True, text=True, env=clean_environment() | store.environment | (role if "cred" in mistake else {}))
+    assert done.returncode == 1 and mistake in done.stderr and "--at-index" in done.stderr, done.stderr
 
 
 def test_a_takeover_waits_for_the_lock_until_a_signal(with_standby, url, directory):

@@ -3,6 +3,9 @@
 /// Every call blocks, for a bounded time. A store may be called from several threads; an upload or a source has one owner.
 /// Names are relative to the store's URL and follow `ObjectName`.
 package protocol ObjectStore: AnyObject, Sendable {
+    /// Where its requests go, without secrets. Empty for one that only wraps another.
+    var location: String { get }
+
     /// Creates the object unless the name is taken. If it throws, this call has created nothing and never will.
     func create(_ name: String, _ bytes: [UInt8]) throws(ObjectStoreError) -> Creation
 
@@ -76,4 +79,8 @@ package enum ObjectName {
             segments.allSatisfy({ (1...255).contains($0.count) && $0.first != UInt8(ascii: ".") })
         else { throw ObjectStoreError(.permanent, "\(name.debugDescription) is not a valid object name") }
     }
+}
+
+extension ObjectStore {
+    package var location: String { "" }
 }

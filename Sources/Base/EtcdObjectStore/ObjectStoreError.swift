@@ -13,6 +13,8 @@ package struct ObjectStoreError: Error, Sendable, Equatable, CustomStringConvert
     package var description: String
     /// Whether the store itself has said that it cannot serve now, which shows that there is one.
     package var isOutage: Bool
+    /// Whether the store was not asked, since no credentials could be fetched.
+    package var lacksCredentials = false
 
     package init(_ kind: Kind, _ description: String, isOutage: Bool = false) {
         self.isOutage = isOutage

@@ -1,5 +1,6 @@
 import EtcdBackup
 import EtcdCommandLine
+import EtcdDataDirectory
 import EtcdDisk
 import EtcdMetrics
 import EtcdObjectStore
@@ -9,16 +10,13 @@ import EtcdThreads
 extension RestoreBackup {
     /// How often a standby asks for the next file, in milliseconds, and after how many of those it looks at all lines.
     private static let (pollInterval, pollsPerSurvey) = (500, 20)
-    /// How long a takeover waits for the store's first response, and repeats each later request, in seconds. The store may have
-    /// gone with the old cluster, and its own retries take minutes.
-    static let takeoverTimeout = 10
+    /// How long a takeover repeats each request, in seconds.
+    static let takeoverTimeout = StoreProbe.timeout
     /// How long one of those requests may hang, in seconds: enough for it to time out at one address and succeed at the next.
     static let stallTimeout = 30
 
-    private struct SilentStore: Error, CustomStringConvertible {
-        var description: String { "the store has not responded within \(takeoverTimeout) seconds" }
-    }
-
+    /// The location of the store, as the last follower had it.
+    private var source: SmallFile { SmallFile("source", in: directory.standby, on: OwnerKeepingDisk()) }
     /// While this file exists, a takeover waits for the follower to end.
     private var request: String { directory.standby + "/takeover" }
     /// A takeover has this file locked from before its request until it ends.
@@ -78,6 +76,7 @@ extension RestoreBackup {
             throw CommandFailure(.error, "another process uses \(directory.path)")
         }
         try removeLeftoverRequest()
+        if source.read() != Array(plainStore.location.utf8) { try source.write(Array(plainStore.location.utf8)) }
         let standby = try Standby(archive, line: line, directory: directory.standby, on: disk)
         defer { standby.close() }
         standby.checksEffects = checksEffects
@@ -168,10 +167,10 @@ extension RestoreBackup {
             try check()
             endProgress()
             // The operator can mend all else, and would otherwise lose writes that the backup has.
-            let isFinal = error is SilentStore && !standby.findings.isBehind
+            let isFinal = error is StoreProbe.Silence && !standby.findings.isBehind
             let hasRival = standby.findings.hasRival && line == nil
             let isMistake = standby.missesItsLine || hasRival || !isFinal
-            if error is SilentStore, isMistake {
+            if error is StoreProbe.Silence, isMistake {
                 complain(
                     "when the standby last saw the backup, it had \(hasRival ? "another history" : "another newest state")"
                 )
@@ -202,21 +201,15 @@ extension RestoreBackup {
         try disk.remove(directory.standby)
     }
 
-    /// No probe waits for an earlier one, so that they reach all of the store's addresses, and a late response still counts.
+    /// Silence says nothing where the follower has never asked. A standby of an earlier release has no record of that.
     private func awaitStore(check: () throws -> Void) throws {
-        let hasResponded = try Latch()
-        for _ in 0..<Self.takeoverTimeout * 1_000 / Self.pollInterval {
-            let isAsked = ServiceThread.detach("probe") { [plainStore] in
-                do throws(ObjectStoreError) {
-                    _ = try plainStore.list(prefix: "", after: nil, limit: 1)
-                } catch {
-                    if error.kind == .transient { return }
-                }
-                hasResponded.set()
-            }
-            guard isAsked, !hasResponded.wait(or: interrupted, milliseconds: Self.pollInterval) else { return }
-            try check()
+        do {
+            try StoreProbe(plainStore).wait(or: interrupted, check: check)
+        } catch let silence as StoreProbe.Silence {
+            guard let followed = source.read().map({ String(decoding: $0, as: UTF8.self) }),
+                followed != plainStore.location
+            else { throw silence }
+            throw CommandFailure(.error, "it has followed \(followed), not \(plainStore.location), and \(silence)")
         }
-        throw SilentStore()
     }
 }

@@ -17,6 +17,7 @@ final class DirectoryStore: ObjectStore {
     }
 
     let root: String
+    var location: String { root }
     private let access: ObjectStoreAccess
     private let state = Mutex(State())
     private var incomplete: String { root + "/.incomplete" }

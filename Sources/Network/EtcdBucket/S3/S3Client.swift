@@ -69,6 +69,17 @@ final class S3Client: Sendable {
 
     func url(_ key: String) -> String { "s3://\(bucket)/\(key)" }
 
+    /// The configured server, and any proxy before it.
+    var route: String {
+        let settings = credentials.settings
+        let server = settings.endpoint(bucket: bucket, region: settings.region)
+        let proxy = (try? settings.proxies.proxy(for: server)).map { " through \($0.endpoint.authority)" }
+        return (server.isSecure ? "https://" : "http://") + server.authority + (proxy ?? "")
+    }
+
+    /// One server behind a name may fail for good while it keeps its connections alive.
+    func leaveServer() { http.closeIdle() }
+
     func perform(_ request: S3Request, until other: Cancellation? = nil) throws(S3Failure) -> S3Reply {
         invariant(
             request.headers[S3Store.writerHeader] == nil || request.method == .POST
@@ -98,8 +109,7 @@ final class S3Client: Sendable {
             } catch {
                 failure = error
             }
-            // One server behind a name may fail for good while it keeps its connections alive.
-            if failure.refusal?.isAboutObject != true { http.closeIdle() }
+            if failure.refusal?.isAboutObject != true { leaveServer() }
             mayHaveApplied = mayHaveApplied || failure.mayHaveApplied
             failure.mayHaveApplied = mayHaveApplied
             guard attempt < request.attempts else { throw failure }
@@ -125,7 +135,13 @@ final class S3Client: Sendable {
         _ cancellation: Cancellation
     ) throws(S3Failure) -> S3Reply {
         let keys: Credentials
-        do { keys = try credentials.current(http, cancellation) } catch { throw S3Failure(error: error) }
+        do {
+            keys = try credentials.current(http, cancellation)
+        } catch {
+            var failure = S3Failure(error: error)
+            failure.error.lacksCredentials = true
+            throw failure
+        }
         let endpoint = credentials.settings.endpoint(bucket: bucket, region: region)
         let isBucket = request.key.isEmpty && !endpoint.path.isEmpty
         let path = endpoint.path + (isBucket ? "" : "/" + URLText.escaped(request.key.utf8, keeping: "/"))

@@ -25,6 +25,7 @@ final class S3Download: ByteSource {
         guard response.status == 200,
             ["content-length", "transfer-encoding"].contains(where: response.headers.contains(name:))
         else {
+            client.leaveServer()
             throw ObjectStoreError(.transient, "the response for \(client.url(key)) is partial or has no length")
         }
         return S3Download(client, request, response)
@@ -54,6 +55,7 @@ final class S3Download: ByteSource {
                 failure = error.error
             }
             response = nil
+            client.leaveServer()
             if failure.kind == .cancelled { throw failure }
         }
         throw ObjectStoreError(failure.kind, "GET \(client.url(request.key)): \(failure)")
@@ -62,6 +64,7 @@ final class S3Download: ByteSource {
     private func resume() throws(ObjectStoreError) -> HTTPResponse {
         var lost: ObjectStoreError {
             canResume = false
+            client.leaveServer()
             return ObjectStoreError(
                 .transient, "the download of \(client.url(request.key)) broke off, and cannot be resumed")
         }

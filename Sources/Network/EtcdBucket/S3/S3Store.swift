@@ -66,6 +66,7 @@ final class S3Store: ObjectStore {
             }
             guard request.query.updateValue(continuation, forKey: "continuation-token") != continuation else { break }
         }
+        client.leaveServer()
         throw ObjectStoreError(
             .permanent,
             "the list of \(client.url(prefix)) is malformed or out of order; the server must support ListObjectsV2 with start-after"
@@ -80,6 +81,8 @@ final class S3Store: ObjectStore {
             guard error.refusal?.code == "NoSuchKey" else { throw error.error }
         }
     }
+
+    var location: String { "\(client.url(prefix)) at \(client.route)" }
 
     func cancel() { client.cancellation.cancel() }
 
