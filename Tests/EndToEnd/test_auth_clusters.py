@@ -239,6 +239,29 @@ def test_a_late_member_tells_no_key_of_a_lease_that_its_asker_may_not_read(clust
     calls.close()
 
 
+def test_an_unrelated_role_fails_no_waiting_call_about_a_lease(cluster_with):
+    """A follower that was paused gets the call and the change together."""
+    cluster = cluster_with(OURS, OURS, OURS, **{"bcrypt-cost": 4})
+    prompt, late, _ = cluster.members
+    cluster.move_leader(prompt)
+    calls, client = UserCalls(prompt), Client(late.endpoint)
+    set_up(calls, ("bob", [(READWRITE, "b", "d")]))
+    calls("root", "Lease.LeaseGrant", ID=1, TTL=600)
+    calls("bob", "KV.Txn", success=[{"request_put": {"key": b"b%d" % number, "lease": 1}} for number in range(100)])
+    token, question = [("token", log_in(late.endpoint, "bob", "bob"))], client.method("Lease.LeaseTimeToLive")
+    request = api().messages.LeaseTimeToLiveRequest(ID=1, keys=True)
+    for role in "abcde":
+        halt(late.process.pid)
+        try:
+            answers = [question.future(request, timeout=100, metadata=token) for _ in range(20)]
+            calls("root", "Auth.RoleAdd", name=role)
+        finally:
+            os.kill(late.process.pid, signal.SIGCONT)
+        assert [len(answer.result().keys) for answer in answers] == [100] * 20
+    client.close()
+    calls.close()
+
+
 def test_leases_run_out_and_requests_are_applied_alike(cluster):
     """The leader ends leases as root; and whatever comes through whichever member, all apply it or none does."""
     members = cluster.members

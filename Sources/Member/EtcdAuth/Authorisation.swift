@@ -22,8 +22,12 @@ package struct Authorisation {
     }
 
     package func check(_ request: PutRequest) throws(EtcdError) {
-        try state.check(caller, .write, request.key)
+        try checkKeys(request)
         try checkLease(request.lease)
+    }
+
+    private func checkKeys(_ request: PutRequest) throws(EtcdError) {
+        try state.check(caller, .write, request.key)
         if request.prevKV { try state.check(caller, .read, request.key) }
     }
 
@@ -33,6 +37,12 @@ package struct Authorisation {
     }
 
     package func check(_ request: TxnRequest) throws(EtcdError) {
+        try checkKeys(request)
+        // Once for each lease, which may have many keys. Any of them can only deny the permission, so their order does not matter.
+        for lease in request.leases { try checkLease(lease) }
+    }
+
+    private func checkKeys(_ request: TxnRequest) throws(EtcdError) {
         for comparison in request.compare { try state.check(caller, .read, comparison.key, comparison.rangeEnd) }
         for operation in request.success { try check(operation) }
         for operation in request.failure { try check(operation) }
@@ -42,9 +52,9 @@ package struct Authorisation {
         switch operation {
         case .none: break
         case .range(let request): try check(request)
-        case .put(let request): try check(request)
+        case .put(let request): try checkKeys(request)
         case .deleteRange(let request): try check(request)
-        case .txn(let request): try check(request)
+        case .txn(let request): try checkKeys(request)
         }
     }
 

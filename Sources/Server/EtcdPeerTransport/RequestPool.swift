@@ -23,7 +23,8 @@ final class RequestPool: @unchecked Sendable {
     private var connections: [ObjectIdentifier: RequestConnection] = [:]
     /// The one that was used last comes last and is taken first, so that those which are too many time out.
     private var idle: [RequestConnection] = []
-    private var waiting = CircularBuffer<Waiting>()
+    /// A queue for each path, none of them empty. They take turns, so that no crowd of other requests holds up a renewal.
+    private var waiting: [CircularBuffer<Waiting>] = []
     private var dials = 0
     private var interval: Scheduled<Void>?
 
@@ -37,13 +38,20 @@ final class RequestPool: @unchecked Sendable {
     var isEmpty: Bool { connections.isEmpty && waiting.isEmpty }
 
     func ask(_ question: RequestConnection.Question, completion: @escaping RequestConnection.Completion) {
-        waiting.append(Waiting(question: question, expiry: .now() + question.timeout, completion: completion))
+        let request = Waiting(question: question, expiry: .now() + question.timeout, completion: completion)
+        if let queue = waiting.firstIndex(where: { $0.first?.question.path == question.path }) {
+            waiting[queue].append(request)
+        } else {
+            waiting.append([request])
+        }
         send()
     }
 
     private func send() {
         while !waiting.isEmpty, let connection = freeConnection() {
-            let next = waiting.removeFirst()
+            var queue = waiting.removeFirst()
+            let next = queue.removeFirst()
+            if !queue.isEmpty { waiting.append(queue) }
             connection.ask(next.question, at: url) { [self] result in
                 if connection.isConnected { idle.append(connection) } else { forget(connection) }
                 next.completion(result)
@@ -88,9 +96,9 @@ final class RequestPool: @unchecked Sendable {
     }
 
     private func fail(with error: TransportError, where isOver: (Waiting) -> Bool) {
-        let failed = Array(waiting).filter(isOver)
+        let failed = waiting.joined().filter(isOver)
         guard !failed.isEmpty else { return }
-        waiting = CircularBuffer(Array(waiting).filter { !isOver($0) })
+        waiting = waiting.map { CircularBuffer(Array($0).filter { !isOver($0) }) }.filter { !$0.isEmpty }
         for request in failed { request.completion(.failure(error)) }
     }
 }

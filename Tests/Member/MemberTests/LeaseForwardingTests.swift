@@ -65,6 +65,18 @@ import Testing
             """)
     }
 
+    @Test func questionsForALeasesKeysShareARequestThatLeavesAfterThem() throws {
+        try check(
+            """
+            0 keys 11 12 11 → single 1 [11], single 2 [12]
+            10 keys 11 12
+            20 keys 11
+            30 answer 1 → 11 answered, 11 answered, single 3 [11]
+            40 answer 3 → 11 answered, 11 answered
+            2000 due → single 4 [12]
+            """)
+    }
+
     @Test func aLeaderWithoutBatchesGetsEachQuestionAtOnce() throws {
         try check(
             """

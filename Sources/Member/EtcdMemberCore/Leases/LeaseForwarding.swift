@@ -3,7 +3,8 @@ import EtcdInvariants
 
 /// Takes clients' questions about leases to the leader, and repeats them until one attempt is conclusive or the request times out.
 ///
-/// No question waits for the answer to another. They leave in batches, several of which are under way at once; a leader that knows no
+/// Questions for the keys of one lease share a request, of which one is under way at a time, since its answer may be megabytes.
+/// No other question waits for the answer to another. They leave in batches, several of which are under way at once; a leader that knows no
 /// batches gets each question by itself. The first conclusive answer wins, however late it comes and whichever attempt it belongs to.
 ///
 /// A question that waits is in exactly one place: `unsent`, `retries`, or an attempt that is not superseded. Times are in
@@ -49,6 +50,8 @@ struct LeaseForwarding<Client> {
         var questions: [UInt64]
         /// Set when its questions were queued again, so that its failure changes nothing.
         var isSuperseded = false
+        /// The lease whose keys all of them ask for, so that they have one answer.
+        var reported: Int64?
     }
 
     private let timeout: Int64
@@ -65,6 +68,8 @@ struct LeaseForwarding<Client> {
     private var lastAttempt: UInt64 = 0
     /// The batches that are under way and not superseded, the oldest first.
     private var batches: [(number: UInt64, sentAt: Int64)] = []
+    /// For each lease, the last request for its keys, while that is under way.
+    private var reports: [Int64: (number: UInt64, sentAt: Int64)] = [:]
     private var nextBatchAt = Int64.min
 
     /// - Parameter resendInterval: after this time without an answer a batch is sent again, since its connection may be dead.
@@ -95,7 +100,7 @@ struct LeaseForwarding<Client> {
     mutating func advance(leader: Leader?, now: Int64) -> (requests: [Request], replies: [Reply]) {
         if leader != self.leader {
             self.leader = leader
-            leaderTakesBatches = true
+            (leaderTakesBatches, reports) = (true, [:])
             for number in attempts.keys.sorted() { supersede(number) }
             retryAt = now
         }
@@ -112,6 +117,13 @@ struct LeaseForwarding<Client> {
     mutating func finish(_ number: UInt64, answers: [LeaseAnswer], now: Int64) -> [Reply] {
         guard let attempt = attempts.removeValue(forKey: number) else { return [] }
         batches.removeAll { $0.number == number }
+        var answers = answers
+        if let lease = attempt.reported {
+            if reports[lease]?.number == number { reports[lease] = nil }
+            answers = answers.count == 1 ? Array(repeating: answers[0], count: attempt.questions.count) : []
+            // Those that came meanwhile wait among the retries.
+            if answers.first?.isConclusive == true, !retries.isEmpty { retryAt = now }
+        }
         let isAnswered = answers.count == attempt.questions.count
         var replies: [Reply] = []
         for (position, question) in attempt.questions.enumerated() {
@@ -163,10 +175,14 @@ struct LeaseForwarding<Client> {
         guard !unsent.isEmpty, batches.isEmpty || now >= nextBatchAt else { return [] }
         var requests: [Request] = []
         var batch: [UInt64] = []
+        var forKeys: [Int64: [UInt64]] = [:]
         for number in unsent {
             guard let question = waiting[number]?.question else { continue }
-            // The keys of one lease may be megabytes, which no renewal should wait for.
-            guard leaderTakesBatches, question.kind != .keys else {
+            guard question.kind != .keys else {
+                forKeys[question.lease, default: []].append(number)
+                continue
+            }
+            guard leaderTakesBatches else {
                 requests.append(begin([number], isBatch: false, now: now))
                 continue
             }
@@ -177,9 +193,25 @@ struct LeaseForwarding<Client> {
             }
         }
         unsent = []
+        for (lease, questions) in forKeys.sorted(by: { $0.value[0] < $1.value[0] }) {
+            if let request = beginReport(of: lease, for: questions, now: now) { requests.append(request) }
+        }
         if !batch.isEmpty { requests.append(begin(batch, isBatch: true, now: now)) }
         if let oldest = batches.first { nextBatchAt = now + max(1, (now - oldest.sentAt) / Self.spacing) }
         return requests
+    }
+
+    private mutating func beginReport(of lease: Int64, for questions: [UInt64], now: Int64) -> Request? {
+        if let last = reports[lease], now < last.sentAt + resendInterval {
+            retries += questions
+            retryAt = min(retryAt, last.sentAt + resendInterval)
+            return nil
+        }
+        var request = begin(questions, isBatch: false, now: now)
+        request.questions = [LeaseQuestion(.keys, lease)]
+        attempts[request.number]?.reported = lease
+        reports[lease] = (request.number, now)
+        return request
     }
 
     private mutating func begin(_ questions: [UInt64], isBatch: Bool, now: Int64) -> Request {

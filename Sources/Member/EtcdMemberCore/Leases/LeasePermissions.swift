@@ -20,6 +20,8 @@ struct LeasePermissions {
     private var state: AuthState { isStandingIn ? applier.auth.publisher.latest : applier.auth.state }
 
     private func authorisation(of caller: Caller) -> Authorisation {
+        let state = state
+        let caller = caller.carried(to: state)
         guard isStandingIn else { return applier.authorisation(of: caller) }
         return Authorisation(state, caller: caller, keysOfLease: applier.lessor.keysForStandIn)
     }
@@ -29,9 +31,12 @@ struct LeasePermissions {
     func refusal(of caller: Caller, reading report: LeaseReport?) -> EtcdError? {
         refusal { () throws(EtcdError) in
             let state = state
+            let caller = caller.carried(to: state)
             guard caller.revision == state.revision else { throw .authOldRevision }
             if state.isRoot(caller) { return }
-            try report?.forEachKey { key throws(EtcdError) in try state.check(caller, .read, key) }
+            var keys: [[UInt8]] = []
+            try report?.forEachKey { keys.append($0) }
+            try state.check(caller, .read, each: keys)
         }
     }
 

@@ -90,6 +90,15 @@ final class Authority: Sendable {
         return try caller(of: call, in: publisher.latest, isLast: isLast)
     }
 
+    /// The same for a call that the member's thread checks, perhaps after a wait.
+    func waitingCaller(of call: some Identifiable) throws(EtcdError) -> Caller? {
+        guard isEnabled else { return nil }
+        let state = publisher.latest
+        guard var caller = try caller(of: call, in: state) else { return nil }
+        caller.wasCurrent = caller.revision >= state.revision
+        return caller
+    }
+
     /// A number for the user of `call`, by which users take turns; 0 if it has none.
     func number(ofUserOf call: some Identifiable) -> UInt64 { Self.number(of: try? caller(of: call, isLast: false)) }
 

@@ -355,7 +355,7 @@ final class KeyValueService: Sendable {
         } _: { [self] in
             guard !leases.isEmpty else { return propose(kind, request, cost: cost, call, measuring: measure) }
             call.answering {
-                let caller = try authority.caller(of: call) ?? .nobody
+                let caller = try authority.waitingCaller(of: call) ?? .nobody
                 member.ask(
                     .checkAttaching(leases: leases, caller: caller) { [self] refusal in
                         call.eventLoop.execute { [self] in

@@ -58,7 +58,7 @@ final class LeaseService: Sendable {
         call.answering {
             let request = try Etcdserverpb_LeaseTimeToLiveRequest(serializedBytes: message)
             let authority = batchers.authority
-            let caller = request.keys && authority.isEnabled ? try authority.caller(of: call) ?? .nobody : nil
+            let caller = request.keys && authority.isEnabled ? try authority.waitingCaller(of: call) ?? .nobody : nil
             member.ask(
                 .timeToLive(lease: request.id, keys: request.keys, caller: caller) { [self] result in
                     large.reply(to: call, result, claim: claim) {
@@ -84,7 +84,7 @@ final class LeaseService: Sendable {
     private func leases(_ call: UnaryCall, _ message: [UInt8], claim: SharedBudget.Claim? = nil) {
         guard call.accepts(Etcdserverpb_LeaseLeasesRequest.self, message) else { return }
         let authority = batchers.authority
-        let caller = authority.isEnabled ? try? authority.caller(of: call) : nil
+        let caller = authority.isEnabled ? try? authority.waitingCaller(of: call) : nil
         member.ask(
             .leases(caller: caller ?? .nobody) { [self] result in
                 large.reply(to: call, result, claim: claim, encoding: Self.leasesResponse) { [self] in
@@ -143,7 +143,7 @@ final class LeaseKeepAliveStream: StreamHandler, @unchecked Sendable {
         }
         let caller: Caller?
         do throws(EtcdError) {
-            caller = try authority.caller(of: call)
+            caller = try authority.waitingCaller(of: call)
         } catch {
             return finish(Status(error))
         }
