@@ -494,6 +494,8 @@ def test_a_damaged_standby_does_not_take_over(with_standby, url, directory):
 
 
 def test_a_store_that_hangs_does_not_hold_up_a_takeover(with_standby, directory):
+    # As in a standby of the first release, which does not know what it has followed.
+    (directory / "standby/standby/source").unlink()
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.settimeout(60)
         server = S3Server(directory, silent.getsockname()[1])

@@ -279,7 +279,7 @@ def test_a_takeover_passes_a_frozen_connection_and_refuses_a_store_that_hangs_mi
     assert takeover.returncode == 1 and "no progress" in said and "--at-index" in said, said
 
 
-@pytest.mark.parametrize("mistake", ["it has followed", "no credentials"])
+@pytest.mark.parametrize("mistake", ["it has followed", "source of its credentials"])
 def test_a_takeover_does_not_take_its_own_mistake_for_a_silent_store(with_standby, directory, mistake):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         store = S3Server(directory, silent.getsockname()[1])

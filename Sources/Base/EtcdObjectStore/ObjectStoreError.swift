@@ -13,14 +13,15 @@ package struct ObjectStoreError: Error, Sendable, Equatable, CustomStringConvert
     package var description: String
     /// Whether the store itself has said that it cannot serve now, which shows that there is one.
     package var isOutage: Bool
-    /// Whether the store was not asked, since no credentials could be fetched.
-    package var lacksCredentials = false
+    /// Whether the store was asked, and nothing that serves has responded: it is unreachable, hangs, or is down behind its gateway.
+    /// A takeover goes on without such a store, so in doubt this is false.
+    package var isSilence: Bool
 
-    package init(_ kind: Kind, _ description: String, isOutage: Bool = false) {
-        self.isOutage = isOutage
+    package init(_ kind: Kind, _ description: String, isOutage: Bool = false, isSilence: Bool = false) {
+        (self.isOutage, self.isSilence) = (isOutage, isSilence)
         self.kind = kind
         self.description = description
     }
 
-    package static let cancelled = ObjectStoreError(.cancelled, "cancelled")
+    package static let cancelled = ObjectStoreError(.cancelled, "cancelled", isSilence: true)
 }

@@ -53,6 +53,23 @@ struct S3FailureTests {
         #expect(Set(requests.map(\.client)).count == connections)
     }
 
+    /// A takeover goes on without a store that is silent.
+    @Test func oneSignOfLifeAmongTheAttemptsIsNoSilence() async throws {
+        let table: [(Step, Bool)] = [
+            (.drop, true), (.respond(502), true), (error(503, "ServiceUnavailable"), true),
+            (error(503, "SlowDown"), false),
+            (.respond(429), false), (.respond(200, "<html/>"), false), (.cut(200, "<", ["content-length": "9"]), false),
+        ]
+        for (first, isSilence) in table {
+            try await play([first, .respond(504), .respond(504), .respond(504)]) { store, _ in
+                let failure = #expect(throws: ObjectStoreError.self) {
+                    try store.list(prefix: "", after: nil, limit: 1)
+                }
+                #expect(failure?.isSilence == isSilence, "\(first)")
+            }
+        }
+    }
+
     @Test func aRestoreMayBeginDuringAnOutage() async throws {
         try await play(Array(repeating: error(503, "SlowDown"), count: 9) + [error(404, "NoSuchKey")]) { store, _ in
             let found = try RetryingStore(store, pause: .zero) { _ in }.open("a")

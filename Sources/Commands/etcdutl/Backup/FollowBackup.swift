@@ -15,7 +15,7 @@ extension RestoreBackup {
     /// How long one of those requests may hang, in seconds: enough for it to time out at one address and succeed at the next.
     static let stallTimeout = 30
 
-    /// The location of the store, as the last follower had it.
+    /// The location of the store with which a follower has last caught up.
     private var source: SmallFile { SmallFile("source", in: directory.standby, on: OwnerKeepingDisk()) }
     /// While this file exists, a takeover waits for the follower to end.
     private var request: String { directory.standby + "/takeover" }
@@ -76,7 +76,7 @@ extension RestoreBackup {
             throw CommandFailure(.error, "another process uses \(directory.path)")
         }
         try removeLeftoverRequest()
-        if source.read() != Array(plainStore.location.utf8) { try source.write(Array(plainStore.location.utf8)) }
+        var isSourceRecorded = false
         let standby = try Standby(archive, line: line, directory: directory.standby, on: disk)
         defer { standby.close() }
         standby.checksEffects = checksEffects
@@ -100,6 +100,10 @@ extension RestoreBackup {
             do {
                 let began = ContinuousClock.now
                 try standby.catchUp(surveys: poll % Self.pollsPerSurvey == 0)
+                if !isSourceRecorded, standby.replay != nil {
+                    try source.write(Array(plainStore.location.utf8))
+                    isSourceRecorded = true
+                }
                 if poll % Self.pollsPerSurvey == 0 { complaint = nil }
                 if complaint == nil, standby.replay != nil { Self.metrics.noteCaughtUp(with: began) }
             } catch let error as StandbyFailure {
@@ -201,7 +205,7 @@ extension RestoreBackup {
         try disk.remove(directory.standby)
     }
 
-    /// Silence says nothing where the follower has never asked. A standby of an earlier release has no record of that.
+    /// Silence says nothing where the follower has not found the backup. A standby of an earlier release has no record of that.
     private func awaitStore(check: () throws -> Void) throws {
         do {
             try StoreProbe(plainStore).wait(or: interrupted, check: check)

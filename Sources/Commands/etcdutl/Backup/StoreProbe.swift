@@ -21,25 +21,23 @@ final class StoreProbe: Sendable {
     private static let pause = 500
 
     private let store: any ObjectStore
-    private let (hasResponded, hasGivenUp): (Latch, Latch)
-    private let failures = Mutex<(last: ObjectStoreError?, lacksCredentials: Bool)>((nil, false))
+    /// Set by anything but silence.
+    private let isDecided: Latch
+    private let lastFailure = Mutex<ObjectStoreError?>(nil)
 
-    init(_ store: any ObjectStore) throws { (self.store, hasResponded, hasGivenUp) = (store, try Latch(), try Latch()) }
+    init(_ store: any ObjectStore) throws { (self.store, isDecided) = (store, try Latch()) }
 
-    /// Returns when the store has responded, be it with a refusal. Otherwise it is cancelled.
+    /// Returns as soon as a request ends in anything but silence. Otherwise the store is cancelled.
     func wait(or interrupted: Latch, check: () throws -> Void) throws {
         for seconds in Self.waits {
-            guard ServiceThread.detach("probe", ask), !hasResponded.wait(or: interrupted, milliseconds: seconds * 1_000)
+            guard ServiceThread.detach("probe", ask), !isDecided.wait(or: interrupted, milliseconds: seconds * 1_000)
             else { return }
             try check()
         }
         // A cancelled request tells how far it had come.
         store.cancel()
-        hasGivenUp.wait(milliseconds: 2 * Self.pause)
-        let (last, lacksCredentials) = failures.withLock { $0 }
-        guard lacksCredentials else { throw Silence(reason: last) }
-        throw CommandFailure(
-            .error, "no credentials for the store: \(last?.description ?? "their source does not respond")")
+        guard isDecided.wait(milliseconds: 2 * Self.pause) else { throw Silence(reason: lastFailure.withLock { $0 }) }
+        throw CommandFailure(.error, "the store or the source of its credentials is slow or throttling; try again")
     }
 
     @Sendable private func ask() {
@@ -47,12 +45,12 @@ final class StoreProbe: Sendable {
             do throws(ObjectStoreError) {
                 // After the store's own files, which would take a second request.
                 _ = try store.list(prefix: "", after: "0", limit: 1)
-                hasResponded.set()
+                isDecided.set()
             } catch {
-                failures.withLock { $0 = (error.kind == .cancelled ? $0.last : error, error.lacksCredentials) }
-                if error.kind == .cancelled { return hasGivenUp.set() }
-                if error.kind == .permanent { hasResponded.set() }
+                guard error.isSilence else { return isDecided.set() }
+                if error.kind == .cancelled { return }
+                lastFailure.withLock { $0 = error }
             }
-        } while !hasResponded.wait(milliseconds: Self.pause)
+        } while !isDecided.wait(milliseconds: Self.pause)
     }
 }

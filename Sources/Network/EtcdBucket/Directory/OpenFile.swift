@@ -7,7 +7,8 @@ extension ObjectStoreError {
         let needsSomebody = [EACCES, EPERM, EROFS, ENOTDIR, EISDIR, ENAMETOOLONG, ELOOP, EXDEV, EOPNOTSUPP, ENOSYS]
             .contains(code)
         return ObjectStoreError(
-            needsSomebody ? .permanent : .transient, "cannot \(action) \(path): \(String(cString: strerror(code)))")
+            needsSomebody ? .permanent : .transient, "cannot \(action) \(path): \(String(cString: strerror(code)))",
+            isSilence: [EIO, ESTALE, ETIMEDOUT, ENOTCONN, EHOSTDOWN, EHOSTUNREACH].contains(code))
     }
 }
 

@@ -108,7 +108,13 @@ struct Refusal: Sendable {
             separator: " ")
         return ObjectStoreError(
             isTransient ? .transient : .permanent, "\(subject): \(said)" + (advice.map { "; \($0)" } ?? ""),
-            isOutage: isTransient)
+            isOutage: isTransient, isSilence: isDown)
+    }
+
+    /// Throttling is not among these: it comes from a store that serves.
+    private var isDown: Bool {
+        [500, 502, 503, 504].contains(status)
+            && ["", "InternalError", "ServiceUnavailable", "XMinioServerNotInitialized"].contains(code)
     }
 
     /// Whether it only says that the object exists, or does not.

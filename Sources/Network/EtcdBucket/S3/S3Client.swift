@@ -96,7 +96,7 @@ final class S3Client: Sendable {
             request.headers.merge(credentials.settings.encryption) { $1 }
         }
         let bodyHash = Signature.hash(request.body)
-        var (attempt, mayHaveApplied, hasRenewed) = (0, false, false)
+        var (attempt, mayHaveApplied, hasRenewed, isSilent) = (0, false, false, true)
         while true {
             attempt += 1
             // Another thread may learn something meanwhile; the response is judged by what was signed.
@@ -112,6 +112,8 @@ final class S3Client: Sendable {
             if failure.refusal?.isAboutObject != true { leaveServer() }
             mayHaveApplied = mayHaveApplied || failure.mayHaveApplied
             failure.mayHaveApplied = mayHaveApplied
+            isSilent = isSilent && failure.error.isSilence
+            failure.error.isSilence = isSilent
             guard attempt < request.attempts else { throw failure }
             let reaction = failure.refusal?.reaction(region: region, now: Self.now + clockOffset)
             switch reaction ?? (failure.error.kind == .transient ? .retry : .fail) {
@@ -139,7 +141,7 @@ final class S3Client: Sendable {
             keys = try credentials.current(http, cancellation)
         } catch {
             var failure = S3Failure(error: error)
-            failure.error.lacksCredentials = true
+            failure.error.isSilence = false
             throw failure
         }
         let endpoint = credentials.settings.endpoint(bucket: bucket, region: region)
@@ -156,13 +158,16 @@ final class S3Client: Sendable {
         let head = HTTPRequestHead(version: .http1_1, method: request.method, uri: uri, headers: headers)
         let subject = "\(request.method.rawValue) \(url(request.key))"
         let (response, body): (HTTPResponse, [UInt8])
+        var hasResponded = false
         do {
             response = try http.send(
                 head, body: request.body, to: endpoint, isRepeated: isRepeated, cancellation: cancellation)
+            hasResponded = true
             if request.isStreamed, (200..<300).contains(response.status) { return S3Reply(response: response) }
             body = try response.document()
         } catch {
             var failure = S3Failure(error: error.error, mayHaveApplied: error.mayHaveArrived)
+            if hasResponded { failure.error.isSilence = false }
             if failure.error.kind != .cancelled { failure.error.description = "\(subject): \(failure.error)" }
             throw failure
         }
